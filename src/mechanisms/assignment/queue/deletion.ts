@@ -6,13 +6,14 @@
  * - I2 The queue is paused meanwhile. The value of that key is the deletion's mark, which begins with
  *   the number of the last job to delete. Without a mark, a step changes nothing.
  * - I3 No call is refused for a deletion. The jobs that are added after its mark stay.
- * - I4 Other keys are deleted only while no job was added. The job counter goes last.
+ * - I4 Other keys are deleted only while no job was added. The job counter and the policy go last.
  */
 import { deleteEnding } from "./endings.ts";
 import { detachChildren } from "./flows.ts";
 import type { Jobs } from "./jobs.ts";
 import { jobAt, jobNumber, keys, ranges, STATE_LETTERS } from "./layout.ts";
 import { confirmNotices } from "./notices.ts";
+import { dropWorker } from "./worker-records.ts";
 
 export interface SweepStep {
   /** Absent in the first step, which returns it. */
@@ -31,13 +32,16 @@ export interface Swept {
   readonly mark?: string;
 }
 
+const TENANTS = keys.usage("");
+const COUNTERS: readonly string[] = [keys.lastNumber, keys.lastDeleted];
+
 /**
  * The first pass over the jobs cancels parents before their children. The second one ends the jobs
  * whose state entry is damaged.
  */
 export const SWEPT_RANGES: readonly string[] = [
   ...[ranges.jobs, STATE_LETTERS.running, ranges.jobs, ranges.families],
-  ...[ranges.timed("ending"), ranges.timed("notice"), ""],
+  ...[ranges.timed("ending"), ranges.timed("notice"), TENANTS, ""],
 ];
 
 type Remove = (name: string, reason: string) => void;
@@ -49,23 +53,29 @@ export function sweep(jobs: Jobs, { mark, range, rest = "" }: SweepStep, remove:
   if (mark === undefined) {
     const own = `${jobs.lastNumber} ${jobs.tx.now}`;
     jobs.put(keys.paused, own);
+    jobs.stored.setOverride(undefined);
     return { is: "swept", mark: own };
   }
   const stored = jobs.get(keys.paused)?.value;
   if (!stored) return { is: "swept", next: "start" };
-  if (range)
+  const isUnused = mark.startsWith(`${jobs.lastNumber} `);
+  if (range === TENANTS) jobs.tenants.update(rest, { isPaused: 0, rate: [] });
+  else if (range)
     return { is: "swept", next: sweepJob(jobs, Number.parseFloat(stored), range, rest, remove) };
   // A later deletion has taken over, and may have jobs left.
-  if (stored !== mark) return { is: "swept", next: "range" };
-  const isUnused = mark.startsWith(`${jobs.lastNumber} `);
-  const last: string[] = isUnused
-    ? [keys.paused, keys.lastNumber, keys.lastDeleted]
-    : [keys.paused];
-  if (range === undefined) {
-    for (const key of last) jobs.delete(key);
-    jobs.wakeIfReady();
-  } else if (isUnused && !last.includes(rest)) jobs.delete(rest);
-  return { is: "swept", next: isUnused ? "key" : "range" };
+  else if (stored !== mark) return { is: "swept", next: "range" };
+  else if (range === undefined) finish(jobs, isUnused);
+  else if (!isUnused) return { is: "swept", next: "range" };
+  else if (rest.startsWith(ranges.workers)) dropWorker(jobs, rest.slice(ranges.workers.length));
+  else if (![keys.paused, keys.policy, ...COUNTERS].includes(rest)) jobs.delete(rest);
+  return { is: "swept", next: "key" };
+}
+
+function finish(jobs: Jobs, isUnused: boolean): void {
+  for (const key of [keys.paused, ...(isUnused ? COUNTERS : [])]) jobs.delete(key);
+  // The policy's record counts the workers that have registered again.
+  if (isUnused && jobs.scan(ranges.workers, 1).length === 0) jobs.delete(keys.policy);
+  jobs.wakeIfReady();
 }
 
 function sweepJob(jobs: Jobs, upTo: number, range: string, rest: string, remove: Remove): Next {
@@ -79,9 +89,7 @@ function sweepJob(jobs: Jobs, upTo: number, range: string, rest: string, remove:
   } else if (jobs.get(range + rest) === undefined) return "key";
   else if (range === STATE_LETTERS.running) {
     // A worker that has missed the cancellation learns in its next turn that its claims are lost.
-    const worker = rest.slice(0, rest.indexOf("/"));
-    jobs.delete(keys.worker(worker));
-    jobs.idle.remove(worker);
+    dropWorker(jobs, rest.slice(0, rest.indexOf("/")));
     jobs.removeClaim(prefix + range + rest, jobs.get(range + rest)?.value);
     endCancelled(jobs, name);
   } else if (range === ranges.families) {

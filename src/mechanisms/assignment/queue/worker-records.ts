@@ -71,6 +71,17 @@ export function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | 
   jobs.delete(keys.worker(worker));
 }
 
+/** Removes a worker that has not left. If it is alive, it registers again. Its deadline stays. */
+export function dropWorker(
+  jobs: Jobs,
+  worker: string,
+  record: WorkerRecord | undefined = workerOf(jobs.get(keys.worker(worker))),
+): void {
+  jobs.delete(keys.worker(worker));
+  jobs.idle.remove(worker);
+  countWorker(jobs, record?.definition, undefined, Math.ceil(jobs.tx.now + RETURN_MS));
+}
+
 /** Ends one page of the claims of a worker that has stopped reporting. */
 export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_PAGE): void {
   const { tx, prefix } = jobs;
@@ -84,9 +95,7 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_
       return storeWorker(jobs, worker, extended, undefined);
     }
   }
-  jobs.delete(keys.worker(worker));
-  jobs.idle.remove(worker);
-  countWorker(jobs, record?.definition, undefined, Math.ceil(tx.now + RETURN_MS));
+  dropWorker(jobs, worker, record);
   if (record !== undefined) wakeForNotices(jobs);
   // The ended claims may have kept other workers at the queue's concurrency limit.
   if ((record?.claims ?? 0) > 0 || args.by !== undefined) jobs.wakeIfReady();

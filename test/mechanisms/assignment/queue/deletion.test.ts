@@ -16,7 +16,7 @@ const payloadsOf = async (q: Quorate, name: string): Promise<unknown[]> =>
 
 /** Gives the queue `a` a job in each state, a parent in `above`, and children in `below`. */
 async function fill(q: Quorate): Promise<void> {
-  const jobs = q.queue("a");
+  const jobs = q.queue("a", { maxWaiting: 20 });
   for (const at of upTo(6))
     await jobs.add(at, {
       id: `${at}`,
@@ -27,6 +27,8 @@ async function fill(q: Quorate): Promise<void> {
   await jobs.complete(done?.claimId ?? "");
   await jobs.fail(failed?.claimId ?? "", "no", { final: true });
   await jobs.cancel("5");
+  await jobs.pause({ tenant: "0" });
+  await jobs.override({ concurrency: 9 });
   await jobs.add("later", { delayMs: HOUR_MS });
   const children = upTo(10).map((payload) => ({ queue: "below", payload }));
   await q.queue("above").add("root", { children: [{ queue: "a", payload: 0, children }] });
@@ -69,6 +71,7 @@ test("[QUE-113] a job that is added after any request of a deletion stays, and c
     if (left > 0) await add();
     await checkQueue(q, "a");
     assert.deepEqual(await payloadsOf(q, "a"), ["new"]);
+    assert.equal((await q.queue("a").explain()).override, undefined);
     assert.equal((await q.queue("a").claim({ waitMs: 0 })).jobs.length, 1);
   }
 });
@@ -100,6 +103,22 @@ test("[QUE-113] a hung handler's late success does not end the new job with its 
   await world.clock.advance(1_000);
   assert.deepEqual([await jobs.result("#1"), effectKeys.size], [{ ok: true, value: "new" }, 2]);
   await following;
+});
+
+test("[QUE-113] a rollback of the policy still works after a deletion under traffic", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, { on, state }, stop] = [world, observed(world.q), new AbortController()];
+  await q.queue("a", { concurrency: 1 }).add(1);
+  q.queue("a", { concurrency: 2 }).work(() => clock.sleep(2_000), { signal: stop.signal });
+  await clock.advance(100);
+  state.around = (_args, call) => call().finally(() => q.queue("a").add(2));
+  await queue(on, "a").delete();
+  q.queue("a", { concurrency: 1 }).work(() => {});
+  await clock.advance(60_000);
+  assert.equal((await q.queue("a").explain()).policy?.concurrency, 2);
+  stop.abort();
+  await clock.advance(60_000);
+  assert.equal((await q.queue("a").explain()).policy?.concurrency, 1);
 });
 
 test("[QUE-115] delete refuses a job's id, also one that is undefined", async () => {
