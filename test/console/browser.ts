@@ -24,6 +24,7 @@ export function launch(...flags: readonly string[]): Promise<Browser> {
 export const VIEWS = {
   overview: ["#/", "run order-1003: "],
   queue: ["#/queue?name=emails", "Retry 9"],
+  tenants: ["#/queue?name=imports&tenant=acme", "Largest tenants"],
   job: ["#/queue?name=emails&id=reminder/order-981", "Attempt 3 failed"],
   flow: ["#/queue?name=documents&id=order-1000", "packing slip.pdf"],
   saga: ["#/saga?name=place-order", "order-1003"],

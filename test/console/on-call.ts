@@ -154,6 +154,63 @@ export function onCall(open: OpenTab): void {
       assert.equal(await failed(), 2);
     });
 
+    test("[CONSOLE-15] five kinds show their policy, and an override is set and cleared", async () => {
+      await q.outbox("hooks", { timeoutMs: 7_000 }).publish(1);
+      await using tab = await open();
+      const policy = tab.page.locator("section:has(h2:text-is('Policy'))");
+      for (const [fragment, text] of [
+        ["#/outbox?name=hooks", "7 s"],
+        [VIEWS.saga[0], "400 ms"],
+        [VIEWS.schedule[0], "*/10"],
+        [VIEWS.topic[0], "60 min"],
+        [VIEWS.tenants[0], "Per tenant"],
+      ] as const) {
+        await tab.page.goto(base + fragment);
+        await policy.getByText(text).waitFor();
+      }
+      await tab.button("Override").click();
+      await tab.page.locator("dialog [name=rate]").fill("7/min");
+      await tab.button("Override").click();
+      await tab.sees("7/min");
+      assert.deepEqual((await q.queue("imports").explain()).override, { rate: "7/min" });
+      await tab.button("Clear override").click();
+      await tab.sees("Clear override: done");
+      assert.equal((await q.queue("imports").explain()).override, undefined);
+    });
+
+    test("[CONSOLE-16] actions on a tenant change no other, and a queue can be deleted", async () => {
+      const jobs = q.queue("shared");
+      await jobs.addMany(
+        ["big", "big", "big", "small", "small"].map((tenant) => ({ payload: 1, tenant })),
+      );
+      for (const { claimId } of (await jobs.claim({ limit: 2 })).jobs)
+        await jobs.fail(claimId, "no", { final: true });
+      await using tab = await open();
+      await tab.show(base, ["#/queue?name=shared", "Largest tenants"]);
+      for (const name of ["Pause", "Resume"]) {
+        await tab.page.locator("tr", { hasText: "big" }).getByRole("button", { name }).click();
+        await tab.sees(`${name}: done for tenant big`);
+        const { paused, pausedTenants = [] } = await jobs.explain();
+        assert.deepEqual([paused, pausedTenants], [false, name === "Pause" ? ["big"] : []]);
+      }
+      await tab.link("big").click();
+      for (const [state, name, count] of [
+        ["failed", "Retry all", 1],
+        ["ready", "Cancel all", 3],
+      ] as const) {
+        await tab.page.getByLabel("States").getByRole("link", { name: state }).click();
+        await tab.button(name).click();
+        await tab.sees(`This affects all ${state} jobs of tenant big.`);
+        await tab.button(name).click();
+        await tab.sees(`Count: ${count}.`);
+      }
+      await tab.sees("No jobs here");
+      await tab.button("Delete queue").click();
+      await tab.page.getByRole("dialog").getByText("1 ready, 1 failed").waitFor();
+      await tab.button("Delete queue").click();
+      await tab.sees("Nothing is stored for this queue");
+    });
+
     test("[CONSOLE-6] a kind without a page of its own has forms, lists and buttons", async () => {
       await using tab = await open();
       await tab.show(base, ["#/latch?name=warm", "Nothing is stored for this latch"]);

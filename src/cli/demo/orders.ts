@@ -22,6 +22,11 @@ const keepResultMs = 600_000;
 const PlaceOrder = define.saga<Order>("place-order", { retry, keepMs: keepResultMs });
 const Emails = define.queue<Email>("emails", { retry, keepResultMs });
 const Documents = define.queue<{ readonly make: string }>("documents", { retry, keepResultMs });
+const Imports = define.queue<{ readonly seller: string; readonly product: number }>("imports", {
+  tenant: ({ seller }) => seller,
+  perTenant: { concurrency: 2 },
+  concurrency: 5,
+});
 
 const CUSTOMERS = ["ada", "grace", "edsger", "barbara", "leslie", "nancy", "tony"];
 const ITEMS = ["teapot", "kettle", "mug", "strainer"];
@@ -89,6 +94,15 @@ export async function workOnEmails(q: Quorate): Promise<void> {
     },
     { concurrency: 2 },
   );
+}
+
+/** Three sellers import their products, and one of them has far more than the others. */
+export async function workOnImports(q: Quorate): Promise<void> {
+  for (const [seller, length] of Object.entries({ acme: 400, globex: 60, initech: 30 }))
+    await q
+      .queue(Imports)
+      .addMany(Array.from({ length }, (_, product) => ({ payload: { seller, product } })));
+  q.queue(Imports).work(({ signal }) => sleep(15_000, undefined, { signal }), { concurrency: 8 });
 }
 
 function respond<T>(afterMs: number, value: T): Promise<T> {

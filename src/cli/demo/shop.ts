@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, define, type Quorate, type Build, type RunningEvent } from "../../sdk/index.ts";
-import { placeOrder, workOnEmails, workOnOrders } from "./orders.ts";
+import { placeOrder, workOnEmails, workOnImports, workOnOrders } from "./orders.ts";
 
 const DAY_MS = 86_400_000;
 
@@ -53,6 +53,7 @@ export async function openShop(url: string): Promise<AsyncDisposable> {
   mailer.topic(PageViews).work(recommend, { group: "recommendations" });
   workOnOrders(orders);
   await workOnEmails(mailer);
+  await workOnImports(warehouse);
   billing
     .schedule("sales-report", { cron: "*/10 * * * * *" })
     .work(({ signal }) => sleep(1_200, undefined, { signal }));

@@ -32,6 +32,7 @@ export function titleOf({ title, method }: Action): string {
 export function targetOf({ subject: { primitive, name }, given = {} }: Action): string {
   const item = given["id"] ?? given["key"];
   const object = `${primitive.kind} ${name}`;
+  if (typeof given["tenant"] === "string") return `tenant ${given["tenant"]} in ${object}`;
   return typeof item === "string" ? `${item} in ${object}` : object;
 }
 

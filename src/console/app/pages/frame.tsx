@@ -1,4 +1,4 @@
-/** What the pages of all objects share: the heading, the trouble, the methods and the guarantee. */
+/** What the pages of all objects share: heading, trouble, methods, policy and guarantee. */
 import type { ReactNode } from "react";
 import { ActionButton, MethodMenu } from "../actions/buttons.tsx";
 import { capitalize, label, plural, words } from "../format.ts";
@@ -9,9 +9,15 @@ import type { Subject } from "../session.ts";
 import { Card, Heading, Notice } from "../ui/layout.tsx";
 import { Loaded } from "../ui/loaded.tsx";
 import { Sentence } from "../ui/time.tsx";
-import { type Fields, Json } from "../ui/value.tsx";
+import { Facts, type Fields, Json } from "../ui/value.tsx";
 
-export function ObjectFrame<T extends AnyObject & { readonly paused?: boolean }>(props: {
+interface Framed extends AnyObject {
+  readonly paused?: boolean;
+  readonly policy?: object | undefined;
+  readonly override?: object | undefined;
+}
+
+export function ObjectFrame<T extends Framed>(props: {
   readonly subject: Subject;
   readonly live: Live<T | null>;
   readonly buttons?: ReactNode;
@@ -19,7 +25,7 @@ export function ObjectFrame<T extends AnyObject & { readonly paused?: boolean }>
 }) {
   const { subject, live, buttons, children } = props;
   const { kind, guarantee, failureModes } = subject.primitive;
-  const { summary = "", trouble, paused } = live.data ?? {};
+  const { summary = "", trouble, paused, policy, override } = live.data ?? {};
   return (
     <>
       <Heading
@@ -34,6 +40,7 @@ export function ObjectFrame<T extends AnyObject & { readonly paused?: boolean }>
             <ActionButton
               subject={subject}
               method={paused ? "resume" : "pause"}
+              given={{ tenant: undefined }}
               isPrimary={paused}
             />
           )}
@@ -47,6 +54,15 @@ export function ObjectFrame<T extends AnyObject & { readonly paused?: boolean }>
           </b>
         </Notice>
       )}
+      {override && (
+        <Notice tone="warn">
+          <div className="row">
+            <b>An override replaces the policy:</b>
+            <Facts facts={{ ...override }} />
+            <ActionButton subject={subject} method="clearOverride" />
+          </div>
+        </Notice>
+      )}
       <Loaded live={live}>
         {(object) =>
           object === null ? (
@@ -58,6 +74,13 @@ export function ObjectFrame<T extends AnyObject & { readonly paused?: boolean }>
           )
         }
       </Loaded>
+      {policy && (
+        <Card title="Policy" aside={<ActionButton subject={subject} method="override" />}>
+          <div className="padded">
+            {Object.keys(policy).length > 0 ? <Facts facts={{ ...policy }} /> : "The defaults."}
+          </div>
+        </Card>
+      )}
       <Card title="Guarantee">
         <div className="padded stack tight">
           <p>{capitalize(guarantee)}.</p>

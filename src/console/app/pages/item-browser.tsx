@@ -36,25 +36,26 @@ export function ItemBrowser<Item>(props: BrowserProps<Item>) {
   const { noun, states, filter } = props;
   const route = useRoute();
   const [first] = useState(props.first);
-  const { page, name, search = "" } = route;
+  const { page, name, search = "", tenant } = route;
+  const list = props.subject.primitive.methods.find((each) => each.name === "list");
   const state =
     ["all", ...states.map(([each]) => each)].find((each) => each === route.state) ?? first;
   const card = useRef<HTMLElement>(null);
   // A link higher up on the page has chosen these items.
   useEffect(() => {
     if (route.state !== undefined) card.current?.scrollIntoView({ block: "nearest" });
-  }, [route.state, route.error]);
+  }, [route.state, route.error, tenant]);
   return (
     <section ref={card} className="card" aria-label={label(plural(noun))}>
       <nav className="tabs" aria-label="States">
         {[["all"] as const, ...states].map(([each, count = 0]) => (
           <a
             key={each}
-            href={linkTo({ page, name, search, state: each })}
+            href={linkTo({ page, name, search, tenant, state: each })}
             aria-current={each === state || undefined}
           >
             {label(each)}
-            {count > 0 && (
+            {count > 0 && !tenant && (
               <span className={`badge ${toneOf(each) === "bad" ? "bad" : "idle"}`}>
                 {formatCount(count)}
               </span>
@@ -66,7 +67,7 @@ export function ItemBrowser<Item>(props: BrowserProps<Item>) {
         {...props}
         state={state}
         search={search}
-        view={JSON.stringify([state, search, filter?.text])}
+        view={JSON.stringify([state, search, tenant, filter?.text])}
       >
         <input
           type="search"
@@ -75,6 +76,15 @@ export function ItemBrowser<Item>(props: BrowserProps<Item>) {
           value={search}
           onChange={({ target }) => go({ ...route, search: target.value }, "replace")}
         />
+        {list?.input.properties?.["tenant"] && (
+          <input
+            type="search"
+            aria-label="Only this tenant"
+            placeholder="Only this tenant"
+            value={tenant ?? ""}
+            onChange={({ target }) => go({ ...route, tenant: target.value }, "replace")}
+          />
+        )}
         {filter && (
           <a
             className="badge bad"
@@ -169,6 +179,7 @@ function useItems<Item>(
   times: number,
 ) {
   const call = useMethods(subject);
+  const { tenant } = useRoute();
   const isFiltered = search !== "" || filter !== undefined;
   // If the method can search, it also sees the parts of long values that a list leaves out.
   const list = subject.primitive.methods.find(({ name }) => name === "list");
@@ -187,6 +198,7 @@ function useItems<Item>(
       const input = {
         state: state === "all" ? undefined : state,
         limit,
+        tenant,
         ...(onServer && { search }),
       };
       const readPage = async (after: string | undefined): Promise<Page<Item>> => {
@@ -195,7 +207,7 @@ function useItems<Item>(
       };
       const found = await scan(readPage, { wanted, pages: SEARCH.pages * times });
       // An exact id finds its item in any state, however long the list is.
-      const exact = search === "" ? null : await readItem<Item>(call, search, signal);
+      const exact = search === "" || tenant ? null : await readItem<Item>(call, search, signal);
       if (exact === null) return found;
       const others = found.items.filter((item) => idOf(item) !== idOf(exact));
       return { ...found, items: [exact, ...others] };

@@ -78,7 +78,14 @@ function Details({ subject, job }: { readonly subject: Subject; readonly job: Jo
     <a href={linkTo({ page: subject.primitive.kind, name, id })}>{`${id} in ${name}`}</a>
   );
   const facts = {
-    ...{ number, key, attempts, lostClaims: lostClaims || undefined },
+    ...{
+      number,
+      tenant: job.tenant,
+      priority: job.priority,
+      key,
+      attempts,
+      lostClaims: lostClaims || undefined,
+    },
     ...{ plannedAt, addedAt, dueAt: runAt, endedAt },
     waitsFor: waitsFor && link(subject.name, waitsFor),
     parent: parent && link(parent.queue, parent.number),

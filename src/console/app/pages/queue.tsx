@@ -14,6 +14,7 @@ import { ItemBrowser } from "./item-browser.tsx";
 import { type Job, nounOf } from "./job.tsx";
 import { Parties } from "./object.tsx";
 import { oldestMsOf, QueueCharts } from "./queue-charts.tsx";
+import { Tenants } from "./tenants.tsx";
 
 type Queue = Wire<QueueExplanation>;
 
@@ -27,14 +28,20 @@ export function QueuePage({ subject }: { readonly subject: Subject }) {
     error === undefined
       ? undefined
       : { text: error, keeps: (job: Job) => patternOf(job) === error };
-  const add = <ActionButton subject={subject} method={noun === "job" ? "add" : "publish"} />;
+  const buttons = (
+    <>
+      <ActionButton subject={subject} method={noun === "job" ? "add" : "publish"} />
+      <ActionButton subject={subject} method="delete" title={`Delete ${subject.primitive.kind}`} />
+    </>
+  );
   return (
-    <ObjectFrame subject={subject} live={live} buttons={add}>
+    <ObjectFrame subject={subject} live={live} buttons={buttons}>
       {(queue) => (
         <>
           <Stats stats={statsOf(queue)} />
           {queue.failed > 0 && <Failures subject={subject} count={queue.failed} />}
           <QueueCharts queue={queue} />
+          <Tenants subject={subject} of={queue} />
           <ItemBrowser<Job>
             subject={subject}
             noun={noun}
@@ -120,6 +127,7 @@ function BulkButtons(props: {
   readonly ids: readonly string[];
 }) {
   const { subject, queue, ids } = props;
+  const { tenant } = useRoute();
   const noun = nounOf(subject);
   const state = STATES.find((each) => each === props.state);
   const isDone = props.state === "done";
@@ -136,18 +144,21 @@ function BulkButtons(props: {
     );
   }
   if (state === undefined && !isDone) return null;
-  const affects = state ? countOf(queue[state], `${state} ${noun}`) : "all done jobs";
+  const all = `all ${props.state} jobs${tenant ? ` of tenant ${tenant}` : ""}`;
+  const affects = state && !tenant ? countOf(queue[state], `${state} ${noun}`) : all;
   // An outbox retries without limit, so its `retryAll` also ends the delays.
   const retries = state === "failed" || (noun === "message" && state === "delayed");
   const retried = noun === "job" ? affects : countOf(queue.failed + queue.delayed, noun);
   return (
     <>
-      {retries && <ActionButton subject={subject} method="retryAll" affects={retried} />}
+      {retries && (
+        <ActionButton subject={subject} method="retryAll" given={{ tenant }} affects={retried} />
+      )}
       <ActionButton
         subject={subject}
         method="cancelAll"
         title={`${cancel} all`}
-        given={{ state: props.state }}
+        given={{ state: props.state, tenant }}
         affects={affects}
       />
     </>

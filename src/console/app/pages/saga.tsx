@@ -3,7 +3,7 @@ import type { SagaExplanation } from "../../../mechanisms/agreement/saga/explana
 import { ActionButton } from "../actions/buttons.tsx";
 import { countOf, formatCount, formatMs, label, msBetween } from "../format.ts";
 import type { Wire } from "../messages.ts";
-import { linkTo } from "../route.ts";
+import { linkTo, useRoute } from "../route.ts";
 import { type Subject, useObject } from "../session.ts";
 import { Badge, Card, Stats } from "../ui/layout.tsx";
 import { type Column, Table } from "../ui/table.tsx";
@@ -11,6 +11,7 @@ import { Sentence, Time } from "../ui/time.tsx";
 import { ObjectFrame } from "./frame.tsx";
 import { ItemBrowser } from "./item-browser.tsx";
 import type { Run } from "./run.tsx";
+import { Tenants } from "./tenants.tsx";
 
 type Saga = Wire<SagaExplanation>;
 
@@ -40,6 +41,7 @@ export function SagaPage({ subject }: { readonly subject: Subject }) {
         return (
           <>
             <Stats stats={stats} />
+            <Tenants subject={subject} of={saga} />
             <ItemBrowser<Run>
               subject={subject}
               noun="run"
@@ -94,18 +96,22 @@ function BulkButtons(props: {
   readonly ids: readonly string[];
 }) {
   const { subject, saga, state, ids } = props;
+  const { tenant } = useRoute();
   const isStuck = state === "needs-attention";
   const hasEnded = state === "done" || state === "compensated";
   const finished = countOf(saga.done + saga.compensated, "finished run");
   if (ids.length === 0 && hasEnded)
-    return <ActionButton subject={subject} method="deleteAll" affects={finished} />;
+    return !tenant && <ActionButton subject={subject} method="deleteAll" affects={finished} />;
   if (ids.length === 0)
     return (
       isStuck && (
         <ActionButton
           subject={subject}
           method="retryAll"
-          affects={countOf(saga.needsAttention, "run")}
+          given={{ tenant }}
+          affects={
+            tenant ? `all such runs of tenant ${tenant}` : countOf(saga.needsAttention, "run")
+          }
         />
       )
     );

@@ -1,0 +1,51 @@
+/** The tenants of a queue or a saga: the largest, the paused, and the one that the list shows. */
+import type { QueueExplanation } from "../../../mechanisms/assignment/queue/explain.ts";
+import { ActionButton } from "../actions/buttons.tsx";
+import { formatCount, label } from "../format.ts";
+import { linkTo, useRoute } from "../route.ts";
+import type { Subject } from "../session.ts";
+import { Badge, Card } from "../ui/layout.tsx";
+import { type Column, Table } from "../ui/table.tsx";
+
+export function Tenants(props: {
+  readonly subject: Subject;
+  readonly of: Pick<QueueExplanation, "tenants" | "pausedTenants">;
+}) {
+  const [{ subject }, { tenants = [], pausedTenants = [] }] = [props, props.of];
+  const { page, name, tenant: chosen } = useRoute();
+  const counts = new Map(tenants.map((each) => [each.tenant, each]));
+  const rows = [...new Set([...counts.keys(), ...pausedTenants, ...(chosen ? [chosen] : [])])];
+  if (rows.length === 0) return null;
+  const columns: readonly Column<string>[] = [
+    {
+      label: "Tenant",
+      cell: (tenant) => (
+        <span>
+          <a href={linkTo({ page, name, tenant, state: "all" })}>{tenant}</a>{" "}
+          {pausedTenants.includes(tenant) && <Badge state="paused" />}
+        </span>
+      ),
+    },
+    ...(["waiting", "running"] as const).map((state) => ({
+      label: label(state),
+      cell: (tenant: string) => counts.has(tenant) && formatCount(counts.get(tenant)?.[state] ?? 0),
+    })),
+    {
+      label: "Actions",
+      isPlain: true,
+      fits: true,
+      cell: (tenant) => (
+        <ActionButton
+          subject={subject}
+          method={pausedTenants.includes(tenant) ? "resume" : "pause"}
+          given={{ tenant }}
+        />
+      ),
+    },
+  ];
+  return (
+    <Card title="Largest tenants">
+      <Table columns={columns} rows={rows} keyOf={String} />
+    </Card>
+  );
+}
