@@ -33,7 +33,7 @@ export interface Swept {
 }
 
 const TENANTS = keys.usage("");
-const COUNTERS: readonly string[] = [keys.lastNumber, keys.lastDeleted];
+const COUNTERS: readonly string[] = [keys.lastNumber, keys.lastDeleted, keys.waiting];
 
 /**
  * The first pass over the jobs cancels parents before their children. The second one ends the jobs
