@@ -9,6 +9,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { idle, sleep } from "../../../base/ports/clock.ts";
+import { id63 } from "../../../base/ports/entropy.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
@@ -25,9 +26,8 @@ const POLL_MS = 5_000;
 const GRACE_MS = 20_000;
 const INSTALLED_MAX = 1_000;
 
-/** The changed schedules that each connection has installed with `addTo`, by their prefix. */
-const INSTALLED = new WeakMap<Keyspace, Installed>();
-type Installed = Map<string, { readonly id: string; readonly stop: AbortController }>;
+/** The id of each connection, and the changed schedules that it has installed, by their prefix. */
+const INSTALLERS = new WeakMap<Keyspace, { by: string; installed: Map<string, AbortController> }>();
 
 export class Declaration {
   readonly plan: Plan;
@@ -47,14 +47,17 @@ export class Declaration {
   async store(replace = false, call?: CallOptions): Promise<ScheduleReply> {
     const [on, { layer }, isWorker] = [this.#on, this.#on, this.plan.target === undefined];
     await requireCron(on, this.plan.times);
-    const installed: Installed = INSTALLED.get(layer.keyspace) ?? new Map();
-    INSTALLED.set(layer.keyspace, installed);
+    const { by, installed } = INSTALLERS.get(layer.keyspace) ?? {
+      by: id63(layer.entropy).toString(36),
+      installed: new Map<string, AbortController>(),
+    };
+    INSTALLERS.set(layer.keyspace, { by, installed });
     const name = on.withNamespace(on.prefix);
     const how = replace ? "set" : layer.keyspace.spansRequests && "unheld";
-    const reply = await this.#send({ how, replaces: installed.get(name)?.id }, call);
+    const reply = await this.#send({ how, by }, call);
     this.#waitsFor = reply.later && reply.state && idOfPlan(reply.state.plan);
     if (reply.state?.definitions !== undefined) this.notice();
-    installed.get(name)?.stop.abort();
+    installed.get(name)?.abort();
     if (isWorker || how !== undefined || !(this.#needsKey || this.#waits)) return reply;
     if (installed.size >= INSTALLED_MAX) {
       if (reply.later === undefined)
@@ -64,7 +67,7 @@ export class Declaration {
       return reply;
     }
     const stop = new AbortController();
-    installed.set(name, { id: this.id, stop });
+    installed.set(name, stop);
     onAbort(stop.signal, () => installed.delete(name));
     onAbort(
       stop.signal,
@@ -99,9 +102,10 @@ export class Declaration {
     }
   }
 
-  /** The oldest definition has no other to keep out. */
+  /** The oldest definition has no other to keep out, and one that is set is alive anyway. */
   get #needsKey(): boolean {
-    return (this.#reply?.state?.definitions?.findIndex(({ id }) => id === this.id) ?? 0) > 0;
+    const { definitions = [] } = this.#reply?.state ?? {};
+    return definitions.findIndex(({ id, isSet }) => id === this.id && !isSet) > 0;
   }
 
   get #waits(): boolean {

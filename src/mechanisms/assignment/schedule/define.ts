@@ -27,8 +27,8 @@ export const defineFields = {
    * - `repeat`: the process has sent this definition before.
    */
   how: is.optional(is.oneOf("set", "unheld", "repeat")),
-  /** The definition that the same process has installed before. It may always replace that one. */
-  replaces: is.optional(is.text),
+  /** Names the connection. A change of what it has installed itself is no deployment, so it is explicit. */
+  by: is.optional(is.shortText),
   /** Lets the request replace the definition `from`, unless it arrives after `until`. */
   takeover: is.optional(is.shape({ from: is.text, until: is.number })),
 };
@@ -51,10 +51,12 @@ export function readHolders(tx: Tx, key: string, id: string, limit: number): rea
 /** Returns the state after the request. It is the same object if nothing changes. */
 export function define(
   tx: Tx,
-  { key, plan, how, replaces, takeover }: Define & { readonly key: string },
+  { key, plan, how, by, takeover }: Define & { readonly key: string },
   state: ScheduleState | undefined,
 ): { readonly after: ScheduleState | undefined; readonly later?: Later } {
-  if (state === undefined) return { after: how === "repeat" ? state : withPlan(tx, plan, state) };
+  const installer = plan.target && by;
+  if (state === undefined)
+    return { after: how === "repeat" ? state : { ...withPlan(tx, plan, state), installer } };
   const [id, inForce] = [idOfPlan(plan), idOfPlan(state.plan)];
   if (id === inForce && state.definitions === undefined) return { after: state };
   const definitions = new Definitions<NonNullable<ScheduleState["definitions"]>[number]>(
@@ -63,7 +65,8 @@ export function define(
     (each) => readHolders(tx, key, `${each.id}/`, 1).length > 0,
   );
   const rankOf = (of: string): number => definitions.all.findIndex((each) => each.id === of);
-  const isExplicit = how === "set" || (replaces === inForce && id !== inForce);
+  const isOwn = by !== undefined && by === state.installer;
+  const isExplicit = how === "set" || (isOwn && id !== inForce);
   if (isExplicit) definitions.set({ id });
   else if (id !== inForce && (how === "repeat" || rankOf(id) >= 0)) {
     const newest = definitions.newerThan(id).at(-1);
@@ -72,7 +75,7 @@ export function define(
     if (rankOf(id) <= rankOf(inForce) && !hasWaited) return { after: state, later: "gone" };
   }
   const own = definitions.arrive({ id });
-  if (how === "set" || how === "unheld") own.isSet = true;
+  if (isExplicit || how === "unheld") own.isSet = true;
   if (id === inForce)
     return {
       after: isSame(definitions.all, state.definitions)
@@ -83,7 +86,7 @@ export function define(
   if (replaced !== undefined && state.plan.times.delayMs !== undefined)
     replaced.since = state.since;
   const after = withPlan(tx, plan, state, isExplicit ? undefined : own.since);
-  return { after: { ...after, definitions: definitions.all } };
+  return { after: { ...after, installer, definitions: definitions.all } };
 }
 
 function withPlan(

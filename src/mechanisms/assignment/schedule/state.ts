@@ -97,6 +97,8 @@ export const scheduleState = record(
         DEFINITIONS_MAX,
       ),
     ),
+    /** The connection whose `addTo` has stored the plan. */
+    installer: is.optional(is.shortText),
     /** When `plan.times` was first stored or last changed. */
     since: is.count,
     /** The times from before a change, oldest first. They applied after `from`, and up to `to`. */

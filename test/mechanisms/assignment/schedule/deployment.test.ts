@@ -139,23 +139,25 @@ test("[SCH-28] a reminder moves back in the same process or with replace, and ne
   await expectAfter(60_000, a);
   for (const times of [at(4_000), a]) assert.ok((await move(times)).ok);
   await expectAfter(60_000, a);
+  assert.equal(await countKeys(world.q), 1);
 });
 
 test("[SCH-28] reminders cause no requests while they wait, and a process holds at most 1,000 keys", async (t) => {
   await using world = await virtual();
   const { q, clock } = world;
-  const store = (second: number) =>
+  const old = (await world.another("old")).q;
+  const store = (on: Quorate, second: number) =>
     clock.runUntil(
-      Promise.all(upTo(1_010).map((n) => q.schedule(`r${n}`, at(second)).addTo("jobs", null))),
+      Promise.all(upTo(1_010).map((n) => on.schedule(`r${n}`, at(second)).addTo("jobs", null))),
     );
-  await store(1_000);
+  await store(old, 1_000);
   assert.equal(await countKeys(q), 1_010);
-  await store(2_000);
+  await store(q, 2_000);
   await clock.advance(1_000);
   assert.equal(await countKeys(q), 2_010);
   const { mock } = t.mock.method(q.commitment.keyspace, "run");
-  await (await world.another("old")).q.schedule("r1009", at(1_000)).addTo("jobs", null);
-  await clock.advance(120_000);
+  await old.schedule("r1009", at(1_000)).addTo("jobs", null);
+  await clock.advance(40_000);
   assert.equal(mock.callCount(), 0);
   await assertInForce(q, at(2_000), "r1009");
 });
