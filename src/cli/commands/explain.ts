@@ -21,6 +21,7 @@ import {
   byUrgency,
   escapeText,
   type Located,
+  formatFacts,
   objectTable,
   ownTables,
   partyTable,
@@ -67,6 +68,8 @@ export async function printByName(
   const now = await backendTime(context, q);
   for (const explained of items) {
     terminal.line(summarize(explained));
+    for (const fact of Object.entries(explained))
+      if (/^(policy|override)$/.test(fact[0]) && fact[1]) terminal.line(formatFacts([fact]));
     const descriptor = EXPLAINABLE.find((each) => each.name === explained.kind);
     const tables = [partyTable(explained, now), ...ownTables(descriptor, explained)];
     for (const [at, { heading, rows }] of tables.filter((each) => each.rows.length > 0).entries())

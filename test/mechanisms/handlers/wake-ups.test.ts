@@ -165,10 +165,10 @@ test("[WRK-11] a turn does not share a transaction with the adds of its process"
 });
 
 for (const strict of [{ concurrency: 1 }, { rate: "1/min" }] as const)
-  test(`[WRK-11] a worker that ${Object.keys(strict).join()} holds back wakes a worker without that limit`, async () => {
+  test(`[POL-3] a new definition without ${Object.keys(strict).join()} lifts that limit for old workers too`, async () => {
     await using world = await virtual();
     const started: string[] = [];
-    for (const [name, options] of Object.entries({ old: strict, new: {} })) {
+    for (const [name, options] of Object.entries({ old: strict, new: { claimMs: 10_000 } })) {
       const handler = (): Promise<void> => world.clock.sleep(60_000 * started.push(name));
       queue(world.q, "j", options).work(handler, { concurrency: 5, drainMs: 0 });
       await world.clock.advance(SOON_MS);
@@ -177,7 +177,7 @@ for (const strict of [{ concurrency: 1 }, { rate: "1/min" }] as const)
     }
     await addJobs(world, 1);
     await world.clock.advance(SOON_MS);
-    assert.deepEqual(started, ["old", "new"]);
+    assert.deepEqual(started, ["old", "old"]);
   });
 
 test("[WRK-11] a worker that is stopping passes its wake-up on", async () => {

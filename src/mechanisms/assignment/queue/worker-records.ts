@@ -19,7 +19,10 @@ export const expireArgs: is.Schema<ExpireArgs> = is.struct({
  */
 export const ENDED_PAGE = 3;
 
-/** A worker may have expired in an outage. Its definition stays alive until it has had time to return. */
+/**
+ * A worker may have expired in an outage. So its definition stays alive until a worker of another one
+ * has reached the backend, and for this long afterwards.
+ */
 const RETURN_MS = 30_000;
 
 /** Notes the request of a worker whose definition has `policy`, and returns the id of that. */
@@ -31,17 +34,16 @@ export function arrive(jobs: Jobs, policy: DefinedPolicy | undefined): string | 
 }
 
 /** Counts a worker whose record had the definition `before`, and now has `after`. */
-export function countWorker(
-  jobs: Jobs,
-  before?: string,
-  after?: string,
-  aliveUntil?: number,
-): void {
-  if ((before ?? after) === undefined) return;
+export function countWorker(jobs: Jobs, before?: string, after?: string, mayReturn = false): void {
+  if ((before ?? after) === undefined || jobs.stored.policy === undefined) return;
   jobs.stored.change((definitions) => {
-    const [own, newest] = [definitions.find(before), definitions.newerThan().at(-1)];
+    const newest = definitions.newerThan().at(-1);
     definitions.count(before, after);
-    if (own !== undefined && aliveUntil !== undefined) own.aliveUntil = aliveUntil;
+    for (const each of definitions.all)
+      if (each.id === after) each.aliveUntil = undefined;
+      else if (each.id === before && mayReturn) each.aliveUntil = Number.MAX_SAFE_INTEGER;
+      else if (after !== undefined)
+        each.aliveUntil &&= Math.min(each.aliveUntil, jobs.tx.now + RETURN_MS);
     // In a rollback, the turn of an older worker brings its policy back.
     const next = definitions.newerThan().at(-1);
     if (after === undefined && next !== undefined && next !== newest) jobs.idle.wakeAnother();
@@ -79,7 +81,7 @@ export function dropWorker(
 ): void {
   jobs.delete(keys.worker(worker));
   jobs.idle.remove(worker);
-  countWorker(jobs, record?.definition, undefined, Math.ceil(jobs.tx.now + RETURN_MS));
+  countWorker(jobs, record?.definition, undefined, true);
 }
 
 /** Ends one page of the claims of a worker that has stopped reporting. */

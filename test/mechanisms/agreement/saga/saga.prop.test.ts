@@ -117,7 +117,9 @@ class Comparison {
       if (this.#held.length === 0) this.apply({ do: "tick", pick: 1_000 });
     }
     store.pass(2 * KEEP_MS);
-    const left = store.keys("").filter((key) => key !== `${PREFIX}n` && key !== `${PREFIX}V`);
+    const left = store
+      .keys("")
+      .filter((key) => !["n", "V", "P"].some((part) => key === PREFIX + part));
     assert.deepEqual(left, []);
   }
 

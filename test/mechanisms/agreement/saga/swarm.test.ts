@@ -1,5 +1,12 @@
 /** The saga's swarm test. This file is the client and the operator, and checks their replies. */
-import { QuorateError, type RunInfo, type SagaHandle } from "../../../../src/sdk/index.ts";
+import {
+  define,
+  QuorateError,
+  type RunInfo,
+  type SagaHandle,
+  steps as stepsOf,
+} from "../../../../src/sdk/index.ts";
+import { deploymentSwarm } from "../../swarm/deployments.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
 import { type Action, FEATURES, generate, type SagaProgram, type Start } from "./swarm-program.ts";
@@ -350,4 +357,14 @@ swarmTest("[SAG-28] a saga keeps its promises, whichever features a program uses
     for (const action of program.steps) await operator.act(action);
     await operator.drain();
   },
+});
+
+deploymentSwarm("a saga", (q, options) => {
+  const Deployed = define.saga("deployed", options);
+  const handle = q.saga(Deployed);
+  return {
+    handle,
+    add: () => handle.start(0),
+    work: (run, given) => handle.work(stepsOf(Deployed).step("only", { run }), given),
+  };
 });

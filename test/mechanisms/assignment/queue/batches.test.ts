@@ -78,9 +78,9 @@ for (const [of, queueRate, keyRate] of [
 ] as const)
   test(`[QUE-21] the jobs of a batch start within the rate of ${of}`, async () => {
     await using world = await virtual();
-    const [jobs, sizes] = [world.q.queue("j", { rate: queueRate }), [] as number[]];
-    const policy = keyRate && { key: "k", perKey: { concurrency: 99, rate: keyRate } };
-    for (let n = 0; n < 12; n++) await jobs.add(n, policy);
+    const ofKey = keyRate && { key: () => "k", perKey: { concurrency: 99, rate: keyRate } };
+    const [jobs, sizes] = [world.q.queue("j", { rate: queueRate, ...ofKey }), [] as number[]];
+    for (let n = 0; n < 12; n++) await jobs.add(n);
     jobs.workBatches((all) => void sizes.push(all.length), { size: 100, waitMs: 3_000 });
     await world.clock.advance(3_500);
     assert.deepEqual(sizes, [4, 4]);

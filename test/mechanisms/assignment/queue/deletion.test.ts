@@ -16,7 +16,7 @@ const payloadsOf = async (q: Quorate, name: string): Promise<unknown[]> =>
 
 /** Gives the queue `a` a job in each state, a parent in `above`, and children in `below`. */
 async function fill(q: Quorate): Promise<void> {
-  const jobs = q.queue("a", { maxWaiting: 20 });
+  const jobs = q.queue("a", { maxWaiting: 20, keepResultMs: HOUR_MS });
   for (const at of upTo(6))
     await jobs.add(at, {
       id: `${at}`,

@@ -1,5 +1,6 @@
 /** Runs random programs of the queue's features, and checks what its guides promise. */
-import { define } from "../../../../src/sdk/index.ts";
+import { define, type QueueHandle } from "../../../../src/sdk/index.ts";
+import { deploymentSwarm } from "../../swarm/deployments.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
 import { Ledger } from "./swarm/ledger.ts";
@@ -30,6 +31,28 @@ function rateOf(perSecond: number | undefined): `${number}/s` | undefined {
   return perSecond === undefined ? undefined : `${perSecond}/s`;
 }
 
+/** Returns a function that changes the limits while the workers keep their definition. */
+function limitChanger(
+  ledger: Ledger,
+  queue: Pick<QueueHandle, "explain" | "setPolicy" | "override" | "clearOverride">,
+) {
+  let [defined, override] = [ledger.options, {}];
+  return async ({
+    do: kind,
+    options,
+  }: Step & { do: "override" | "setPolicy" }): Promise<unknown> => {
+    const { concurrency, perSecond } = options;
+    const [limits, clears] = [{ concurrency, rate: rateOf(perSecond) }, !concurrency && !perSecond];
+    if (kind === "setPolicy") defined = { ...defined, concurrency, perSecond };
+    else override = clears ? {} : { ...override, ...options };
+    [ledger.options, ledger.changedAt] = [{ ...defined, ...override }, ledger.world.now()];
+    if (kind === "override") return await (clears ? queue.clearOverride() : queue.override(limits));
+    // The workers' definition must have appeared before.
+    await queue.setPolicy();
+    return await queue.setPolicy({ ...(await queue.explain()).policy, ...limits });
+  };
+}
+
 async function run(world: World, { options, steps }: QueueProgram): Promise<void> {
   const { perSecond, slots, keyPerSecond, ...shared } = options;
   const perKey = { concurrency: slots, rate: rateOf(keyPerSecond) };
@@ -38,12 +61,16 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
   const definition = define.queue("jobs", { ...shared, ...limits }) as Definition;
   const [queue, ledger] = [world.q.queue(definition), new Ledger(world, options)];
   const [operator, workers] = [new Operator(ledger, queue), new Workers(ledger, definition)];
+  const changeLimits = limitChanger(ledger, queue);
   const perform = async (step: Step, view: View): Promise<unknown> => {
     switch (step.do) {
       case "add":
         return await operator.add(step.options, view);
       case "echo":
         return await operator.add({ ...step.options, replace: true }, new Map());
+      case "override":
+      case "setPolicy":
+        return await changeLimits(step);
       case "work":
         return await workers.start(step.options);
       case "claim":
@@ -60,6 +87,11 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
       case "cancelAll":
         return await operator.cancelAll(step.state, view);
       case "deleteQueue":
+        // A deletion may or may not remove the changed limits.
+        if (ledger.changedAt > 0) {
+          await changeLimits({ do: "override", options: {} });
+          await changeLimits({ do: "setPolicy", options });
+        }
         return await operator.deleteQueue();
       case "delete":
         return await operator.delete(step.which, view);
@@ -123,4 +155,9 @@ swarmTest("[QUE-3] random programs keep the promises of the queue", {
   features: FEATURES,
   generate,
   run,
+});
+
+deploymentSwarm("a queue", (q, options) => {
+  const handle = q.queue("deployed", options);
+  return { handle, add: () => handle.add(0), work: (run, given) => handle.work(run, given) };
 });

@@ -1,5 +1,6 @@
 /** Runs random programs of publishers, relays, receivers and operators against an outbox. */
 import type { Message, OutboxHandle, Primitives } from "../../../../src/sdk/index.ts";
+import { deploymentSwarm } from "../../swarm/deployments.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { Process, World } from "../../swarm/world.ts";
 import {
@@ -241,4 +242,9 @@ swarmTest("[BOX-7] an outbox keeps its promises whichever features and faults me
     const retryMs = Math.max(program.retryMs, Math.floor(world.slackMs / 10));
     return new Run(world, { ...program, retryMs }).run();
   },
+});
+
+deploymentSwarm("an outbox", (q, options) => {
+  const handle = q.outbox("deployed", options);
+  return { handle, add: () => handle.publish(0), work: (run, given) => handle.relay(run, given) };
 });

@@ -55,7 +55,9 @@ export interface Entry {
 
 export class Ledger {
   readonly world: World;
-  readonly options: Options;
+  /** The options in force, and when their limits last changed. */
+  options: Options;
+  changedAt = -Infinity;
   readonly jobs: Entry[] = [];
   pausedAt = Infinity;
   /** Set once a worker was stopped, closed, killed or paused. */
@@ -213,8 +215,15 @@ export class Ledger {
     const { concurrency = Infinity, slots = 1, perSecond, keyPerSecond } = this.options;
     const held = this.#runs.filter(({ heldUntil }) => heldUntil > now + 1);
     const recent = this.#runs.filter(({ startedAt }) => startedAt > now - 999);
-    check("concurrency", held.length < concurrency, `beside ${held.length} jobs`);
-    check("rate", recent.length < (perSecond ?? Infinity), "above the rate");
+    // Limits apply to claims, and a batch that fills may have its jobs from before a change.
+    const limitedFrom = this.changedAt + this.fillMs + 1;
+    const counted = recent.filter(({ startedAt }) => startedAt > limitedFrom);
+    check(
+      "concurrency",
+      now <= limitedFrom || held.length < concurrency,
+      `beside ${held.length} jobs`,
+    );
+    check("rate", counted.length < (perSecond ?? Infinity), "above the rate");
     check("one-per-id", !id || held.every((run) => run.job.spec.id !== id), "beside its id");
     if (key === undefined) return;
     const ofKey = (runs: Run[]): number => runs.filter((run) => run.job.spec.key === key).length;

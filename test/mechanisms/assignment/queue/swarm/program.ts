@@ -9,7 +9,7 @@ export const FEATURES = [
   ...(["slow", "throw", "reject", "ignoreSignal", "batches", "batchWait", "claim"] as const),
   ...(["cancel", "retry", "cancelAll", "retryAll", "pause", "backlog", "delete"] as const),
   ...(["stop", "close", "kill", "pauseProcess", "hang", "crash"] as const),
-  ...(["echo", "burst", "addMany", "deleteQueue"] as const),
+  ...(["echo", "burst", "override", "setPolicy", "addMany", "deleteQueue"] as const),
 ];
 export type Feature = (typeof FEATURES)[number];
 
@@ -61,6 +61,8 @@ export type Step =
   | { do: "echo"; options: JobSpec }
   | ({ do: "burst" } & BurstSpec)
   | { do: "addMany"; jobs: readonly JobSpec[] }
+  /** An override without limits is cleared. */
+  | { do: "override" | "setPolicy"; options: Pick<Options, "concurrency" | "perSecond"> }
   | { do: "wait"; ms: number }
   | { do: "work"; options: WorkSpec }
   | { do: "stop" | "close" | "kill" | "pauseProcess"; which: number; ms: number }
@@ -121,12 +123,21 @@ export function generate(given: Draw<Feature>): QueueProgram {
     do: draw.pick(["complete", "fail", "release", "extend"] as const),
     which: which(),
   });
+  const limit = (kind: "override" | "setPolicy") => (): Step => ({
+    do: kind,
+    options: {
+      concurrency: draw.pick([undefined, 1, 3]),
+      perSecond: draw.pick([undefined, undefined, 3]),
+    },
+  });
   const steps = draw
     .steps<Step>([
       [undefined, 10, () => ({ do: "add", options: drawJob(draw) })],
       [undefined, 5, () => ({ do: "wait", ms: Math.min(draw.durationMs(), draw.durationMs()) })],
       [undefined, 2, () => ({ do: "work", options: drawWorker(draw) })],
       ...(["stop", "close", "kill", "pauseProcess"] as const).map(fault),
+      ["override", 1, limit("override")],
+      ["setPolicy", 1, limit("setPolicy")],
       ["claim", 3, claim],
       ["claim", 4, settle],
       ["cancel", 4, byName("cancel")],

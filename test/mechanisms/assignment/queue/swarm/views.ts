@@ -70,7 +70,10 @@ export function checkIdle(ledger: Ledger, workers: Workers, ms: number, views: V
   if (isLimited || ledger.pausedAt < Infinity || !workers.hasIdle(ms)) return;
   // Reference: "With a rate or `perKey.concurrency`, a batch starts at once, and the worker waits
   // after one that was not full."
-  const restMs = (ledger.options.keyPerSecond ?? ledger.options.slots) ? ledger.fillMs : 0;
+  const restMs =
+    (ledger.options.keyPerSecond ?? ledger.options.slots ?? ledger.changedAt > 0)
+      ? ledger.fillMs
+      : 0;
   if (ms < WAKE_MS + restMs + 4 * ledger.world.stallMs) return;
   // Two views cannot show that a job with attempts was ready all the time between them.
   const waits = ledger.jobs.find((job) =>
