@@ -180,11 +180,11 @@ export function onCall(open: OpenTab): void {
 
     test("[CONSOLE-16] actions on a tenant change no other, and a queue can be deleted", async () => {
       const jobs = q.queue("shared");
-      await jobs.addMany(
-        ["big", "big", "big", "small", "small"].map((tenant) => ({ payload: 1, tenant })),
-      );
+      const add = (...all: string[]) => jobs.addMany(all.map((tenant) => ({ payload: 1, tenant })));
+      await add("big", "small");
       for (const { claimId } of (await jobs.claim({ limit: 2 })).jobs)
         await jobs.fail(claimId, "no", { final: true });
+      await add("big", "big", "small");
       await using tab = await open();
       await tab.show(base, ["#/queue?name=shared", "Largest tenants"]);
       for (const name of ["Pause", "Resume"]) {

@@ -57,8 +57,10 @@ export function ObjectFrame<T extends Framed>(props: {
       {override && (
         <Notice tone="warn">
           <div className="row">
-            <b>An override replaces the policy:</b>
-            <Facts facts={{ ...override }} />
+            <b>Overridden:</b>{" "}
+            {Object.entries(override)
+              .map((limit) => limit.join(" "))
+              .join(", ")}
             <ActionButton subject={subject} method="clearOverride" />
           </div>
         </Notice>

@@ -22,7 +22,7 @@ const STATES = ["failed", "ready", "running", "delayed", "parked", "blocked"] as
 
 export function QueuePage({ subject }: { readonly subject: Subject }) {
   const live = useObject<Queue>(subject, 1_000);
-  const { error } = useRoute();
+  const { error, tenant } = useRoute();
   const noun = nounOf(subject);
   const filter =
     error === undefined
@@ -39,7 +39,7 @@ export function QueuePage({ subject }: { readonly subject: Subject }) {
       {(queue) => (
         <>
           <Stats stats={statsOf(queue)} />
-          {queue.failed > 0 && <Failures subject={subject} count={queue.failed} />}
+          {queue.failed > 0 && !tenant && <Failures subject={subject} count={queue.failed} />}
           <QueueCharts queue={queue} />
           <Tenants subject={subject} of={queue} />
           <ItemBrowser<Job>

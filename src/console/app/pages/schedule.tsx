@@ -19,7 +19,7 @@ export function SchedulePage({ subject }: { readonly subject: Subject }) {
   return (
     <ObjectFrame subject={subject} live={useObject<Schedule>(subject)} buttons={buttons}>
       {(schedule) => {
-        const { policy, queue, backfill, skipped, next, paused } = schedule;
+        const { queue, backfill, skipped, next, paused } = schedule;
         const addsTo = queue && <a href={linkTo({ page: "queue", name: queue })}>{queue}</a>;
         return (
           <div className="split">
@@ -42,9 +42,9 @@ export function SchedulePage({ subject }: { readonly subject: Subject }) {
                 </ol>
               </Card>
             </div>
-            <Card title="Plan">
+            <Card title="Details">
               <div className="padded">
-                <Facts facts={{ ...policy, addsTo, skipped, backfill }} />
+                <Facts facts={{ addsTo, skipped, backfill }} />
               </div>
             </Card>
           </div>
