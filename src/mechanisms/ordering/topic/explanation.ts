@@ -14,7 +14,7 @@ import {
   type TopicPolicy,
 } from "./definition.ts";
 import type { TopicState } from "./fetch.ts";
-import { EMPTY_HEAD, type Retention } from "./layout.ts";
+import { EMPTY_HEAD, type Retention, type Settings } from "./layout.ts";
 import { withDefinition } from "./policy.ts";
 
 export interface PartitionInfo {
@@ -43,7 +43,7 @@ export function explainLog(
   { settings, heads }: TopicState,
 ): LogExplanation {
   const stated = settings ?? withDefinition(undefined, topicRefOf(definition));
-  const { retention, isOpen, keyedAt } = stated;
+  const { retention } = stated;
   const partitions = Array.from({ length: stated.partitions }, (_, partition) => {
     const { first, next, bytes, lastMs } = heads.get(partition) ?? EMPTY_HEAD;
     return { partition, first, next, bytes, ...(next > 0 && { lastPublishedAt: dateOf(lastMs) }) };
@@ -60,13 +60,14 @@ export function explainLog(
     ...explanationOf("topic", on, summary),
     published,
     bytes,
-    policy: {
-      ...(!isOpen && { partitions: stated.partitions }),
-      retention: retentionOptionsOf(retention),
-      key: keyedAt !== undefined,
-    },
+    policy: policyOf(stated),
     partitions,
   };
+}
+
+export function policyOf({ partitions, isOpen, retention, keyedAt }: Settings): TopicPolicy {
+  const key = keyedAt !== undefined;
+  return { ...(!isOpen && { partitions }), retention: retentionOptionsOf(retention), key };
 }
 
 function describeRetention({ ageMs, sizeBytes, keepDeletedMs }: Retention): string {

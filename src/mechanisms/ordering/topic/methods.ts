@@ -33,6 +33,7 @@ const retention = z.union([
 
 const partitions = is.positive.max(PARTITIONS_MAX).describe("the number of partitions");
 const needsKey = z.boolean().describe("whether each event needs a key");
+const policy = is.object({ partitions: partitions.optional(), retention, key: needsKey });
 
 const routing = {
   key: is.key.optional().describe("events with the same key keep their order"),
@@ -64,7 +65,7 @@ export const topicApi: Api = {
       ...is.explanation,
       published: is.count.describe("how many events were ever published"),
       bytes: is.count,
-      policy: is.object({ partitions: partitions.optional(), retention, key: needsKey }),
+      policy,
       partitions: z.array(
         is.object({
           partition,
@@ -147,7 +148,7 @@ export const topicApi: Api = {
       creates: true,
       idempotent: true,
       input: { partitions, retention: retention.optional().describe("default: 7 days") },
-      result: is.ok(),
+      result: is.ok({ policy }),
       call: (at, options) => handle(at, options).create(at.options),
     }),
     setPolicy: write({
@@ -159,7 +160,7 @@ export const topicApi: Api = {
         needsKey: needsKey.optional(),
       },
       result: z.union([is.ok(), is.refused(["not-found"])]),
-      call: (at, policy) => handle(at).setPolicy(policy, at.options),
+      call: (at, change) => handle(at).setPolicy(change, at.options),
     }),
     ...groupMethods,
     delete: deletion("delete it with its events", handle, {

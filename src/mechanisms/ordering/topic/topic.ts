@@ -26,16 +26,16 @@ import {
   type TopicDefinition,
   topicDefinitionOf,
   type TopicOptions,
+  type TopicPolicy,
   type TopicPolicyChange,
   topicRefOf,
 } from "./definition.ts";
 import { type TopicEvent, typedEvents } from "./events.ts";
-import { explainLog, type LogExplanation } from "./explanation.ts";
+import { explainLog, type LogExplanation, policyOf } from "./explanation.ts";
 import { readState } from "./fetch.ts";
 import { producersPrefix, segmentKey, segmentsPrefix } from "./layout.ts";
-import { openTopic } from "./open.ts";
 import { type ListedEvent, listEvents, type ListEventsOptions } from "./pages.ts";
-import { cancelUpkeep, DEADLINES_PER_CANCEL, setPolicy } from "./procedures.ts";
+import { cancelUpkeep, create, DEADLINES_PER_CANCEL, setPolicy } from "./procedures.ts";
 import {
   Producer,
   type Publishing,
@@ -98,10 +98,10 @@ export interface TopicHandle<In = unknown, Out = In> extends ConsumerMethods<Out
   /** Lists the events that exist. One that the schema refuses has `mismatch`. */
   events(options?: ListEventsOptions): AsyncGenerator<ListedEvent<Out>, void>;
   /**
-   * Creates the topic from its definition, as the first `publish` would. It is safe to repeat. Throws
-   * INVALID if the topic has another number of partitions.
+   * Creates the topic from its definition, as the first `publish` would, and returns the policy in force.
+   * It is safe to repeat. Throws INVALID if the topic has another number of partitions.
    */
-  create(options?: CallOptions): Promise<{ readonly ok: true }>;
+  create(options?: CallOptions): Promise<{ readonly ok: true; readonly policy: TopicPolicy }>;
   /**
    * Changes the given parts of the stored policy. Only this call shortens a retention or turns on
    * `latestPerKey`, which deletes events. It works on a full store.
@@ -157,8 +157,8 @@ export function topic(
     ...consumerMethods(on, definition),
     events: (options) => typedEvents(definition, listEvents(on, options)),
     create: async (options) => {
-      await openTopic(on, topicRefOf(definition), undefined, options);
-      return { ok: true };
+      const settings = await on.run(create, topicRefOf(definition), options);
+      return { ok: true, policy: policyOf(settings) };
     },
     setPolicy: async (policy, options) => {
       requireKnownOptions(on.object, policy ?? null, { retention: true, needsKey: true });

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { prefixEnd } from "../../../../src/mechanisms/kit/name.ts";
-import { until as waitUntil } from "../../../support/until.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
 import type { ScheduledRun, ScheduleExplanation, Quorate } from "../../../../src/sdk/index.ts";
 import { until as eventually } from "../../../support/until.ts";
@@ -92,7 +91,7 @@ for (const variant of variants) {
       await store(b, fresh);
       const key = utf8(`${a.commitment.prefix}schedule/deployed/state/`);
       const holders = { kind: "range", key, end: prefixEnd(key) } as const;
-      await waitUntil(
+      await eventually(
         async () => (await a.commitment.keyspace.call(holders)).count === 1,
         () => "no holder",
       );
