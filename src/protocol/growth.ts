@@ -6,11 +6,14 @@ import { prefixOf } from "../mechanisms/kit/name.ts";
 /** What a key costs a store, besides its own bytes. */
 export const KEY_BYTES = 256;
 const KEYS_PER_ITEM = 4;
+/** The further keys of a job with a tenant. These and the job's own keys repeat the tenant. */
+const KEYS_PER_TENANT = 3;
 const SCHEDULE_KEY = /^(ns\/[^/]*\/)*schedule\//;
 
 /** The fields of an input or result that stand for further keys. */
 interface Items {
   readonly queue?: string;
+  readonly tenant?: string;
   readonly children?: readonly Items[];
   readonly jobs?: readonly Items[];
   readonly with?: readonly string[];
@@ -28,9 +31,16 @@ export function keyBytesOf(
   const { queue = name, children = [], jobs = [], with: locks = [], units, events } = input;
   const routes = events && (result?.events ?? events).map(({ partition, key }) => partition ?? key);
   const keys =
-    KEYS_PER_ITEM * (1 + new Set(routes).size) + 2 * (Array.isArray(units) ? units.length : 0);
+    (input.tenant ? KEYS_PER_TENANT : 0) +
+    KEYS_PER_ITEM * (1 + new Set(routes).size) +
+    2 * (Array.isArray(units) ? units.length : 0);
   const nameBytes = Math.max(prefixOf("", name).length, prefixOf("", queue).length);
-  let bytes = keys * (KEY_BYTES + prefix.length + nameBytes);
+  let bytes =
+    keys *
+    (KEY_BYTES +
+      prefix.length +
+      nameBytes +
+      (input.tenant ? prefixOf("", input.tenant).length : 0));
   for (const child of [...children, ...jobs]) bytes += keyBytesOf(prefix, queue, child);
   for (const lock of locks) bytes += keyBytesOf(prefix, lock);
   return bytes;

@@ -10,8 +10,8 @@ import { keys, partText, queueOf, WAITING_LETTERS } from "./layout.ts";
 
 /** On etcd, each key of a page is one of 128 conditions. */
 const PAGE = 32;
-/** The cursor that sorts after all state entries. */
-const COUNTED = "~";
+/** These cursors sort before and after all state entries. */
+const [BEGUN, COUNTED] = ["!", "~"];
 
 export class Backlog {
   readonly #jobs: Jobs;
@@ -26,6 +26,9 @@ export class Backlog {
     if (!WAITING_LETTERS.includes(part.charAt(0)) || !this.#jobs.policy.maxWaiting) return;
     const [count, cursor] = this.#read();
     if (part <= cursor) this.#store(count + by, cursor);
+    if (cursor !== "") return;
+    this.#store(0, BEGUN);
+    this.#jobs.scheduleReview();
   }
 
   /** Call this when the limit appears or goes. */

@@ -13,13 +13,18 @@ import {
   STEPS_MAX,
   type PlannedStep,
 } from "../../../../src/mechanisms/agreement/saga/layout.ts";
-import { type Held, KEEP_MS, type Outcome, PREFIX, SagaStore } from "./store.ts";
+import { type Held, KEEP_MS, type Outcome, PREFIX, SagaStore as PlainStore } from "./store.ts";
 
 const LOCKS = upTo(LOCKS_MAX).map((at) => String(at).padEnd(512, "l"));
 const LOCK: PlannedStep = { name: "lock", kind: "lock" };
 const DONE: Outcome = { is: "done" };
 const RETRIED: Outcome = { is: "failed", retry: [99], retryAfterMs: 60_000 };
 const REFUSED: Outcome = { is: "refused", error: "no such step" };
+
+/** Tenants add keys to each transaction. */
+class SagaStore extends PlainStore {
+  override hasTenants = true;
+}
 
 function stage(name: string, width = PARALLEL_MAX): PlannedStep[] {
   return upTo(width).map((at) => ({
@@ -148,7 +153,7 @@ test("[SAG-25] many finished runs are purged in pages", () => {
     store.request(String(at), { do: "cancel", reason: "" });
   }
   store.pass(2 * KEEP_MS);
-  assert.deepEqual(store.keys(""), [`${PREFIX}n`]);
+  assert.deepEqual(store.keys(""), [`${PREFIX}P`, `${PREFIX}n`, `${PREFIX}nw`]);
 });
 
 test("[SAG-25] the record of the largest run stays below 512 KiB, whatever its errors are", () => {

@@ -43,6 +43,8 @@ export class SagaStore extends ProcedureStore {
   /** The steps of all workers. */
   plan: readonly PlannedStep[];
   by = "worker";
+  /** If set, each run is a tenant of its own, and the saga has all limits. */
+  hasTenants = false;
   #workers = 0;
 
   constructor(plan: readonly PlannedStep[]) {
@@ -78,8 +80,19 @@ export class SagaStore extends ProcedureStore {
     return reply.is === "refused" ? reply.reason : reply.is;
   }
 
+  get #policy() {
+    const limits = { maxWaiting: 999, perTenant: { concurrency: 8, rate: "999/s" } } as const;
+    return { keepMs: KEEP_MS, ...(this.hasTenants && limits) };
+  }
+
   start(id: string, input?: unknown): string {
-    return this.request(id, { do: "start", input, nonce: "nonce", policy: { keepMs: KEEP_MS } });
+    return this.request(id, {
+      do: "start",
+      input,
+      nonce: "nonce",
+      tenant: this.hasTenants ? id : undefined,
+      policy: this.#policy,
+    });
   }
 
   /** Lets a new worker ask for one action. If there is none, that worker stays idle. */
@@ -120,7 +133,7 @@ export class SagaStore extends ProcedureStore {
     claimMs: number,
   ): Held | undefined {
     this.run(queueSteps, [
-      { do: "setPolicy", prefix: PREFIX, policy: { keepMs: KEEP_MS, claimMs } },
+      { do: "setPolicy", prefix: PREFIX, policy: { ...this.#policy, claimMs } },
     ]);
     const step = { worker, by: this.by, turn, reports, want, leaves: want === 0 };
     const all = this.run(sagaTurns, [{ do: "turn", ...step, prefix: PREFIX, plan: this.plan }]);

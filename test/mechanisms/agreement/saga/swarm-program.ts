@@ -15,6 +15,7 @@ export const FEATURES = [
   ...(["attempts", "timeoutMs", "claimMs", "keepMs", "concurrency"] as const),
   ...(["cancel", "retry", "retryAll", "skip", "compensate", "delete", "deleteAll"] as const),
   ...(["deploy", "stop", "kill", "pause", "tx", "tx with a taken id"] as const),
+  ...(["tenant", "tenantSlots", "tenantRate", "maxWaiting"] as const),
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
@@ -60,6 +61,12 @@ export interface SagaProgram {
     readonly claimMs?: number | undefined;
     readonly keepMs?: number | undefined;
     readonly concurrency?: number | undefined;
+    /** With tenants, the runs alternate between two. */
+    readonly hasTenants?: boolean | undefined;
+    readonly tenantSlots?: number | undefined;
+    readonly tenantPerSecond?: number | undefined;
+    readonly tenantWaiting?: number | undefined;
+    readonly maxWaiting?: number | undefined;
     readonly hasSchemas?: boolean | undefined;
   };
   /** Three releases. None removes a step or a compensation, so the last can finish every run. */
@@ -103,6 +110,11 @@ export function generate(draw: Draw<Feature>): SagaProgram {
     claimMs: draw.sometimes("claimMs", () => draw.durationMs(1_000)),
     keepMs: draw.has("keepMs") ? draw.durationMs(1_000) : undefined,
     concurrency: draw.has("concurrency") ? 1 + draw.below(3) : undefined,
+    hasTenants: draw.has("tenant") || undefined,
+    tenantSlots: draw.sometimes("tenantSlots", () => draw.pick([1, 1, 2])),
+    tenantPerSecond: draw.sometimes("tenantRate", () => draw.pick([3, 10])),
+    tenantWaiting: draw.sometimes("maxWaiting", () => 1),
+    maxWaiting: draw.sometimes("maxWaiting", () => draw.pick([1, 2])),
     hasSchemas: draw.has("schemas") || undefined,
   };
   return { options, plans, steps: [{ do: "work", version: 0 }, ...steps] };

@@ -75,7 +75,12 @@ export class Workers {
   }
 
   definition(version: number): SagaDefinition {
-    const { attempts, hasSchemas, concurrency: _, ...times } = this.program.options;
+    const { attempts, hasSchemas, timeoutMs, claimMs, keepMs, maxWaiting } = this.program.options;
+    const { hasTenants, tenantSlots, tenantPerSecond, tenantWaiting } = this.program.options;
+    const rate = tenantPerSecond === undefined ? undefined : (`${tenantPerSecond}/s` as const);
+    const perTenant = { concurrency: tenantSlots, rate, maxWaiting: tenantWaiting };
+    const tenants = hasTenants && { tenant: (input: unknown) => this.tenantOf(input), perTenant };
+    const shared = { timeoutMs, claimMs, keepMs, maxWaiting, ...(tenants as object) };
     const schemas = (has: (kind: Plan[number]["kind"]) => boolean) =>
       Object.fromEntries(
         this.#plan(version).flatMap(({ name, kind }) => (has(kind) ? [[name, z.string()]] : [])),
@@ -85,7 +90,7 @@ export class Workers {
       signals: schemas((kind) => kind === "signal"),
     };
     const retry = { attempts, minMs: 100, maxMs: 1_000 };
-    return define.saga("s", { retry, ...times, ...(typed as object) });
+    return define.saga("s", { retry, ...shared, ...(typed as object) });
   }
 
   async start(version: number): Promise<void> {
@@ -110,6 +115,28 @@ export class Workers {
     worker.disturbedAt = Math.min(worker.disturbedAt, this.#world.now());
     if (how === "pause") process.pause(ms);
     else if (how === "stop" || !process.kill()) stop.abort();
+  }
+
+  tenantOf(input: unknown): string | undefined {
+    return this.program.options.hasTenants ? `t${Number(input) % 2}` : undefined;
+  }
+
+  /** "The caps and the counts of `explain` apply to steps and compensations." */
+  #checkCaps({ context, worker, beganAt }: Call): void {
+    const { tenantSlots = Infinity, tenantPerSecond = Infinity } = this.program.options;
+    const tenant = this.tenantOf(context.input);
+    // Caps apply to claims. Only a healthy worker in virtual time begins a step at its claim.
+    if (tenant === undefined || !this.#world.isExact || worker.disturbedAt < Infinity) return;
+    const calls = this.runs
+      .flatMap((run) => (this.tenantOf(run.number) === tenant ? run.calls : []))
+      .filter((call) => call.worker.disturbedAt === Infinity);
+    const running = calls.filter((call) => !call.endedAt && !call.context.signal.aborted).length;
+    const recent = calls.filter((call) => call.beganAt > beganAt - 999).length;
+    this.#world.check(
+      "tenant-caps",
+      running < tenantSlots && recent < tenantPerSecond,
+      () => `${running} run, ${recent} began`,
+    );
   }
 
   pivotOf(version: number): string | undefined {
@@ -158,6 +185,7 @@ export class Workers {
     const name = context.action === "compensate" ? `undo ${context.step}` : context.step;
     const call: Call = { context, worker, beganAt: world.now() };
     const behaviour = this.isHealed ? undefined : run.start.options[name];
+    this.#checkCaps(call);
     run.calls.push(call);
     world.note(`${worker.process.name} begins ${name} of run ${run.number}`, behaviour ?? "");
     const text = `${name} ${run.number}.${run.calls.length}`;

@@ -7,6 +7,8 @@ import {
   steps as stepsOf,
 } from "../../../../src/sdk/index.ts";
 import { deploymentSwarm } from "../../swarm/deployments.ts";
+import { readQueue } from "../../assignment/queue/invariants.ts";
+import { checkTenants } from "../../assignment/queue/tenant-invariants.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
 import { type Action, FEATURES, generate, type SagaProgram, type Start } from "./swarm-program.ts";
@@ -99,11 +101,15 @@ class Operator {
     const [world, saga] = [this.#world, this.#saga];
     if (action.do === "start") return await this.#start(action);
     if (action.do === "retryAll") {
-      const stuck = (await this.#list()).filter(({ state }) => state === "needs-attention");
-      for (const run of this.#runs.values()) run.decisions.push("retry");
-      const count = await saga.retryAll();
+      const tenant = this.#runs.size > 1 ? this.#workers.tenantOf(this.#runs.size) : undefined;
+      const runs = [...this.#runs.values()].filter(
+        ({ number }) => !tenant || this.#workers.tenantOf(number) === tenant,
+      );
+      const stuck = (await this.#list(tenant)).filter(({ state }) => state === "needs-attention");
+      for (const run of runs) run.decisions.push("retry");
+      const count = await saga.retryAll({ tenant });
       // "It is not atomic", and further runs may have failed since the list was read.
-      const isPossible = count >= stuck.length && count <= this.#runs.size;
+      const isPossible = count >= stuck.length && count <= runs.length;
       return world.check("replies-are-true", isPossible, () => `retried ${count}`);
     }
     if (action.do === "deleteAll") return await this.#deleteAll();
@@ -210,15 +216,19 @@ class Operator {
     const run: Run = { number: runs.length, start, ...records, ...sets };
     runs.push(run);
     const usesTx = start.tx === "any id" || (start.tx === "free id" && before === undefined);
+    const fits = world.isExact && ((usesTx && !!world.transaction) || (await this.#fits(run)));
     const starting =
       usesTx && world.transaction
         ? world.transaction((tx) => this.#typed.start(run.number, { id, tx }))
         : this.#typed.start(run.number, { id });
     const reply = await starting.catch((error: unknown) => {
+      if (QuorateError.is(error, "OVERLOADED"))
+        return void world.check("max-waiting", !fits, () => String(error));
       if (!QuorateError.is(error, "INVALID")) throw error;
       world.check("free-ids-start-runs", !isFree, () => String(error));
     });
     if (reply === undefined) return;
+    world.check("max-waiting", fits || !world.isExact, () => `run ${run.number} was accepted`);
     const isStarted = (await this.#saga.get(id))?.input === run.number;
     // "If the id has another input by then, the call is set aside, explain reports it".
     const isTold =
@@ -229,6 +239,16 @@ class Operator {
     world.check("runs-are-kept", freeAt <= world.now() + 1, () => `run ${id} was replaced`);
     this.#runs.set(id, run);
     void this.#follow(id, run).catch(() => {});
+  }
+
+  /** "While this many steps wait for a worker or a retry, `start` without `tx` throws OVERLOADED". */
+  async #fits({ number }: Run): Promise<boolean> {
+    const { maxWaiting = Infinity, tenantWaiting = Infinity } = this.#workers.program.options;
+    const waiting = (await this.#list()).flatMap(({ why, tenant }) =>
+      (why.match(/waits for (a|another) worker|will be retried/g) ?? []).map(() => tenant),
+    );
+    const own = waiting.filter((tenant) => tenant && tenant === this.#workers.tenantOf(number));
+    return waiting.length < maxWaiting && own.length < tenantWaiting;
   }
 
   /** A run with a short `keepMs` can end and disappear between two steps of the program. */
@@ -251,9 +271,9 @@ class Operator {
     checkRun({ world, workers, run, info, calls: known ?? run.calls });
   }
 
-  async #list(): Promise<readonly RunInfo[]> {
+  async #list(tenant?: string): Promise<readonly RunInfo[]> {
     const all: RunInfo[] = [];
-    for await (const info of this.#saga.list()) all.push(info);
+    for await (const info of this.#saga.list({ tenant })) all.push(info);
     return all;
   }
 
@@ -291,8 +311,16 @@ class Operator {
           : end.reason === "not-found" && this.#expires(info));
       world.check("result-agrees", isRight, () => `run ${id} is ${state}: ${JSON.stringify(end)}`);
     }
+    const [stored, ofTenant] = [await readQueue(world.q, "s", "saga"), await this.#list("t1")];
+    checkTenants(
+      new Map(stored.map(({ key, value }) => [key.slice("saga/s/".length), value])),
+      true,
+    );
     // The test cannot read two views at one moment, so it compares them only if nothing has changed.
     if (statesOf(infos) !== statesOf(await this.#list())) return;
+    const own = infos.filter(({ input }) => this.#workers.tenantOf(input) === "t1");
+    const idsOf = (all: readonly RunInfo[]): string => all.map(({ id }) => id).join();
+    world.check("views-agree", idsOf(own) === idsOf(ofTenant), () => "the runs of a tenant");
     checkLocks(
       world,
       infos.map((info) => ({ info, run: runs[info.input as number] as Run })),

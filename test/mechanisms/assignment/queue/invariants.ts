@@ -6,7 +6,7 @@ import {
   triesOf,
   workerOf,
 } from "../../../../src/mechanisms/assignment/queue/layout.ts";
-import type { Quorate } from "../../../../src/sdk/quorate.ts";
+import type { OnCommitment } from "../../../../src/contract/layer.ts";
 import { checkTenants } from "./tenant-invariants.ts";
 
 interface Entry {
@@ -96,7 +96,11 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string, isRevi
 }
 
 /** Reads the keys of the queue or saga `name` at one revision. */
-export async function readQueue(q: Quorate, name: string, kind = "q"): Promise<readonly Entry[]> {
+export async function readQueue(
+  q: OnCommitment,
+  name: string,
+  kind = "q",
+): Promise<readonly Entry[]> {
   const { keyspace, prefix } = q.commitment;
   const [key, end] = [utf8(`${prefix}${kind}/${name}/`), utf8(`${prefix}${kind}/${name}0`)];
   const { kvs } = await keyspace.call({ kind: "range", key, end });
@@ -104,6 +108,6 @@ export async function readQueue(q: Quorate, name: string, kind = "q"): Promise<r
 }
 
 /** Reads the keys of the queue `name` and checks its invariants. See `checkTenants` for `isReviewed`. */
-export async function checkQueue(q: Quorate, name: string, isReviewed = true): Promise<void> {
+export async function checkQueue(q: OnCommitment, name: string, isReviewed = true): Promise<void> {
   checkInvariants(await readQueue(q, name), utf8(`q/${name}/`), isReviewed);
 }

@@ -5,7 +5,14 @@ import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
 import { Ledger } from "./swarm/ledger.ts";
 import { Operator, type View } from "./swarm/operator.ts";
-import { FEATURES, generate, type QueueProgram, type Step } from "./swarm/program.ts";
+import {
+  type Caps,
+  FEATURES,
+  TENANTS,
+  generate,
+  type QueueProgram,
+  type Step,
+} from "./swarm/program.ts";
 import {
   checkBurst,
   checkEnds,
@@ -21,10 +28,16 @@ import { type Definition, Workers } from "./swarm/workers.ts";
 
 const DRAIN_MS = 36_000_000;
 /** A view is costly. It also waits for staged jobs, and so would hide a call that does not. */
-function needsView(step: Step, isExact: boolean): boolean {
+function needsView(step: Step, { isExact, options: { caps } }: Ledger): boolean {
+  if (/^(add|echo)$/.test(step.do) && (caps?.maxWaiting ?? caps?.tenantWaiting)) return isExact;
   if (step.do === "wait") return step.ms >= WAKE_MS;
   if (step.do === "add") return isExact && step.options.id !== undefined;
   return ["cancel", "retry", "cancelAll", "retryAll", "delete"].includes(step.do);
+}
+
+function optionsOf({ slots, perSecond, tenantWaiting, maxWaiting }: Caps = {}) {
+  const perTenant = { concurrency: slots, rate: rateOf(perSecond), maxWaiting: tenantWaiting };
+  return { perTenant, maxWaiting };
 }
 
 function rateOf(perSecond: number | undefined): `${number}/s` | undefined {
@@ -43,21 +56,31 @@ function limitChanger(
   }: Step & { do: "override" | "setPolicy" }): Promise<unknown> => {
     const { concurrency, perSecond } = options;
     const [limits, clears] = [{ concurrency, rate: rateOf(perSecond) }, !concurrency && !perSecond];
-    if (kind === "setPolicy") defined = { ...defined, concurrency, perSecond };
+    if (kind === "setPolicy") defined = { ...defined, concurrency, perSecond, caps: options.caps };
     else override = clears ? {} : { ...override, ...options };
     [ledger.options, ledger.changedAt] = [{ ...defined, ...override }, ledger.world.now()];
     if (kind === "override") return await (clears ? queue.clearOverride() : queue.override(limits));
     // The workers' definition must have appeared before.
     await queue.setPolicy();
-    return await queue.setPolicy({ ...(await queue.explain()).policy, ...limits });
+    return await queue.setPolicy({
+      ...(await queue.explain()).policy,
+      ...limits,
+      ...optionsOf(options.caps),
+    });
   };
 }
 
 async function run(world: World, { options, steps }: QueueProgram): Promise<void> {
-  const { perSecond, slots, keyPerSecond, ...shared } = options;
+  const { perSecond, slots, keyPerSecond, caps, ...shared } = options;
   const perKey = { concurrency: slots, rate: rateOf(keyPerSecond) };
-  // Each job gets its key from the options of `add`, or has none.
-  const limits = { rate: rateOf(perSecond), perKey, key: () => undefined as never };
+  // Each job gets its key and tenant from the options of `add`, or has none.
+  const limits = {
+    rate: rateOf(perSecond),
+    perKey,
+    key: () => undefined as never,
+    tenant: () => undefined as never,
+    ...optionsOf(caps),
+  };
   const definition = define.queue("jobs", { ...shared, ...limits }) as Definition;
   const [queue, ledger] = [world.q.queue(definition), new Ledger(world, options)];
   const [operator, workers] = [new Operator(ledger, queue), new Workers(ledger, definition)];
@@ -67,7 +90,10 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
       case "add":
         return await operator.add(step.options, view);
       case "echo":
-        return await operator.add({ ...step.options, replace: true }, new Map());
+        return await operator.add(
+          { ...step.options, replace: true },
+          needsView(step, ledger) ? view : new Map(),
+        );
       case "override":
       case "setPolicy":
         return await changeLimits(step);
@@ -85,7 +111,7 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
       case "retry":
         return await operator.retry(step.which, step.options.byId);
       case "cancelAll":
-        return await operator.cancelAll(step.state, view);
+        return await operator.cancelAll(step.state, view, step.tenant);
       case "deleteQueue":
         // A deletion may or may not remove the changed limits.
         if (ledger.changedAt > 0) {
@@ -96,13 +122,15 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
       case "delete":
         return await operator.delete(step.which, view);
       case "retryAll":
-        return await operator.retryAll(view);
+        return await operator.retryAll(view, step.tenant);
       case "pause":
-        await queue.pause();
+        await queue.pause({ tenant: step.tenant });
+        if (step.tenant) return ledger.pausedTenants.set(step.tenant, world.now());
         return (ledger.pausedAt = Math.min(ledger.pausedAt, world.now()));
       case "resume":
-        ledger.pausedAt = Infinity;
-        return await queue.resume();
+        if (step.tenant) ledger.pausedTenants.delete(step.tenant);
+        else ledger.pausedAt = Infinity;
+        return await queue.resume({ tenant: step.tenant });
       case "stop":
       case "close":
       case "kill":
@@ -122,7 +150,7 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
   };
   let view: View = new Map();
   for (const step of steps) {
-    if (needsView(step, ledger.isExact)) view = await look();
+    if (needsView(step, ledger)) view = await look();
     world.note(step.do, step);
     if (step.do === "wait") await world.advance(step.ms);
     else if (step.do === "backlog") await checkShares(world, step.options);
@@ -134,7 +162,8 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
   }
   world.note("the queue drains");
   workers.isHealthy = true;
-  await world.wait("resume", perform({ do: "resume" }, view));
+  for (const tenant of [undefined, ...TENANTS])
+    await world.wait("resume", perform({ do: "resume", tenant }, view));
   await checkHangs(ledger, workers, queue);
   workers.endHangs();
   await world.wait("work", workers.start({ concurrency: 8 }));

@@ -135,6 +135,19 @@ test("[QUE-122] a maxWaiting that appears, or returns, counts the backlog", asyn
   }
 });
 
+test("[QUE-123] jobs that could not be refused count for the first plain add", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("j", { maxWaiting: 50 });
+  await world.transaction((tx) =>
+    jobs.addMany(
+      upTo(50).map((payload) => ({ payload })),
+      { tx },
+    ),
+  );
+  await world.clock.advance(1_000);
+  await assert.rejects(jobs.add(0), FULL);
+});
+
 test("[QUE-124] a batch that fills gives back only the jobs of a paused tenant", async () => {
   await using world = await virtual();
   const jobs = world.q.queue<string>("j", { tenant });

@@ -60,6 +60,8 @@ export class Ledger {
   changedAt = -Infinity;
   readonly jobs: Entry[] = [];
   pausedAt = Infinity;
+  /** When each paused tenant was paused. */
+  readonly pausedTenants = new Map<string | undefined, number>();
   /** Set once a worker was stopped, closed, killed or paused. */
   hadFault = false;
   /** When the latest fault ends. */
@@ -168,6 +170,7 @@ export class Ledger {
       "with a claim after its end",
     );
     check("paused", !isAfter(this.pausedAt), "in a paused queue");
+    check("paused", !isAfter(this.pausedTenants.get(job.spec.tenant)), "for a paused tenant");
     const lost = given.maxAttempts - (this.options.retry?.attempts ?? 5);
     const isItsOwn = given.tenant === job.spec.tenant && given.key === job.spec.key;
     const isItsTime =
@@ -224,6 +227,11 @@ export class Ledger {
       `beside ${held.length} jobs`,
     );
     check("rate", counted.length < (perSecond ?? Infinity), "above the rate");
+    const caps = job.spec.tenant !== undefined && now > limitedFrom ? this.options.caps : undefined;
+    const ofTenant = (runs: Run[]): number =>
+      runs.filter((run) => run.job.spec.tenant === job.spec.tenant).length;
+    check("concurrency", ofTenant(held) < (caps?.slots ?? Infinity), "above its tenant's cap");
+    check("rate", ofTenant(counted) < (caps?.perSecond ?? Infinity), "above its tenant's rate");
     check("one-per-id", !id || held.every((run) => run.job.spec.id !== id), "beside its id");
     if (key === undefined) return;
     const ofKey = (runs: Run[]): number => runs.filter((run) => run.job.spec.key === key).length;

@@ -12,6 +12,7 @@ import type {
 import { take } from "../../../../support/shorthands.ts";
 import type { Entry, Ledger, Payload } from "./ledger.ts";
 import type { JobSpec } from "./program.ts";
+import { fits } from "./tenants.ts";
 
 export type View = ReadonlyMap<Entry, JobInfo<Payload>>;
 
@@ -60,8 +61,20 @@ export class Operator {
         if (job.isRolledBack) throw ROLLBACK;
         return staged;
       }) ?? add({});
+    const hasRoom = transaction !== undefined || fits(ledger, job, view, replace ? earlier : []);
+    // On a real backend, no view precedes this call.
+    const checkRoom = (isAdded: boolean): void =>
+      world.check(
+        "max-waiting",
+        isAdded === hasRoom || !(ledger.isExact || transaction),
+        () => `job ${job.n}`,
+      );
     const added = await adding.catch((error: unknown) => {
       if (error === ROLLBACK) return;
+      if (QuorateError.is(error, "OVERLOADED") && error.outcome === "definite") {
+        for (const each of ledger.treeOf(job)) each.isRolledBack = true;
+        return void checkRoom(false);
+      }
       // Guide: "A job has at most 3.5 MiB, 1.5 MiB with `tx`".
       const bytesMax = transaction ? 1_500_000 : 3_600_000;
       if (!(QuorateError.is(error, "TOO_LARGE") && payload.pad.length > bytesMax)) throw error;
@@ -77,6 +90,7 @@ export class Operator {
       : replace || !earlier.some((old) => ledger.isOpen(old));
     world.check("duplicate-is-true", isTrue, () => `job ${job.n}: ${JSON.stringify(added)}`);
     if (added.duplicate) return;
+    checkRoom(true);
     for (const each of ledger.treeOf(job)) each.acceptedAt = world.now();
     // Reference: "If that job is already running, it is not retried". Guide: "While a batch fills,
     // its jobs count as running, also for `replace`."
@@ -86,13 +100,13 @@ export class Operator {
     if (spec.isObserved && ledger.isExact) this.#observe(job, added.id);
   }
 
-  /** `add_job` relies on the stored policy, which needs a key. */
+  /** `add_job` relies on the stored policy, which needs a key and a tenant. */
   #sqlFor(spec: JobSpec, payload: Payload, replace: boolean | undefined) {
     const [{ world, jobs }, { id, priority, delayMs = 0 }] = [this.#ledger, spec];
     const { key, tenant, weight } = this.#ledger.policyOf(spec);
-    const fits = key !== undefined && spec.padBytes === undefined;
+    const isValid = key !== undefined && tenant !== undefined && spec.padBytes === undefined;
     const [{ addJob }, isStored] = [world, jobs.some((job) => job.acceptedAt && !job.isDeleted)];
-    if (!spec.sql || addJob === undefined || !fits || !isStored) return undefined;
+    if (!spec.sql || addJob === undefined || !isValid || !isStored) return undefined;
     const args = {
       queue: "jobs",
       payload,
@@ -233,6 +247,7 @@ export class Operator {
     };
     nameAll();
     ledger.pausedAt = Infinity;
+    ledger.pausedTenants.clear();
     await this.#queue.delete();
     // A handler may have begun, or added a job, before the call reached the backend.
     nameAll();
@@ -243,24 +258,33 @@ export class Operator {
     ledger.world.check("delete-is-true", left === undefined, () => `job ${left?.n} is left`);
   }
 
-  async #deleteDone(view: View): Promise<void> {
-    const count = await this.#queue.cancelAll("done");
+  #jobsOf(tenant: string | undefined): Entry[] {
+    return this.#ledger.jobs.filter(({ spec }) => spec.tenant === (tenant ?? spec.tenant));
+  }
+
+  async #deleteDone(view: View, tenant?: string): Promise<void> {
+    const count = await this.#queue.cancelAll("done", { tenant });
     const done = [...view.values()].filter(({ state }) => state === "done");
-    const left = await take(this.#queue.list({ state: "done" }));
+    const left = await take(this.#queue.list({ state: "done", tenant }));
     const isTrue =
       count <= this.#ledger.jobs.length &&
       !left.some(({ number }) => done.some((each) => each.number === number));
     this.#ledger.world.check("delete-is-true", isTrue, () => `${count} were done`);
   }
 
-  async cancelAll(state: JobState, view: View): Promise<void> {
-    if (state === "done") return await this.#deleteDone(view);
+  async cancelAll(state: JobState, view: View, tenant?: string): Promise<void> {
+    if (state === "done") return await this.#deleteDone(view, tenant);
     const ledger = this.#ledger;
     // On a real backend, any job may have entered the state since the view.
-    const named = ledger.jobs.filter((job) => view.get(job)?.state === state || !ledger.isExact);
+    const named = this.#jobsOf(tenant).filter(
+      (job) => view.get(job)?.state === state || !ledger.isExact,
+    );
     for (const job of named) this.#name(job, "cancelled");
-    const count = await this.#queue.cancelAll(state);
+    const count = await this.#queue.cancelAll(state, { tenant });
     ledger.world.check("count-is-true", count <= named.length, () => `${count} were ${state}`);
+    // A child may be cancelled with its parent, and a job that is not ready may move meanwhile.
+    const mustFind = ledger.isExact && state === "ready" && named.some(({ parent }) => !parent);
+    ledger.world.check("count-is-true", count > 0 || !mustFind, () => "no ready job was found");
     // Reference: it "Works page by page, so it is not atomic".
     if (ledger.isExact && count === named.length) for (const job of named) this.#stop(job);
   }
@@ -272,14 +296,14 @@ export class Operator {
     this.#ledger.world.note(`retry ${name}`, await this.#queue.retry(name));
   }
 
-  async retryAll(view: View): Promise<void> {
+  async retryAll(view: View, tenant?: string): Promise<void> {
     const ledger = this.#ledger;
     // On a real backend, any job may have failed since the view.
-    const failed = ledger.jobs.filter(
+    const failed = this.#jobsOf(tenant).filter(
       (job) => view.get(job)?.state === "failed" || !ledger.isExact,
     );
     for (const job of failed) job.wasRetried = true;
-    const count = await this.#queue.retryAll();
+    const count = await this.#queue.retryAll({ tenant });
     ledger.world.check("count-is-true", count <= failed.length, () => `${count} were retried`);
   }
 }

@@ -10,6 +10,7 @@ export const FEATURES = [
   ...(["cancel", "retry", "cancelAll", "retryAll", "pause", "backlog", "delete"] as const),
   ...(["stop", "close", "kill", "pauseProcess", "hang", "crash"] as const),
   ...(["echo", "burst", "override", "setPolicy", "addMany", "deleteQueue"] as const),
+  ...(["tenantSlots", "tenantRate", "tenantWaiting", "maxWaiting"] as const),
 ];
 export type Feature = (typeof FEATURES)[number];
 
@@ -50,6 +51,9 @@ export type JobSpec = Some<{
   onFailure: ChildPolicy;
 }>;
 
+export const TENANTS = ["gold", "free"];
+/** The options `perTenant` and `maxWaiting`. */
+export type Caps = Some<Record<"slots" | "perSecond" | "tenantWaiting" | "maxWaiting", number>>;
 export type WorkSpec = Some<{ concurrency: number; drainMs: number; size: number; waitMs: number }>;
 export type BacklogSpec = Some<{ weight: number; keys: number }>;
 export type BurstSpec = { readonly schemaMs: readonly number[] } & Some<{ tx: boolean }>;
@@ -62,21 +66,21 @@ export type Step =
   | ({ do: "burst" } & BurstSpec)
   | { do: "addMany"; jobs: readonly JobSpec[] }
   /** An override without limits is cleared. */
-  | { do: "override" | "setPolicy"; options: Pick<Options, "concurrency" | "perSecond"> }
+  | { do: "override" | "setPolicy"; options: Pick<Options, "concurrency" | "perSecond" | "caps"> }
   | { do: "wait"; ms: number }
   | { do: "work"; options: WorkSpec }
   | { do: "stop" | "close" | "kill" | "pauseProcess"; which: number; ms: number }
   | { do: "claim"; options: Some<{ limit: number; claimMs: number }> }
   | { do: "complete" | "fail" | "release" | "extend"; which: number }
   | { do: "cancel" | "retry"; which: number; options: Some<{ byId: boolean }> }
-  | { do: "cancelAll"; state: JobState }
+  | { do: "cancelAll"; state: JobState; tenant?: string | undefined }
   | { do: "delete"; which: number }
   | { do: "deleteQueue" }
-  | { do: "retryAll" | "pause" | "resume" }
+  | { do: "retryAll" | "pause" | "resume"; tenant?: string | undefined }
   | { do: "backlog"; options: BacklogSpec };
 
 export type Options = Omit<QueueOptions<unknown>, "key" | "tenant" | "weight" | "rate" | "perKey"> &
-  Some<{ perSecond: number; slots: number; keyPerSecond: number }>;
+  Some<{ perSecond: number; slots: number; keyPerSecond: number; caps: Caps }>;
 
 export interface QueueProgram {
   readonly options: Options;
@@ -96,7 +100,15 @@ export function generate(given: Draw<Feature>): QueueProgram {
   const when = <T>(feature: Feature, value: T): T | undefined =>
     draw.has(feature) ? value : undefined;
   const minMs = Math.min(draw.durationMs(), 5_000);
+  const caps = (): Caps => ({
+    slots: draw.sometimes("tenantSlots", () => draw.pick([1, 1, 2])),
+    perSecond: draw.sometimes("tenantRate", () => draw.pick([1, 3])),
+    tenantWaiting: draw.sometimes("tenantWaiting", () => draw.pick([1, 3, 6])),
+    maxWaiting: draw.sometimes("maxWaiting", () => draw.pick([2, 8])),
+  });
+  const tenant = (): string | undefined => draw.sometimes("tenant", () => draw.pick(TENANTS));
   const options = {
+    caps: caps(),
     retry: { attempts: draw.pick([1, 2, 3]), minMs, maxMs: 2 * minMs },
     keepResultMs: when("keepResultMs", draw.pick([3_600_000, 3_600_000, draw.durationMs(1)])),
     keepFailedMs: draw.sometimes("keepFailedMs", () => draw.durationMs()),
@@ -128,6 +140,7 @@ export function generate(given: Draw<Feature>): QueueProgram {
     options: {
       concurrency: draw.pick([undefined, 1, 3]),
       perSecond: draw.pick([undefined, undefined, 3]),
+      ...(kind === "setPolicy" && { caps: caps() }),
     },
   });
   const steps = draw
@@ -142,11 +155,11 @@ export function generate(given: Draw<Feature>): QueueProgram {
       ["claim", 4, settle],
       ["cancel", 4, byName("cancel")],
       ["retry", 2, byName("retry")],
-      ["cancelAll", 2, () => ({ do: "cancelAll", state: draw.pick(STATES) })],
+      ["cancelAll", 2, () => ({ do: "cancelAll", state: draw.pick(STATES), tenant: tenant() })],
       ["deleteQueue", 1, () => ({ do: "deleteQueue" })],
       ["delete", 3, () => ({ do: "delete", which: draw.below(6) })],
-      ["retryAll", 1, () => ({ do: "retryAll" })],
-      ["pause", 2, () => ({ do: draw.pick(["pause", "resume"] as const) })],
+      ["retryAll", 1, () => ({ do: "retryAll", tenant: tenant() })],
+      ["pause", 2, () => ({ do: draw.pick(["pause", "resume"] as const), tenant: tenant() })],
     ])
     .flatMap((step) => (step.do === "add" ? withSequel(draw, step.options) : step));
   const schemaMs = Array.from({ length: 5 }, () => draw.below(50));
@@ -201,7 +214,7 @@ function drawJob(draw: Draw<Feature>): JobSpec {
     delayMs: endsEarly ? leafDelayMs : rarely("delayMs", 3, draw.durationMs()),
     priority: draw.sometimes("priority", () => draw.pick([-1, 1])),
     key: draw.sometimes("key", () => draw.pick(["a", "a", "b"])),
-    tenant: draw.sometimes("tenant", () => draw.pick(["gold", "free"])),
+    tenant: draw.sometimes("tenant", () => draw.pick(TENANTS)),
     tx: draw.sometimes("tx", () => true),
     sql: draw.sometimes("sql", () => true),
     isInList: draw.sometimes("addMany", () => true),

@@ -6,6 +6,8 @@ import type { World } from "../../../swarm/world.ts";
 import type { Entry, Ledger, Payload } from "./ledger.ts";
 import type { Operator, View } from "./operator.ts";
 import type { BacklogSpec, BurstSpec, JobSpec } from "./program.ts";
+import { checkQueue } from "../invariants.ts";
+import { mayBeHeld, tenantsAgree } from "./tenants.ts";
 import type { Workers } from "./workers.ts";
 
 export const UNFINISHED = ["ready", "delayed", "parked", "blocked", "running"] as const;
@@ -25,8 +27,16 @@ export async function checkViews(
   const agrees = async (view: View): Promise<boolean> => {
     const [states, counts] = [[...view.values()].map(({ state }) => state), await queue.explain()];
     const count = (state: string): number => states.filter((each) => each === state).length;
-    return [...UNFINISHED, "failed" as const].every((state) => count(state) === counts[state]);
+    return (
+      [...UNFINISHED, "failed" as const].every((state) => count(state) === counts[state]) &&
+      (await tenantsAgree(ledger, queue, view))
+    );
   };
+  // One read returns all keys, so it has no room for the largest jobs.
+  if (!ledger.jobs.some(({ spec }) => spec.padBytes))
+    await checkQueue(world.q, "jobs", ledger.isExact && world.now() > ledger.changedAt + 10).catch(
+      (error: unknown) => world.check("stored-state", false, () => String(error)),
+    );
   let view = await operator.view();
   // Reference: "A job that changes state during the listing may be missed." On a real backend,
   // the test cannot read both views at one instant.
@@ -71,13 +81,18 @@ export function checkIdle(ledger: Ledger, workers: Workers, ms: number, views: V
   // Reference: "With a rate or `perKey.concurrency`, a batch starts at once, and the worker waits
   // after one that was not full."
   const restMs =
-    (ledger.options.keyPerSecond ?? ledger.options.slots ?? ledger.changedAt > 0)
+    (ledger.options.keyPerSecond ??
+    ledger.options.slots ??
+    ledger.options.caps?.perSecond ??
+    ledger.changedAt > 0)
       ? ledger.fillMs
       : 0;
   if (ms < WAKE_MS + restMs + 4 * ledger.world.stallMs) return;
   // Two views cannot show that a job with attempts was ready all the time between them.
-  const waits = ledger.jobs.find((job) =>
-    views.every((view) => view.get(job)?.state === "ready" && view.get(job)?.attempts === 0),
+  const waits = ledger.jobs.find(
+    (job) =>
+      views.every((view) => view.get(job)?.state === "ready" && view.get(job)?.attempts === 0) &&
+      !mayBeHeld(ledger, job, views.at(-1) as View),
   );
   ledger.world.check("no-idle-worker", waits === undefined, () => `job ${waits?.n} is ready`);
 }
@@ -90,7 +105,12 @@ export async function checkHangs(
 ): Promise<void> {
   // Only virtual time can wait for hours. Reference: `concurrency` counts the "concurrent jobs
   // across all workers", so also those that hang.
-  if (!isExact || options.concurrency !== undefined || !jobs.some(({ spec }) => spec.hangs)) return;
+  if (
+    !isExact ||
+    (options.concurrency ?? options.caps?.slots) !== undefined ||
+    !jobs.some(({ spec }) => spec.hangs)
+  )
+    return;
   // Jobs that have killed their process twice begin again after this time.
   if (jobs.some(({ spec }) => spec.crashes)) await world.advance(3 * (options.claimMs ?? 10_000));
   const isServed = async (): Promise<boolean> => {
