@@ -16,7 +16,7 @@ import { claimAndRun, ONCE, once, type OnceAttempt } from "../mechanisms/suppres
 
 export const KEYS_NAME = "idempotency-keys";
 const POLICY = { keepMs: 86_400_000, onUnknown: "hold" } as const;
-/** Longer than the default length of every claim and lease. */
+/** Longer than the default length of every claim and lease, unless a stored policy has raised it. */
 const CLAIM_KEEP_MS = 120_000;
 const KEY_LENGTH_MAX = 255;
 /** A repetition waits this long for a first request that is still running. */

@@ -47,6 +47,7 @@ test("[FRW-5] the application limits and replays requests, and finishes its job 
   await app.waitForOutput("sending to bob");
 
   const emails = q.queue("emails", { keepResultMs: 600_000 });
+  await emails.setPolicy();
   const { id } = await emails.add({ to: "slow" });
   await app.waitForOutput("sending to slow");
   app.child.kill("SIGTERM");

@@ -439,6 +439,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     await using server = await listen(receiver);
     const { id } = await db.transaction((tx) => q.outbox("relayed").publish({}, { tx }));
     await fixture.runUntilKilled("relay", server.url);
+    await q.outbox("relayed").setPolicy();
     q.outbox("relayed").relay((message) => fetch(server.url, { headers: { id: message.id } }));
     await until(
       async () => (await q.outbox("relayed").get(id)) === undefined,

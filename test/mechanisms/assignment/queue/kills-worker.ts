@@ -20,7 +20,7 @@ process.on("message", () => waiting.shift()?.());
 process.once("disconnect", () => process.exit());
 
 const q = await connect();
-await q.queue(define.queue<Entry>("entries", { claimMs: 1_000 })).work(
+await q.queue(define.queue<Entry>("entries")).work(
   ({ id, token, payload }) =>
     new Promise<void>((resolve) => {
       waiting.push(resolve);

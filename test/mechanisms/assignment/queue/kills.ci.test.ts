@@ -16,7 +16,11 @@ const JOBS = 3_000 * EFFORT_FACTOR;
 const KEYS = 500;
 const KILL_EVERY_MS = 2_000;
 
-const Entries = define.queue<Entry>("entries", { key: ({ key }) => key, retry: { attempts: 100 } });
+const Entries = define.queue<Entry>("entries", {
+  key: ({ key }) => key,
+  retry: { attempts: 100 },
+  claimMs: 1_000,
+});
 
 /**
  * Records the side effects of jobs. Ignores a repeated job id, and a fencing token that is stale
