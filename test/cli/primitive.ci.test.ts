@@ -332,6 +332,10 @@ describe("generated commands for primitives", { timeout: 480_000 }, () => {
     assert.match((await run("explain mail"))[1], /paused.*1 blocked|1 blocked.*paused/);
     await run("queue mail resume");
     assert.doesNotMatch((await run("queue mail explain"))[1], /paused/);
+    await q.queue("unwanted").add(1);
+    assert.match((await run("queue unwanted delete", { dryRun: true }))[1], /1 ready/);
+    assert.deepEqual(await run("queue unwanted delete", { yes: true }), [0, "done"]);
+    assert.equal((await q.queue("unwanted").explain()).added, 0);
     assert.match((await run("queue mail cancel it", { dryRun: true }))[1], /ann.*nothing was/);
     assert.deepEqual(await run("queue mail cancel-all blocked", { yes: true }), [0, "count 1"]);
     assert.match((await run("queue mail follow it"))[1], /state cancelled/);

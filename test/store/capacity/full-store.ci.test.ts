@@ -39,6 +39,17 @@ test("[FULL-1] a batch that mixes new and finishing steps loses only the new one
       assert.ok(each.status === "rejected" && isQuota(each.reason));
   }));
 
+test("[QUE-112] a full store extends a claim without its progress, and deletes the queue", () =>
+  withSmallStore(QUOTA, async ({ connect, usedBytes }) => {
+    const jobs = (await connect()).q.queue("jobs");
+    await fill(() => jobs.add("x".repeat(500)));
+    for (const { claimId } of (await jobs.claim({ limit: 3 })).jobs)
+      assert.ok((await jobs.extend(claimId, { progress: "x".repeat(60_000) })).ok);
+    assert.equal((await jobs.get("#3"))?.progress, undefined);
+    assert.deepEqual(await jobs.delete(), { ok: true });
+    assert.ok((await usedBytes()) < 0.1 * QUOTA);
+  }));
+
 test("[FULL-10] a queue drains although failed attempts have used up the reserve for work", () =>
   withSmallStore(QUOTA, async ({ connect, clock, usedBytes }) => {
     const { q } = await connect();

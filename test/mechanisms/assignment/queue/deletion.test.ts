@@ -131,3 +131,17 @@ test("[QUE-115] delete refuses a job's id, also one that is undefined", async ()
     assert.equal((await handle.explain()).ready, 1);
   }
 });
+
+test("[QUE-113] a cancelled parent does not stop the child of a deleted job with its number", async () => {
+  await using world = await virtual();
+  const [jobs, below] = [world.q.queue("a"), world.q.queue("below")];
+  const child = { queue: "below", onFailure: "start-parent" } as const;
+  await jobs.add("old", { children: [child, child] });
+  await below.cancel("#1");
+  await jobs.complete((await jobs.claim()).jobs[0]?.claimId ?? "");
+  await jobs.delete();
+  await world.clock.advance(1_000);
+  await jobs.add("new", { children: upTo(100).map((payload) => ({ payload })) });
+  await jobs.cancel("#1");
+  assert.equal((await below.claim({ waitMs: 0 })).jobs.length, 1);
+});
