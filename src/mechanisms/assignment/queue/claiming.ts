@@ -103,12 +103,9 @@ type Wanted = Pick<Turn, "want" | "busyMs" | "priority"> & {
  * job `first` goes before all others.
  */
 export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimResult {
-  const { worker, waiter, want, busyMs = Infinity, priority } = wanted;
-  const { claimMs, concurrency, rate } = jobs.policy;
-  const [{ tx, tenants }, onlyPriority] = [
-    jobs,
-    priority === undefined ? "" : priorityText(priority),
-  ];
+  const { worker, want, busyMs = Infinity, priority } = wanted;
+  const [{ tx, tenants }, { concurrency, rate }] = [jobs, jobs.policy];
+  const onlyPriority = priority === undefined ? "" : priorityText(priority);
   const taken: ClaimedJob[] = [];
   if (want === 0 || jobs.get(keys.paused) !== undefined) return { taken, isCutShort: false };
   first ??= promoteMessage(jobs);
@@ -173,11 +170,7 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
         jobs.delay(name, { ...tries, slot: true }, startsAt);
         continue;
       }
-      jobs.addClaim(keys.claim(worker ?? holderOf(name), name), claimText(job, tries, tx.now));
-      tenants.track(tenant, name, STATE_LETTERS.running, STATE_LETTERS.ready);
-      tenants.charge(tenant);
-      const salt = jobs.salt(worker ?? waiter);
-      taken.push(claimedJob(name, job, tx.commitRevision, tries.count + 1, tries, salt));
+      taken.push(storeClaim(jobs, wanted, name, job, tries));
       bytes += kv.value.length;
       noteStart(jobs, name, job, next.ticketAfter(served));
       // The next job of its key may now be ready, and come before the rest of this scan.
@@ -191,6 +184,15 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
   const isCutShort = isTurnFull() || (limit > 0 && left === 0);
   const isAtLimit = taken.length >= allowed;
   return { taken, pauseMs: pauseMs || undefined, isCutShort, isAtLimit, hasMetId, awaits };
+}
+
+function storeClaim(jobs: Jobs, by: Wanted, name: string, job: Job, tries: Tries): ClaimedJob {
+  const { tx, tenants } = jobs;
+  jobs.addClaim(keys.claim(by.worker ?? holderOf(name), name), claimText(job, tries, tx.now));
+  tenants.track(job.tenant, name, STATE_LETTERS.running, STATE_LETTERS.ready);
+  tenants.charge(job.tenant);
+  const salt = jobs.salt(by.worker ?? by.waiter);
+  return claimedJob(name, job, tx.commitRevision, tries.count + 1, tries, salt);
 }
 
 /** Delays a job until its worker can run it alone. See `alone.ts`. */

@@ -223,7 +223,7 @@ class Operator {
         : this.#typed.start(run.number, { id });
     const reply = await starting.catch((error: unknown) => {
       if (QuorateError.is(error, "OVERLOADED"))
-        return void world.check("max-waiting", !fits, () => String(error));
+        return world.check("max-waiting", !fits, () => String(error));
       if (!QuorateError.is(error, "INVALID")) throw error;
       world.check("free-ids-start-runs", !isFree, () => String(error));
     });

@@ -73,7 +73,7 @@ export class Operator {
       if (error === ROLLBACK) return;
       if (QuorateError.is(error, "OVERLOADED") && error.outcome === "definite") {
         for (const each of ledger.treeOf(job)) each.isRolledBack = true;
-        return void checkRoom(false);
+        return checkRoom(false);
       }
       // Guide: "A job has at most 3.5 MiB, 1.5 MiB with `tx`".
       const bytesMax = transaction ? 1_500_000 : 3_600_000;
