@@ -43,7 +43,7 @@ export type ScheduleTimes =
       readonly delayMs: number;
     };
 
-/** What a schedule stores. Give exactly one of `cron`, `everyMs`, `at` and `delayMs`. */
+/** The options that a schedule stores. Each worker has the others for itself. */
 export type SchedulePolicy = ScheduleTimes & {
   /**
    * The policy for planned times that become due before the previous run or job has ended.
@@ -69,7 +69,7 @@ export type SchedulePolicy = ScheduleTimes & {
   readonly retry?: RetryOptions | undefined;
 };
 
-/** The policy, and the options that each worker has for itself. */
+/** Give exactly one of `cron`, `everyMs`, `at` and `delayMs`. */
 export type ScheduleOptions = SchedulePolicy & {
   /**
    * The timeout of one attempt. On timeout, the attempt fails and its signal aborts. Later runs do

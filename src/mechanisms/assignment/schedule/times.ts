@@ -214,7 +214,9 @@ export function markBusy(
   const busy = (state.busy ?? []).filter(
     ({ to, backfill }) => to > state.last || (backfill && to === state.last),
   );
-  const isDelayed = !given.backfill && busy.some(({ backfill }) => backfill);
+  // A job stays delayed if times are skipped while it runs, which removes the extra run from `busy`.
+  const isDelayed =
+    !given.backfill && busy.some((each) => each.backfill || each.delayedRunMs !== undefined);
   // With `wait`, the times that become due during a regular run count as missed.
   if (!given.backfill && !isDelayed && state.plan.overlap !== "skip") return state;
   const period = isDelayed ? { ...given, delayedRunMs: given.to - startedAt } : given;

@@ -194,3 +194,16 @@ test("[SCH-20] a job behind a backlog in the former queue is still the previous 
   await clock.advance(50_000);
   assert.equal((await q.queue("other").explain()).ready, 1);
 });
+
+test("[SCH-21] a short job that a backfill has delayed skips no time, although the job before it was long", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, ran] = [world, [] as number[]];
+  const report = q.schedule("report", { cron, overlap: "skip" });
+  await report.addTo("jobs", null);
+  await report.backfill(second(-10), second(-10));
+  q.queue("jobs").work(({ plannedAt }) =>
+    clock.sleep(ran.push(secondOf(plannedAt)) <= 2 ? 28_000 : 6_000),
+  );
+  await clock.advance(68_000);
+  assert.deepEqual(ran, [-10, 10, 20, 60]);
+});
