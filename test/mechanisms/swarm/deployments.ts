@@ -21,8 +21,12 @@ type Open = (
     clearOverride(): Promise<unknown>;
     explain(): Promise<{ policy?: Policy | undefined; override?: PolicyOverride | undefined }>;
   };
-  add(): Promise<unknown>;
-  work(handler: () => Promise<void>, options: { signal: AbortSignal; concurrency: number }): Work;
+  add(this: void): Promise<unknown>;
+  work(
+    this: void,
+    handler: () => Promise<void>,
+    options: { signal: AbortSignal; concurrency: number },
+  ): Work;
 };
 
 const FEATURES = ["stop", "kill", "set", "concurrency", "rate", "clear", "name only"] as const;

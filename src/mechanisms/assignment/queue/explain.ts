@@ -133,7 +133,7 @@ export async function explainQueue<Kind extends string>(
   };
   const [unreadable, refused] = [found.unreadable.count, found.refused.count];
   const paused = found.pause.count > 0;
-  const [stored] = found.policy.entries.map(policyRecord.read);
+  const [stored] = found.policy.entries.map((entry) => policyRecord.read(entry));
   const [policy, override] = [
     policySchema.read(stored?.policy),
     overrideSchema.read(stored?.override),

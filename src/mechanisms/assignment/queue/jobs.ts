@@ -15,7 +15,7 @@ import { prefixEnd } from "../../kit/name.ts";
 import { PAGE_BYTES } from "../../kit/procedure.ts";
 import { readJson } from "../../kit/record.ts";
 import { count, type Schema } from "../../kit/schema.ts";
-import { definitionId } from "../../kit/stored-policy.ts";
+import { StoredPolicy, definitionId } from "../../kit/stored-policy.ts";
 import type { Start } from "../../kit/when.ts";
 import { Backlog } from "./backlog.ts";
 import { endingOf, type HowEnded, storeEnding } from "./endings.ts";
@@ -46,7 +46,6 @@ import {
 } from "./layout.ts";
 import { addNotice, type FailedJob } from "./notices.ts";
 import { Tenants } from "./tenants.ts";
-import { StoredPolicy } from "../../kit/stored-policy.ts";
 import {
   applyDefaults,
   type DefinedPolicy,
