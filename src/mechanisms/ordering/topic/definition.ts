@@ -56,7 +56,7 @@ export interface TopicPolicy {
 }
 
 export interface TopicPolicyChange {
-  /** Which events the topic keeps. Default: as before. */
+  /** Which events the topic keeps. An empty one keeps all. Default: as before. */
   readonly retention?: RetentionOptions | undefined;
   /** Whether a caller without a definition must give each event a key. Default: as before. */
   readonly needsKey?: boolean | undefined;
@@ -145,14 +145,18 @@ export function defineTopic(name: Name, options: TopicOptions<never> = {}): obje
   return definition;
 }
 
+/** The definitions that stand for a name without options. */
+const NAME_ONLY = new WeakSet<object>();
+
 /** Returns `given` if it is a definition. Otherwise defines a topic with that name and `options`. */
 export function topicDefinitionOf(
   given: Pick<TopicDefinition, "kind" | "name"> | Name,
   options?: TopicOptions<unknown>,
 ): TopicDefinition {
-  return isDefinition("topic", given, options)
-    ? (given as TopicDefinition)
-    : defineTopic(given as Name, options);
+  if (isDefinition("topic", given, options)) return given as TopicDefinition;
+  const definition = defineTopic(given as Name, options);
+  if (options === undefined) NAME_ONLY.add(definition);
+  return definition;
 }
 
 /** Returns what a procedure needs to know of a definition. */
@@ -166,7 +170,7 @@ export function topicRefOf(
     prefix: prefixOf(TOPIC.keyPrefix, name),
     partitions,
     retention: retention === undefined ? undefined : parseRetention(`topic ${name}`, retention),
-    hasKey: (partitions ?? retention ?? key) === undefined ? undefined : key !== undefined,
+    hasKey: NAME_ONLY.has(definition) ? undefined : key !== undefined,
   };
 }
 

@@ -51,9 +51,11 @@ export const settingsRecord = record(
     /** Set while nobody has chosen the number of partitions. */
     isOpen: is.optional(is.flag),
     retention,
+    /** Set until a retention is stated, or a definition publishes with the default. */
+    isDefault: is.optional(is.flag),
     /** Set if events need a key: when a definition with `key` was last seen. */
     keyedAt: is.optional(is.number),
-    /** The retentions that have appeared. */
+    /** The retentions that definitions have stated. */
     definitions: is.optional(definitionsSchema),
   }),
 );

@@ -78,7 +78,10 @@ export function refusalOf(
     return invalid("keeps the latest event per key, and was given one without a key", "Give key.");
   if (topic.hasKey !== undefined) return undefined;
   if (settings.keyedAt !== undefined && hasLine(events, WITHOUT_KEY))
-    return invalid("is defined with key, and was given an event without a key", "Give key.");
+    return invalid(
+      "is defined with key, and was given an event without a key",
+      "Give key. If no definition has it any more, call setPolicy({ needsKey: false }).",
+    );
   if (!settings.isOpen || !hasLine(events, WITH_KEY)) return undefined;
   return invalid(
     "cannot place an event with a key, because nobody has chosen its number of partitions",
@@ -111,10 +114,12 @@ export function appendEvents(
   isCommitted = false,
 ): Appended {
   const stored = readSettings(tx, topic.prefix);
-  let settings = withDefinition(stored, topic, tx.now);
+  let settings = withDefinition(stored, topic, tx);
   const refusal = isCommitted ? undefined : refusalOf(topic, settings, events);
   if (refusal !== undefined) throw refusal;
   if (settings.isOpen && hasLine(events, WITH_KEY)) settings = { ...settings, isOpen: undefined };
+  if (settings.isDefault && topic.hasKey !== undefined)
+    settings = { ...settings, isDefault: undefined };
   // A deployment or a rollback has removed `key` from the definition.
   const isUnused = tx.now - (settings.keyedAt ?? Infinity) >= 2 * KEYED_MS;
   if (isUnused && topic.hasKey === false && hasLine(events, WITHOUT_KEY))

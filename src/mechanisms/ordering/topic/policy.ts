@@ -4,6 +4,7 @@
  *
  * Invariants:
  * - I1 A definition's retention applies only if it keeps every event that the stored one keeps.
+ *   To replace a default that nobody has chosen, it only has to keep the stored events.
  * - I2 It applies only when it first appears, so that a restart does not undo `setPolicy`.
  * - I3 A topic that is open has one partition, and has accepted no key. Further partitions
  *   therefore break no order.
@@ -11,17 +12,21 @@
  */
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
+import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { definitionId, Definitions, warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 import { retentionOptionsOf } from "./definition.ts";
 import {
   DEFAULT_RETENTION,
+  headRecord,
+  headsPrefix,
   type Retention,
   type Settings,
   settingsKey,
   settingsRecord,
   type TopicRef,
 } from "./layout.ts";
+import { shareOf } from "./trim.ts";
 import { reviewLater } from "./upkeep.ts";
 
 /** The use of a definition with `key` is stored this often, and counts for twice as long. */
@@ -51,31 +56,55 @@ export function writeSettings(
 /** Creates the topic if it does not exist, and applies the definition. Throws as `partitionsOf`. */
 export function ensureTopic(tx: Tx, topic: TopicRef): Settings {
   const stored = readSettings(tx, topic.prefix);
-  if (stored !== undefined) partitionsOf("topic", topic, stored);
-  const settings = withDefinition(stored, topic, tx.now);
+  const settings = withDefinition(stored, topic, tx);
+  partitionsOf("topic", topic, settings);
   writeSettings(tx, topic.prefix, stored, settings);
   return settings;
 }
 
-/** Returns the settings after a call with `topic`. That is the object `stored` if nothing changes. */
-export function withDefinition(stored: Settings | undefined, topic: TopicRef, now = 0): Settings {
-  const { partitions, retention, hasKey } = topic;
-  let next = stored ?? { partitions: 1, isOpen: true, retention: retention ?? DEFAULT_RETENTION };
-  if (next.isOpen && partitions !== undefined) next = { ...next, partitions, isOpen: undefined };
-  if (hasKey && now - (next.keyedAt ?? -Infinity) >= KEYED_MS) next = { ...next, keyedAt: now };
-  if (retention === undefined || isSameRetention(retention, next.retention)) return next;
-  const [id, definitions] = [definitionId(retention), new Definitions(next.definitions, now)];
-  if (definitions.find(id) !== undefined) return next;
-  definitions.arrive({ id });
-  const kept = keepsAllOf(retention, next.retention) ? retention : next.retention;
-  return withRetention({ ...next, definitions: definitions.all }, kept);
+const UNCHOSEN = { partitions: 1, isOpen: true, retention: DEFAULT_RETENTION, isDefault: true };
+
+/**
+ * Returns the settings after a call with `topic`. That is the object `stored` if nothing changes.
+ * Without `tx`, it assumes that the topic has no events.
+ */
+export function withDefinition(stored: Settings | undefined, topic: TopicRef, tx?: Tx): Settings {
+  const [{ prefix, partitions, retention, hasKey }, now] = [topic, tx?.now ?? 0];
+  // Only an open topic has all its events in its first head.
+  const firstBytes = (): number | undefined => {
+    const heads = headsPrefix(prefix);
+    const [kv] = (stored && tx?.range(heads, prefixEnd(heads), { limit: 1 })) ?? [];
+    return kv && headRecord.decode(kv).bytes;
+  };
+  let next: Settings = stored ?? UNCHOSEN;
+  const id = retention && definitionId(retention);
+  if (retention && id && !next.definitions?.some((each) => each.id === id)) {
+    const definitions = new Definitions(next.definitions, now);
+    definitions.arrive({ id });
+    const applies =
+      keepsAllOf(retention, next.retention) ||
+      (next.isDefault &&
+        keepsStored({ ...next, retention, partitions: partitions ?? 1 }, firstBytes()));
+    next = {
+      ...next,
+      ...(applies && { retention }),
+      isDefault: undefined,
+      definitions: definitions.all,
+    };
+  }
+  if (next.isOpen && partitions !== undefined) {
+    const fits = (firstBytes() ?? 0) <= shareOf({ ...next, partitions });
+    next = { ...next, partitions: fits ? partitions : 1, isOpen: undefined };
+  }
+  return hasKey && now - (next.keyedAt ?? -Infinity) >= KEYED_MS ? { ...next, keyedAt: now } : next;
 }
 
-/** Replaces the retention, and remembers that the former one has appeared. */
-export function withRetention(settings: Settings, retention: Retention): Settings {
-  const definitions = new Definitions(settings.definitions, 0);
-  definitions.arrive({ id: definitionId(settings.retention) });
-  return { ...settings, retention, definitions: definitions.all };
+/** An open topic has no keys, so `latestPerKey` removes none of its events. */
+function keepsStored(wanted: Settings, bytes: number | undefined): boolean {
+  const isLongEnough = keepsAllOf({ ageMs: wanted.retention.ageMs }, DEFAULT_RETENTION);
+  return (
+    bytes === undefined || (wanted.isOpen === true && isLongEnough && bytes <= shareOf(wanted))
+  );
 }
 
 /** Returns the number of partitions for a caller. Throws INVALID if it states one that cannot apply. */

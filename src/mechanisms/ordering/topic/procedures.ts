@@ -24,7 +24,7 @@ import {
   topicRef,
 } from "./layout.ts";
 import { type Appended, appendEvents, eventLines } from "./log.ts";
-import { ensureTopic, readSettings, withRetention, writeSettings } from "./policy.ts";
+import { ensureTopic, readSettings, writeSettings } from "./policy.ts";
 
 /** How long the record of an idle producer is kept. */
 export const KEEP_PRODUCER_MS = 600_000;
@@ -119,7 +119,7 @@ export const setPolicy: Procedure<TopicRef, boolean> = procedure(
     if (stored === undefined) return false;
     tx.useReserve("work");
     const keyedAt = (hasKey ?? stored.keyedAt !== undefined) ? tx.now : undefined;
-    const settings = withRetention(stored, retention ?? stored.retention);
+    const settings = retention ? { ...stored, retention, isDefault: undefined } : stored;
     writeSettings(tx, prefix, stored, { ...settings, keyedAt });
     return true;
   },

@@ -162,7 +162,10 @@ export function topic(
     },
     setPolicy: async (policy, options) => {
       requireKnownOptions(on.object, policy ?? null, { retention: true, needsKey: true });
-      const { retention, needsKey: hasKey } = policy;
+      const { retention: stated, needsKey: hasKey } = policy;
+      // JSON has no Infinity, so this is how `explain` and the protocol say "for ever".
+      const isEmpty = stated?.constructor === Object && Object.keys(stated).length === 0;
+      const retention = isEmpty ? { ageMs: Infinity } : stated;
       if (hasKey !== undefined && typeof hasKey !== "boolean")
         throw on.invalidValue("needsKey", hasKey, "Give true or false.");
       const args = { ...topicRefOf({ name: on.name, retention }), hasKey };

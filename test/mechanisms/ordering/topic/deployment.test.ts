@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
-import type { TopicOptions } from "../../../../src/sdk/index.ts";
+import { define, type TopicOptions } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { upTo } from "../../../support/shorthands.ts";
 import { payloadsOf } from "./topics.ts";
@@ -98,4 +98,65 @@ test("[TOP-6] a committed event is appended, although the policy has changed bef
   });
   await clock.advance(10_000);
   assert.deepEqual(sorted(await payloadsOf(q.topic<number>("t"))), [1, 2]);
+});
+
+test("[TOP-12] the default retention gives way to the first stated one, if that deletes nothing", async () => {
+  await using world = await virtual({ strict: true });
+  const { q } = world;
+  const firstCalls = {
+    create: (name: string) => q.topic(name, { partitions: 2 }).create(),
+    name: (name: string) => q.topic(name).publish(0),
+    definition: (name: string) => q.topic(define.topic(name)).publish(0),
+    setPolicy: async (name: string) => {
+      await q.topic(name).create();
+      await q.topic(name).setPolicy({ retention: { ageMs: 168 * HOUR_MS } });
+    },
+  };
+  const stated = [
+    { latestPerKey: true },
+    { sizeBytes: 999 },
+    { sizeBytes: 9 },
+    { ageMs: 9 },
+  ] as const;
+  const applied: string[] = [];
+  for (const [first, call] of Object.entries(firstCalls))
+    for (const [index, retention] of stated.entries()) {
+      await call(first + index);
+      const { policy } = await q.topic(first + index, { partitions: 2, retention }).create();
+      if (!Object.values(policy.retention).includes(168 * HOUR_MS)) applied.push(first + index);
+    }
+  assert.deepEqual(applied, ["create0", "create1", "create2", "create3", "name0", "name1"]);
+});
+
+test("[TOP-4] further partitions are refused if their smaller share would delete events", async () => {
+  await using world = await virtual({ strict: true });
+  const sized = (sizeBytes: number, partitions?: number) =>
+    world.q.topic("t", { partitions, retention: { sizeBytes } });
+  await sized(2_000).publishMany(upTo(10).map(() => ({ payload: "x".repeat(100) })));
+  await assert.rejects(sized(2_000, 4).publish(1), /INVALID.*partitions/);
+  await assert.rejects(sized(2_000, 4).create(), /INVALID.*partitions/);
+  await sized(8_000, 4).publish(1);
+  await world.clock.advance(5_000);
+  assert.equal((await payloadsOf(world.q.topic("t"))).length, 11);
+});
+
+test("[TOP-17] a definition that states no policy goes on publishing when key is added", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  await q.topic("t", { key: String }).publish(1);
+  await q.topic("t", { onFailure: "dead-letter" }).publish(2);
+  await clock.advance(60_000);
+  await q.topic(define.topic("t")).publish(3);
+  assert.equal((await q.topic("t").explain()).policy.key, false);
+});
+
+test("[TOP-12] a running publisher undoes none of many calls of setPolicy", async () => {
+  await using world = await virtual();
+  const orders = world.q.topic("t", { retention: { ageMs: HOUR_MS } });
+  await orders.create();
+  for (const retention of [...upTo(12).map((n) => ({ ageMs: 1 + n })), {}]) {
+    await orders.setPolicy({ retention });
+    await orders.publish(1);
+    assert.deepEqual((await orders.explain()).policy.retention, retention);
+  }
 });
