@@ -433,7 +433,7 @@ export class Jobs {
    */
   withPolicy(
     { policy: own, mayRefuse, retry: ownRetry, ...job }: JobRequest,
-    replaced?: Job,
+    replaced?: Pick<Job, "tenant">,
   ): NewJob {
     this.stored.offer(own);
     for (const part of own === undefined && mayRefuse ? (["key", "tenant"] as const) : [])

@@ -14,10 +14,10 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { lockProcedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
-import { definitionId, Definitions } from "../../kit/stored-policy.ts";
+import { definitionId, Definitions, DEFINITIONS_MAX } from "../../kit/stored-policy.ts";
 import { requireRoom } from "../queue/layout.ts";
 import { type Plan, planSchema, type ScheduleState } from "./state.ts";
-import { changeTimes } from "./times.ts";
+import { changeTimes, hasHadItsRun, intervalStart, resumedSince } from "./times.ts";
 
 export const defineFields = {
   plan: planSchema,
@@ -67,14 +67,19 @@ export function define(
   const rankOf = (of: string): number => definitions.all.findIndex((each) => each.id === of);
   const isOwn = by !== undefined && by === state.installer;
   const isExplicit = how === "set" || (isOwn && id !== inForce);
-  if (isExplicit) definitions.set({ id });
+  const spare = definitions.all.findIndex(({ isCall }) => isCall);
+  if (how !== "repeat" && rankOf(id) < 0 && spare >= 0 && definitions.all.length >= DEFINITIONS_MAX)
+    definitions.all.splice(spare, 1);
+  if (isExplicit) definitions.set({ id, isCall: true });
   else if (id !== inForce && (how === "repeat" || rankOf(id) >= 0)) {
+    if (hasHadItsRun(state, plan)) return { after: state, later: "set" };
     const newest = definitions.newerThan(id).at(-1);
     if (newest !== undefined) return { after: state, later: newest.isSet ? "set" : "alive" };
     const hasWaited = takeover?.from === inForce && tx.now <= takeover.until;
     if (rankOf(id) <= rankOf(inForce) && !hasWaited) return { after: state, later: "gone" };
   }
   const own = definitions.arrive({ id });
+  if (!isExplicit) own.isCall = undefined;
   if (isExplicit || how === "unheld") own.isSet = true;
   if (id === inForce)
     return {
@@ -83,9 +88,10 @@ export function define(
         : { ...state, definitions: definitions.all },
     };
   const replaced = definitions.find(inForce);
-  if (replaced !== undefined && state.plan.times.delayMs !== undefined)
-    replaced.since = state.since;
-  const after = withPlan(tx, plan, state, isExplicit ? undefined : own.since);
+  if (replaced !== undefined) replaced.since = intervalStart(state.plan.times, state.since, tx.now);
+  const resumes = !isExplicit && (takeover ?? plan.times.delayMs) !== undefined;
+  const since = resumes ? resumedSince(state, plan.times, own.since, tx.now) : undefined;
+  const after = withPlan(tx, plan, state, since);
   return { after: { ...after, installer, definitions: definitions.all } };
 }
 

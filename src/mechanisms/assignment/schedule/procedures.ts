@@ -194,7 +194,8 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
 /** No caller could be told when a job is added. So a missing key or tenant throws INVALID now. */
 function requireAddable(tx: Tx, { queue, job }: Target): void {
   const prefix = queuePrefix(queue);
-  if (job.policy === undefined && tx.may("read", prefix)) jobsOf(tx, prefix).withPolicy(job);
+  // A job that replaces itself needs no room in the queue.
+  if (job.policy === undefined && tx.may("read", prefix)) jobsOf(tx, prefix).withPolicy(job, job);
 }
 
 export function queuePrefix(queue: string): Bytes {

@@ -87,12 +87,14 @@ export const scheduleState = record(
   "schedule",
   is.shape({
     plan: planSchema,
-    /** Absent until the first change. With its `since`, a rollback does not begin a `delayMs` again. */
+    /** Absent until the first change. With its `since`, a rollback does not begin a delay or interval again. */
     definitions: is.optional(
       is.list(
-        is.struct<Appeared & { since?: number | undefined }>({
+        is.struct<Appeared & { since?: number | undefined; isCall?: boolean | undefined }>({
           ...appearedFields,
           since: is.optional(is.count),
+          /** Only explicit calls have had it, so no pod will send it again. */
+          isCall: is.optional(is.flag),
         }),
         DEFINITIONS_MAX,
       ),

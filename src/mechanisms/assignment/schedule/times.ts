@@ -128,7 +128,49 @@ export function changeTimes(
   if (state === undefined) return { plan, since, last: start };
   const { former } = endTimes(state, now);
   const last = Math.max(Math.min(former[0]?.from ?? start, start), state.begun ?? -Infinity);
-  return { ...state, plan, since, last, former, busy: start < since ? undefined : state.busy };
+  const at = plan.times.at ?? Infinity;
+  const skipped = at < last ? ({ from: at, to: at, why: "missed" } as const) : state.skipped;
+  return {
+    ...state,
+    plan,
+    since,
+    last,
+    former,
+    skipped,
+    busy: start < since ? undefined : state.busy,
+  };
+}
+
+/** Returns when the delay or the current interval began. Other times do not depend on their start. */
+export function intervalStart(
+  { everyMs, delayMs }: Plan["times"],
+  since: number,
+  now: number,
+): number | undefined {
+  if (everyMs !== undefined)
+    return since + everyMs * Math.floor(Math.max(0, now - since) / everyMs);
+  return delayMs === undefined ? undefined : since;
+}
+
+/** Returns the `since` of times that return. If nothing has run in their place, their latest time is owed. */
+export function resumedSince(
+  { begun = 0 }: ScheduleState,
+  times: Plan["times"],
+  since: number | undefined,
+  now: number,
+): number | undefined {
+  if (since === undefined) return undefined;
+  return intervalStart(times, since, begun > since ? now : now - (times.everyMs ?? 0));
+}
+
+/** Returns true if `own` is a single run that was moved, and has begun at its new time. */
+export function hasHadItsRun(
+  { plan, since, begun = -Infinity }: ScheduleState,
+  own: Plan,
+): boolean {
+  return (
+    oneShotTime(own.times, 0) !== undefined && begun >= (oneShotTime(plan.times, since) ?? Infinity)
+  );
 }
 
 /** Returns the planned time of a one-shot schedule, or undefined if the schedule repeats. */

@@ -23,7 +23,7 @@ import { idOfPlan } from "./define.ts";
 import type { ScheduleOptions } from "./plan.ts";
 import { POLL_MS_MAX, type ScheduleReply, type ScheduleStep, scheduleSteps } from "./procedures.ts";
 import { type Plan, type ScheduleState, scheduleState } from "./state.ts";
-import { decide, type Decision, loadOwedTimes, oneShotTime } from "./times.ts";
+import { decide, type Decision, hasHadItsRun, loadOwedTimes } from "./times.ts";
 
 /** The argument passed to the work function. */
 export interface ScheduledRun {
@@ -168,10 +168,9 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     const next = await this.#decide(state, now);
     if (next.do === "wait") {
       if (next.until !== undefined) return waitFor(next.until - now);
-      // A rollback may bring repeating times back. A single run that was moved has had its turn.
-      const { times } = this.#declaration.plan;
-      const mayReturn =
-        oneShotTime(times, 0) === undefined && idOfPlan(state.plan) !== this.#declaration.id;
+      // A rollback may bring the times of this worker back.
+      const { plan, id } = this.#declaration;
+      const mayReturn = idOfPlan(state.plan) !== id && !hasHadItsRun(state, plan);
       return waitFor(mayReturn ? Infinity : undefined);
     }
     if (next.do === "run") {

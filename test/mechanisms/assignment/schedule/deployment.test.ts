@@ -94,6 +94,61 @@ for (const how of ["work", "addTo"] as const) {
       assert.deepEqual(ran, [1]);
     });
 
+  for (const [everyMs, forMs, runs] of [
+    [900_000, 10_000, [100, 200, 300]],
+    [900_000, 60_000, [100, 200, 300]],
+    [70_000, 60_000, [100, 190, 300]],
+  ] as const)
+    test(`[SCH-29] ${how}: an interval continues after ${forMs} ms of a release with ${everyMs}`, async () => {
+      await using world = await virtual({ strict: true });
+      const { ran, start, expectAfter } = deploymentOf(world, how);
+      const old = { everyMs: 100_000, misfire: "all" } as const;
+      await start(old);
+      await expectAfter(119_999, old);
+      const canary = await start({ everyMs });
+      await start(old);
+      await expectAfter(forMs, { everyMs });
+      await canary.close();
+      await expectAfter(190_000 - forMs, old);
+      assert.deepEqual(ran, runs);
+    });
+
+  for (const [moved, runs] of [
+    [10, [10]],
+    [-900, [100]],
+  ] as const)
+    test(`[SCH-29] ${how}: a single run that is moved to ${moved} and rolled back runs once`, async () => {
+      await using world = await virtual();
+      const { ran, start } = deploymentOf(world, how);
+      await (await start(at(100))).close();
+      const next = await start({ ...at(moved), misfire: "skip" });
+      await start(at(100));
+      await world.clock.advance(20_000);
+      await next.close();
+      await world.clock.advance(90_000);
+      assert.deepEqual(ran, runs);
+    });
+
+  test(`[SCH-28] ${how}: a rollback that overtakes another ends with its own definition`, async () => {
+    await using world = await virtual();
+    const { start, expectAfter } = deploymentOf(world, how);
+    for (const times of [OLD, NEW]) await (await start(times)).close();
+    const [newer, between] = [await start(NEWER), await start(NEW), await start(OLD)];
+    await newer.close();
+    await expectAfter(40_000, NEW);
+    await between.close();
+    await expectAfter(ROLLBACK_MS, OLD);
+  });
+
+  test(`[SCH-30] ${how}: a pod that restarts undoes none of many calls of setPolicy`, async () => {
+    await using world = await virtual({ strict: true });
+    const { start, expectAfter } = deploymentOf(world, how);
+    await start(OLD);
+    for (const n of upTo(12)) await world.q.schedule("s").setPolicy(every(30 + n));
+    await start(OLD);
+    await expectAfter(0, every(41));
+  });
+
   test(`[SCH-30] ${how}: setPolicy stays until a new definition appears`, async () => {
     await using world = await virtual({ strict: true });
     const { start, expectAfter } = deploymentOf(world, how);
@@ -160,6 +215,22 @@ test("[SCH-28] reminders cause no requests while they wait, and a process holds 
   await clock.advance(40_000);
   assert.equal(mock.callCount(), 0);
   await assertInForce(q, at(2_000), "r1009");
+});
+
+test("[SCH-29] explain shows a single run as skipped if a later time has begun", async () => {
+  await using world = await virtual();
+  const { start, expectAfter } = deploymentOf(world, "addTo");
+  await start(OLD);
+  await expectAfter(12_000, OLD);
+  await start(at(5));
+  assert.deepEqual((await world.q.schedule("s").explain()).skipped?.firstAt, at(5).at);
+});
+
+test("[SCH-18] addTo stores a schedule while its queue is full", async () => {
+  await using world = await virtual();
+  const options = { tenant: String, maxWaiting: 1, perTenant: { maxWaiting: 1 } };
+  await world.q.queue("jobs", options).add("a");
+  assert.ok((await world.q.schedule("s", OLD).addTo("jobs", "a", { tenant: "a" })).ok);
 });
 
 test("[SCH-18] addTo with the name of a queue needs what the queue's policy needs", async () => {
