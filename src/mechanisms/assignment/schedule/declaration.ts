@@ -5,7 +5,7 @@
  * - I1 A definition that is in force causes no requests, apart from the heartbeat of the session.
  * - I2 A process takes over only after the later definitions were gone for `GRACE_MS` without an outage.
  * - I3 A call of `addTo` that has applied never takes over, because a user may have moved the schedule
- *   since. One that was superseded does, unless the schedule has changed again other than by a rollback.
+ *   since. One that was superseded does, unless the schedule has changed again other than by a rollback or `setPolicy`.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { idle, sleep } from "../../../base/ports/clock.ts";
@@ -137,7 +137,8 @@ export class Declaration {
     const from = state && idOfPlan(state.plan);
     const rankOf = (of?: string): number =>
       state?.definitions?.findIndex(({ id }) => id === of) ?? -1;
-    const isNoNewer = from === this.#waitsFor || rankOf(from) < rankOf(this.#waitsFor);
+    const inherits = state?.definitions?.[rankOf(from)]?.inherits && this.#waitsFor !== undefined;
+    const isNoNewer = inherits || from === this.#waitsFor || rankOf(from) < rankOf(this.#waitsFor);
     this.#waitsFor = (later ?? "set") !== "set" && isNoNewer ? from : undefined;
     const isSteady = later === "gone" && now - before < 2 * POLL_MS;
     this.#goneSince = isSteady ? Math.min(this.#goneSince, now) : Infinity;

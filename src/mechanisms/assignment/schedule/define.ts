@@ -67,18 +67,24 @@ export function define(
   const rankOf = (of: string): number => definitions.all.findIndex((each) => each.id === of);
   const isOwn = by !== undefined && by === state.installer;
   const isExplicit = how === "set" || (isOwn && id !== inForce);
+  const current = definitions.find(inForce);
+  // Of the explicit calls, only `setPolicy` names no connection.
+  const inherits = how === "set" && by === undefined && (!current?.isSet || current.inherits);
   const spare = definitions.all.findIndex(({ isCall }) => isCall);
   if (how !== "repeat" && rankOf(id) < 0 && spare >= 0 && definitions.all.length >= DEFINITIONS_MAX)
     definitions.all.splice(spare, 1);
   if (isExplicit) definitions.set({ id, isCall: true });
   else if (id !== inForce && (how === "repeat" || rankOf(id) >= 0)) {
     if (hasHadItsRun(state, plan)) return { after: state, later: "set" };
+    if (current?.inherits && idOfPlan({ ...state.plan, target: plan.target }) !== inForce)
+      current.isSet = undefined;
     const newest = definitions.newerThan(id).at(-1);
     if (newest !== undefined) return { after: state, later: newest.isSet ? "set" : "alive" };
     const hasWaited = takeover?.from === inForce && tx.now <= takeover.until;
     if (rankOf(id) <= rankOf(inForce) && !hasWaited) return { after: state, later: "gone" };
   }
   const own = definitions.arrive({ id });
+  own.inherits = inherits || undefined;
   if (!isExplicit) own.isCall = undefined;
   if (isExplicit || how === "unheld") own.isSet = true;
   if (id === inForce)
@@ -87,8 +93,7 @@ export function define(
         ? state
         : { ...state, definitions: definitions.all },
     };
-  const replaced = definitions.find(inForce);
-  if (replaced !== undefined) replaced.since = intervalStart(state.plan.times, state.since, tx.now);
+  if (current !== undefined) current.since = intervalStart(state.plan.times, state.since, tx.now);
   const resumes = !isExplicit && (takeover ?? plan.times.delayMs) !== undefined;
   const since = resumes ? resumedSince(state, plan.times, own.since, tx.now) : undefined;
   const after = withPlan(tx, plan, state, since);

@@ -97,7 +97,8 @@ export interface ScheduleHandle {
   ): Promise<Accepted | Refused<"superseded">>;
   /**
    * Replaces the whole stored policy, by default with that of this handle. The queue and the payload
-   * stay. Processes whose definitions have appeared before do not undo that. It is safe to repeat.
+   * stay. Processes whose definitions have appeared before do not undo that, unless a rollback changes
+   * the queue or the payload. It is safe to repeat.
    *
    * Cost: one round trip and flush.
    */

@@ -90,11 +90,19 @@ export const scheduleState = record(
     /** Absent until the first change. With its `since`, a rollback does not begin a delay or interval again. */
     definitions: is.optional(
       is.list(
-        is.struct<Appeared & { since?: number | undefined; isCall?: boolean | undefined }>({
+        is.struct<
+          Appeared & {
+            since?: number | undefined;
+            isCall?: boolean | undefined;
+            inherits?: boolean | undefined;
+          }
+        >({
           ...appearedFields,
           since: is.optional(is.count),
           /** Only explicit calls have had it, so no pod will send it again. */
           isCall: is.optional(is.flag),
+          /** `setPolicy` has taken its target from a release, which can be rolled back. */
+          inherits: is.optional(is.flag),
         }),
         DEFINITIONS_MAX,
       ),

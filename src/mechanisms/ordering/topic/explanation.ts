@@ -56,8 +56,10 @@ export function explainLog(
     `${formatBytes(bytes)} stored`,
     describeRetention(retention),
   );
+  const partial =
+    "its definition's retention could delete earlier events: confirm it with setPolicy";
   return {
-    ...explanationOf("topic", on, summary),
+    ...explanationOf("topic", on, summary, stated.isPartial ? partial : ""),
     published,
     bytes,
     policy: policyOf(stated),

@@ -53,6 +53,8 @@ export const settingsRecord = record(
     retention,
     /** Set until a retention is stated, or a definition publishes with the default. */
     isDefault: is.optional(is.flag),
+    /** Set while only the longer age of the first stated retention applies. */
+    isPartial: is.optional(is.flag),
     /** Set if events need a key: when a definition with `key` was last seen. */
     keyedAt: is.optional(is.number),
     /** The retentions that definitions have stated. */

@@ -81,30 +81,23 @@ export function withDefinition(stored: Settings | undefined, topic: TopicRef, tx
   if (retention && id && !next.definitions?.some((each) => each.id === id)) {
     const definitions = new Definitions(next.definitions, now);
     definitions.arrive({ id });
-    const applies =
-      keepsAllOf(retention, next.retention) ||
-      (next.isDefault &&
-        keepsStored({ ...next, retention, partitions: partitions ?? 1 }, firstBytes()));
-    next = {
-      ...next,
-      ...(applies && { retention }),
-      isDefault: undefined,
-      definitions: definitions.all,
-    };
+    const age = { ageMs: retention.ageMs };
+    if (keepsAllOf(retention, next.retention)) next = { ...next, retention, isPartial: undefined };
+    else if (next.isDefault) {
+      const [bytes, isLonger] = [firstBytes(), keepsAllOf(age, next.retention)];
+      const share = shareOf({ retention, partitions: partitions ?? 1 });
+      // An open topic has no keys, so `latestPerKey` removes none of its events.
+      if (bytes === undefined || (next.isOpen && isLonger && bytes <= share))
+        next = { ...next, retention };
+      else if (isLonger) next = { ...next, retention: age, isPartial: true };
+    }
+    next = { ...next, isDefault: undefined, definitions: definitions.all };
   }
   if (next.isOpen && partitions !== undefined) {
     const fits = (firstBytes() ?? 0) <= shareOf({ ...next, partitions });
     next = { ...next, partitions: fits ? partitions : 1, isOpen: undefined };
   }
   return hasKey && now - (next.keyedAt ?? -Infinity) >= KEYED_MS ? { ...next, keyedAt: now } : next;
-}
-
-/** An open topic has no keys, so `latestPerKey` removes none of its events. */
-function keepsStored(wanted: Settings, bytes: number | undefined): boolean {
-  const isLongEnough = keepsAllOf({ ageMs: wanted.retention.ageMs }, DEFAULT_RETENTION);
-  return (
-    bytes === undefined || (wanted.isOpen === true && isLongEnough && bytes <= shareOf(wanted))
-  );
 }
 
 /** Returns the number of partitions for a caller. Throws INVALID if it states one that cannot apply. */

@@ -119,7 +119,9 @@ export const setPolicy: Procedure<TopicRef, boolean> = procedure(
     if (stored === undefined) return false;
     tx.useReserve("work");
     const keyedAt = (hasKey ?? stored.keyedAt !== undefined) ? tx.now : undefined;
-    const settings = retention ? { ...stored, retention, isDefault: undefined } : stored;
+    const settings = retention
+      ? { ...stored, retention, isDefault: undefined, isPartial: undefined }
+      : stored;
     writeSettings(tx, prefix, stored, { ...settings, keyedAt });
     return true;
   },

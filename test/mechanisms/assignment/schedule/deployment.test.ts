@@ -242,3 +242,26 @@ test("[SCH-18] addTo with the name of a queue needs what the queue's policy need
   await clock.advance(2_000);
   assert.equal((await q.queue("jobs").explain()).parked, 1);
 });
+
+for (const when of ["before", "during", "after replace"] as const)
+  test(`[SCH-30] setPolicy keeps a payload from a rollback only after replace: ${when}`, async () => {
+    await using world = await virtual({ strict: true });
+    const [{ q, clock }, replace] = [world, when === "after replace"];
+    const start = async (payload: string, options = {}) => {
+      const pod = (await world.another("pod")).q;
+      await pod.schedule("s", OLD).addTo("jobs", payload, options);
+      return pod;
+    };
+    let latest: unknown;
+    q.queue("jobs").work(({ payload }) => void (latest = payload));
+    await start("good");
+    const bad = await start("bad", { replace });
+    if (when === "during") await start("good");
+    for (const times of [NEWER, NEW]) await q.schedule("s").setPolicy(times);
+    if (when !== "during") await start("good");
+    await clock.advance(40_000);
+    await assertInForce(q, NEW);
+    await clock.runUntil(bad.close());
+    await clock.advance(ROLLBACK_MS + 10_000);
+    assert.equal(latest, replace ? "bad" : "good");
+  });

@@ -1,6 +1,7 @@
 /** Tests the stored policy of a topic through deployments, in virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import { define, type TopicOptions } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
@@ -123,7 +124,8 @@ test("[TOP-12] the default retention gives way to the first stated one, if that 
     for (const [index, retention] of stated.entries()) {
       await call(first + index);
       const { policy } = await q.topic(first + index, { partitions: 2, retention }).create();
-      if (!Object.values(policy.retention).includes(168 * HOUR_MS)) applied.push(first + index);
+      if (isDeepStrictEqual(policy.retention, { ...policy.retention, ...retention }))
+        applied.push(first + index);
     }
   assert.deepEqual(applied, ["create0", "create1", "create2", "create3", "name0", "name1"]);
 });
@@ -159,4 +161,17 @@ test("[TOP-12] a running publisher undoes none of many calls of setPolicy", asyn
     await orders.publish(1);
     assert.deepEqual((await orders.explain()).policy.retention, retention);
   }
+});
+
+test("[TOP-12] the default deletes no event that the first stated retention keeps", async () => {
+  await using world = await virtual();
+  const [named, retention] = [world.q.topic("t"), { latestPerKey: true } as const];
+  await world.q.topic("t", { partitions: 1 }).create();
+  await named.publish(1, { key: "k" });
+  await world.q.topic("t", { retention }).publish(2, { key: "k" });
+  await world.clock.advance(200 * HOUR_MS);
+  assert.deepEqual(await payloadsOf(named), [1, 2]);
+  assert.match(String((await named.explain()).trouble), /setPolicy/);
+  await named.setPolicy({ retention });
+  assert.equal((await named.explain()).trouble, undefined);
 });
