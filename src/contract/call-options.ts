@@ -37,7 +37,9 @@ export function requireCallOptions<O extends CallOptions>(
 
 function requireOptions(object: string, options: unknown, names: object, common: object): void {
   const problem =
-    options === undefined ? notAnObject(options) : findInvalidCallOption(options as object);
+    options === undefined || Array.isArray(options)
+      ? notAnObject(options)
+      : findInvalidCallOption(options as object);
   if (problem !== undefined) throw fail("INVALID", { object, ...problem });
   for (const name of Object.keys(options as object)) {
     if (Object.hasOwn(common, name)) continue;

@@ -146,9 +146,9 @@ export class StoredPolicy<P extends object> {
     return this.isInForce(own) ? undefined : this.policy;
   }
 
-  /** Stores the policy of a producer if there is none. */
+  /** Stores the policy of a producer if there is none, unless it is empty. */
   offer(policy: P | undefined): void {
-    if (policy !== undefined && this.policy === undefined) this.arrive(policy);
+    if (policy && this.policy === undefined && Object.keys(policy).length > 0) this.arrive(policy);
   }
 
   /** Notes a request of a worker, whose policy may come into force. Returns the id of its definition. */

@@ -71,7 +71,7 @@ import {
 } from "./run-info.ts";
 import type { RequiredResults, StepContext, StepList, Steps } from "./steps.ts";
 import { startSagaWorker } from "./worker.ts";
-import { policyOf } from "../../assignment/queue/policy.ts";
+import { fromName, policyOf } from "../../assignment/queue/policy.ts";
 import { PolicyCalls, type PolicyMethods } from "../../assignment/queue/policy-calls.ts";
 import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 
@@ -203,7 +203,9 @@ export function saga(
   options?: SagaOptions,
 ): SagaHandle {
   const isDefined = isDefinition("saga", given, options);
-  const definition = isDefined ? (given as SagaDefinition) : defineSaga(given as Name, options);
+  const definition = isDefined
+    ? (given as SagaDefinition)
+    : fromName(defineSaga(given as Name, options));
   return new Saga(objectOf(on, SAGA, definition.name), definition);
 }
 
@@ -271,7 +273,9 @@ class Saga extends PolicyCalls implements SagaHandle {
           `results.${name} has no step with a run function`,
           "Add the step, or remove its schema. The schema of a signal belongs in signals.",
         );
-    return startSagaWorker(this.#on, steps, options);
+    const { list, definition: own } = steps;
+    const definition = policyOf(this.#definition) ? own : fromName({ ...own });
+    return startSagaWorker(this.#on, { list, definition }, options);
   }
 
   result(id: string, options?: WaitOptions): Promise<SagaRunResult> {

@@ -39,11 +39,13 @@ interface Call {
   readonly context: StepContext;
 }
 
+type Steps = Pick<StepList, "list" | "definition">;
+
 const CONCURRENCY = 16;
 
 export function startSagaWorker(
   on: PrimitiveObject,
-  steps: StepList,
+  steps: Steps,
   options: WorkOptions<StepContext>,
 ): Work {
   requireKnownOptions(on.object, options, WORK_OPTIONS);
@@ -64,7 +66,7 @@ class SagaSource extends JobSource<Call> {
   readonly #plan: readonly PlannedStep[];
   readonly #code: ReadonlyMap<string, StepCode>;
 
-  constructor(on: PrimitiveObject, steps: StepList, events: kit.WorkerEvents<JobTask>) {
+  constructor(on: PrimitiveObject, steps: Steps, events: kit.WorkerEvents<JobTask>) {
     super(on, steps.definition, events);
     [this.#on, this.#definition] = [on, steps.definition];
     this.#plan = steps.list.map(({ planned }) => planned);

@@ -19,6 +19,7 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import type { TxOptions } from "../../kit/sql-transaction.ts";
 import type { QueueDefinition } from "./definition.ts";
 import { jsonBytes } from "./layout.ts";
+import { missingParts } from "./policy.ts";
 import { type Addition, PAGE_JOBS, type PageReply, queueSteps } from "./procedures.ts";
 import { addedOf, deferAdd, explainSize, JOB_OPTIONS, prepareJob } from "./producer.ts";
 import type { Added, BulkJob } from "./queue.ts";
@@ -104,7 +105,9 @@ async function sendPages(
   while (added.length < all.length) {
     const end = pageEnd(all, added.length, most, ({ job }) => jsonBytes(job.payload));
     const jobs = all.slice(added.length, end);
-    const step = { do: "addMany", prefix: on.prefix, jobs } as const;
+    const missing =
+      added.length === 0 && end < all.length ? missingParts(all.map(({ job }) => job)) : undefined;
+    const step = { do: "addMany", prefix: on.prefix, jobs, missing } as const;
     progress.sent = jobs.length;
     try {
       // The first page has waited for the transactions that committed before the call.

@@ -15,7 +15,9 @@ export const claimId: z.ZodString = is.word.describe("the claimId that claim has
 const claimMs = durationMs
   .min(CLAIM_MS_MIN)
   .optional()
-  .describe("how long the claim lasts from now; default: that of the policy");
+  .describe(
+    "how long the claim lasts from now; default: that of the policy, or its first length if longer",
+  );
 
 export const claimInput: Readonly<Record<"limit" | "claimMs" | "waitMs", Optional<z.ZodNumber>>> = {
   limit: is.positive.max(CLAIM_LIMIT_MAX).optional().describe("claim at most this many; default 1"),

@@ -134,7 +134,7 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
   jobs.idle.arrive(waiter);
   const result = claimJobs(jobs, { ...step, worker: undefined });
   const isOneOfMany = result.taken.length > 1 || undefined;
-  const held = { by, turn: 0, claims: 1, isOneOfMany, graceMs: outageGraceMs(claimMs) };
+  const held = { by, turn: 0, claims: 1, isOneOfMany, claimMs, graceMs: outageGraceMs(claimMs) };
   for (const job of result.taken) {
     const until = claimEnd(job, tx.now, tx.now + claimMs);
     storeWorker(jobs, holderOf(job.name), { ...held, until }, undefined);
@@ -162,10 +162,8 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
 
 /** Stores a worker without jobs. Most calls write nothing, so polling an empty queue is a read. */
 function keepRegistered(jobs: Jobs, worker: string, by: string, definition?: string): void {
-  const [before, until] = [
-    workerOf(jobs.get(keys.worker(worker))),
-    Math.ceil(jobs.tx.now + IDLE_MS),
-  ];
+  const kv = jobs.get(keys.worker(worker));
+  const [before, until] = [workerOf(kv), Math.ceil(jobs.tx.now + IDLE_MS)];
   if (before !== undefined && before.until > until - IDLE_TURN_MS) return;
   storeWorker(
     jobs,
@@ -173,11 +171,11 @@ function keepRegistered(jobs: Jobs, worker: string, by: string, definition?: str
     { by, turn: 0, claims: 0, until, graceMs: 0, definition },
     before?.dueAt,
   );
-  countWorker(jobs, before?.definition, definition);
+  countWorker(jobs, kv && definition, definition);
 }
 
 export function renew(jobs: Jobs, step: RenewStep): Renewed {
-  const [{ job: name, claimMs = jobs.policy.claimMs }, { now }] = [step, jobs.tx];
+  const [{ job: name }, { now }] = [step, jobs.tx];
   const [entry, record] = [entryOf(jobs, step), workerOf(jobs.get(keys.worker(holderOf(name))))];
   const job = jobs.job(name);
   if (job === undefined) return { is: "claim-ended", reason: "not-found" };
@@ -186,6 +184,7 @@ export function renew(jobs: Jobs, step: RenewStep): Renewed {
   const { startedAt = now } = triesOf(entry.value);
   if (now - startedAt >= (job.timeoutMs ?? Infinity))
     return record.isOneOfMany ? endOf(jobs, step) : timeOut(jobs, step, job);
+  const { claimMs = Math.max(record.claimMs ?? 0, jobs.policy.claimMs) } = step;
   // A delayed request must not end the claim before a deadline that its holder has been given.
   const until = claimEnd(job, startedAt, Math.max(record.until, now + claimMs));
   const renewed = { ...record, until, graceMs: outageGraceMs(claimMs) };

@@ -7,7 +7,10 @@ import type { When } from "../../kit/when.ts";
 import type { JobFacts, RunningJob } from "./running-job.ts";
 
 export interface QueueExtendOptions extends CallOptions {
-  /** How long the claim lasts from now, in ms. At least 100. Default: that of the policy. */
+  /**
+   * How long the claim lasts from now, in ms. At least 100. Default: that of the policy, or the length
+   * with which the claim began if that is longer.
+   */
   readonly claimMs?: number | undefined;
   /** The job's progress, as JSON data of up to 64 KiB. Default: the last progress stays. */
   readonly progress?: unknown;

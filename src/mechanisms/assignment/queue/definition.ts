@@ -21,7 +21,7 @@ import {
 } from "../../../contract/retry-options.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { type HasSchema, requireSchemas, type SchemaFor } from "../../kit/typed-values.ts";
-import { CLAIM_MS_MIN, FUNCTIONS, RETRY } from "./policy.ts";
+import { CLAIM_MS_MIN, fromName, FUNCTIONS, RETRY } from "./policy.ts";
 
 export const QUEUE: Kind & { readonly name: "queue" } = {
   name: "queue",
@@ -173,7 +173,7 @@ export function definitionOf(
 ): QueueDefinition {
   return isDefinition("queue", given, options)
     ? (given as QueueDefinition)
-    : defineQueue(given as Name, options);
+    : fromName(defineQueue(given as Name, options));
 }
 
 /** Throws INVALID for an invalid option. */

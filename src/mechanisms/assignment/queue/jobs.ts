@@ -49,6 +49,8 @@ import { Tenants } from "./tenants.ts";
 import {
   applyDefaults,
   type DefinedPolicy,
+  type JobPart,
+  missingParts,
   policySchema,
   type QueuePolicy,
   withRetry,
@@ -130,6 +132,8 @@ export interface SettleArgs extends QueueArgs {
 
 export interface ExpireArgs extends QueueArgs {
   readonly worker: string;
+  /** The id of its definition, in case its record is damaged. */
+  readonly definition?: string | undefined;
   /** The worker's process. Set after the first page of claims, when its record is gone. */
   readonly by?: string | undefined;
 }
@@ -436,15 +440,7 @@ export class Jobs {
     replaced?: Pick<Job, "tenant">,
   ): NewJob {
     this.stored.offer(own);
-    for (const part of own === undefined && mayRefuse ? (["key", "tenant"] as const) : [])
-      if (this.stored.policy?.[part] && job[part] === undefined) {
-        const what = `the policy of ${queueOf(this)} needs a ${part}`;
-        throw fail("INVALID", {
-          object: "queue",
-          what,
-          remedy: `Give ${part}, or use the definition.`,
-        });
-      }
+    if (own === undefined && mayRefuse) this.requireParts(missingParts([job]));
     if (mayRefuse) this.backlog.requireRoom(job.tenant, replaced);
     const { retry, keep, timeoutMs, slots, keyRate: rate } = this.policy;
     const applied = {
@@ -453,6 +449,15 @@ export class Jobs {
       timeoutMs: job.timeoutMs ?? timeoutMs,
     };
     return Object.assign(job, applied, job.key === undefined ? undefined : { slots, rate });
+  }
+
+  /** Throws INVALID if the policy needs one of the parts that a caller has left out. */
+  requireParts(missing: readonly JobPart[] = []): void {
+    const part = missing.find((each) => this.stored.policy?.[each]);
+    if (part === undefined) return;
+    const what = `the policy of ${queueOf(this)} needs a ${part}`;
+    const remedy = `Give ${part}, or use the definition.`;
+    throw fail("INVALID", { object: "queue", what, remedy });
   }
 
   /** Creates a job and returns its name. See `giveId` for `earlier`. */

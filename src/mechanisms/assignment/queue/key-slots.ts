@@ -132,7 +132,7 @@ export function chargeKeyRate(jobs: Jobs, { key, rate }: Job): number | undefine
  */
 export function chargeRate(state: State, now: number, rate: readonly number[]): State | number {
   const at = rateAllowsAt(state, now, rate, 1);
-  return at > now ? at : RULES[ALGORITHM].take(state, now, ratePolicy(rate), 1, at);
+  return at > now ? at : withCount(state, now, rate, 1, at);
 }
 
 /** Returns the earliest time at which a rate allows this many starts together. */
@@ -145,7 +145,7 @@ export function rateAllowsAt(
   const policy = ratePolicy(rate);
   return starts > policy.count
     ? Infinity
-    : RULES[ALGORITHM].availableAt(state, now, policy, starts);
+    : RULES[ALGORITHM].availableAt(stateOf(state, policy), now, policy, starts);
 }
 
 /** Takes back the start that was counted at `atMs`. */
@@ -155,8 +155,32 @@ export function refundRate(
   rate: readonly number[],
   atMs: number,
 ): State {
-  const [rules, policy] = [RULES[ALGORITHM], ratePolicy(rate)];
-  return rules.refund(state, now, policy, 1, rules.mark(state, policy, atMs));
+  return withCount(state, now, rate, -1, atMs);
+}
+
+/** A stored rate is its expiry, and then triples: a period, when some starts stop counting, and how many. */
+function triplesOf(stored: State): readonly State[] {
+  return stored.flatMap((_, at) => (at % 3 === 1 ? [stored.slice(at, at + 3)] : []));
+}
+
+/** Returns the algorithm's state. It would take the starts of a longer period for future ones. */
+function stateOf(stored: State, { periodMs }: Policy): State {
+  return [0, 0, ...triplesOf(stored).flatMap(([of, ...pair]) => (of === periodMs ? pair : []))];
+}
+
+/** Adds `by` starts at `atMs`. The counts of other periods stay, for the end of an override or a rollback. */
+function withCount(stored: State, now: number, rate: State, by: number, atMs: number): State {
+  const policy = ratePolicy(rate);
+  const [end = 0, , ...pairs] = RULES[ALGORITHM].take(
+    stateOf(stored, policy),
+    now,
+    policy,
+    by,
+    atMs,
+  );
+  const own = pairs.flatMap((each, at) => (at % 2 === 0 ? [policy.periodMs, each] : each));
+  const others = triplesOf(stored).filter(([of, at = 0]) => of !== policy.periodMs && at > now);
+  return [others.reduce((last, [, at = 0]) => Math.max(last, at), end), ...own, ...others.flat()];
 }
 
 /** Takes back what a claim at `claimedAt` has counted against the rates of its key, tenant and queue. */

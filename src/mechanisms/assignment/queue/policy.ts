@@ -51,14 +51,29 @@ export const policySchema: is.Schema<DefinedPolicy> = is.struct(policyFields);
 
 const POLICIES = new WeakMap<object, DefinedPolicy | undefined>();
 
-/** Returns the policy of a checked definition, or undefined if it has only a name and schemas. */
+/** Returns the policy of a checked definition, or undefined for a name. See `fromName`. */
 export function policyOf(definition: QueueOptions<never>): DefinedPolicy | undefined {
   if (!POLICIES.has(definition)) {
     const functions = FUNCTIONS.map((name) => [name, definition[name] && true]);
     const policy = policySchema.read({ ...definition, ...Object.fromEntries(functions) });
-    POLICIES.set(definition, JSON.stringify(policy) === "{}" ? undefined : policy);
+    POLICIES.set(definition, policy);
   }
   return POLICIES.get(definition);
+}
+
+/** Marks the definition of a handle that was given a name. Without a policy option, it has no policy. */
+export function fromName<D extends QueueOptions<never>>(definition: D): D {
+  if (JSON.stringify(policyOf(definition)) === "{}") POLICIES.set(definition, undefined);
+  return definition;
+}
+
+export type JobPart = "key" | "tenant";
+
+/** Returns the parts that a policy may need, and that one of these jobs without a definition lacks. */
+export function missingParts(jobs: readonly { [P in JobPart | "policy"]?: unknown }[]): JobPart[] {
+  return (["key", "tenant"] as const).filter((part) =>
+    jobs.some((job) => !(job.policy ?? job[part])),
+  );
 }
 
 /** A parsed policy, with its defaults. */

@@ -72,7 +72,7 @@ import { keepNotice } from "./notices.ts";
 import { ACTIONS, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
 import { expireArgs, expireWorker } from "./worker-records.ts";
-import { type DefinedPolicy, overrideSchema, policySchema } from "./policy.ts";
+import { type DefinedPolicy, type JobPart, overrideSchema, policySchema } from "./policy.ts";
 
 /** The most jobs in one step. If they have ids, they still fit into one transaction. */
 export const PAGE_JOBS = 200;
@@ -105,7 +105,12 @@ export type QueueStep = QueueArgs &
     | CallerStep
     | AddStep
     | PolicyStep
-    | { readonly do: "addMany"; readonly jobs: readonly Addition[] }
+    /** `missing` covers the later pages too. */
+    | {
+        readonly do: "addMany";
+        readonly jobs: readonly Addition[];
+        readonly missing?: readonly JobPart[] | undefined;
+      }
     | {
         readonly do: "extend";
         readonly open: readonly JobRef[];
@@ -126,7 +131,10 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
     ...workerStepFields,
     ...callerStepFields,
     add: { ...additionFields, parts: is.optional(is.list(partSchema)) },
-    addMany: { jobs: is.list(is.struct<Addition>(additionFields), PAGE_JOBS) },
+    addMany: {
+      jobs: is.list(is.struct<Addition>(additionFields), PAGE_JOBS),
+      missing: is.optional(is.list(is.oneOf("key", "tenant"), 2)),
+    },
     extend: { open: is.list(is.struct<JobRef>(refFields)), parts: is.list(partSchema) },
     cancel: { name: is.bytes, reason: is.text },
     retry: { name: is.bytes },
@@ -297,6 +305,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "add":
         return withOtherPolicy(jobs, add(jobs, step), step);
       case "addMany": {
+        jobs.requireParts(step.missing);
         const replies = step.jobs.map((each) => add(jobs, each));
         return withOtherPolicy(jobs, { is: "page", replies }, step.jobs[0]);
       }
@@ -348,7 +357,8 @@ function changePolicy(jobs: Jobs, step: PolicyStep): QueueReply {
   if (step.do === "setPolicy") stored.set(step.policy);
   else stored.setOverride(step.limits && { ...stored.override, ...step.limits });
   const duplicate = state() === before;
-  if (!duplicate) jobs.wakeIfReady();
+  // Even without ready jobs, a worker may still be waiting out the earlier rate.
+  if (!duplicate) jobs.idle.wakeAnother();
   return { is: "ok", duplicate };
 }
 

@@ -11,6 +11,7 @@ export const expireArgs: is.Schema<ExpireArgs> = is.struct({
   prefix: is.prefix,
   worker: workerId,
   by: is.optional(is.shortText),
+  definition: is.optional(is.shortText),
 });
 
 /**
@@ -29,7 +30,7 @@ const RETURN_MS = 30_000;
 export function arrive(jobs: Jobs, policy: DefinedPolicy | undefined): string | undefined {
   const [before, id] = [jobs.stored.policy, policy && jobs.stored.arrive(policy)];
   // The awaited worker may be waiting out a rate that no longer applies.
-  if (!jobs.stored.isInForce(before)) jobs.wakeIfReady();
+  if (!jobs.stored.isInForce(before)) jobs.idle.wakeAnother();
   return id;
 }
 
@@ -64,6 +65,7 @@ export function storeWorker(
   tx.setDeadline(record.until, prefix + keys.worker(worker), jobs.deadlines.expire, {
     prefix,
     worker,
+    definition: record.definition,
   });
   jobs.putJson(keys.worker(worker), { ...record, dueAt: record.until });
 }
@@ -77,7 +79,7 @@ export function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | 
 export function dropWorker(
   jobs: Jobs,
   worker: string,
-  record: WorkerRecord | undefined = workerOf(jobs.get(keys.worker(worker))),
+  record: Pick<WorkerRecord, "definition"> | undefined = workerOf(jobs.get(keys.worker(worker))),
 ): void {
   jobs.delete(keys.worker(worker));
   jobs.idle.remove(worker);
@@ -88,7 +90,8 @@ export function dropWorker(
 export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_PAGE): void {
   const { tx, prefix } = jobs;
   const { worker } = args;
-  const record = workerOf(jobs.get(keys.worker(worker)));
+  const kv = jobs.get(keys.worker(worker));
+  const record = workerOf(kv);
   if (record !== undefined) {
     const { until, claims, graceMs } = record;
     if (until > tx.now) return storeWorker(jobs, worker, record, undefined);
@@ -97,7 +100,7 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_
       return storeWorker(jobs, worker, extended, undefined);
     }
   }
-  dropWorker(jobs, worker, record);
+  dropWorker(jobs, worker, record ?? (kv && args));
   if (record !== undefined) wakeForNotices(jobs);
   // The ended claims may have kept other workers at the queue's concurrency limit.
   if ((record?.claims ?? 0) > 0 || args.by !== undefined) jobs.wakeIfReady();

@@ -20,6 +20,7 @@ import { prefixEnd, prefixOf } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { QUEUE } from "../queue/definition.ts";
 import { jobRecord, keys, ranges } from "../queue/layout.ts";
+import { missingParts } from "../queue/policy.ts";
 import { jobsOf, queueSteps } from "../queue/procedures.ts";
 import {
   type Failure,
@@ -194,8 +195,7 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
 /** No caller could be told when a job is added. So a missing key or tenant throws INVALID now. */
 function requireAddable(tx: Tx, { queue, job }: Target): void {
   const prefix = queuePrefix(queue);
-  // A job that replaces itself needs no room in the queue.
-  if (job.policy === undefined && tx.may("read", prefix)) jobsOf(tx, prefix).withPolicy(job, job);
+  if (tx.may("read", prefix)) jobsOf(tx, prefix).requireParts(missingParts([job]));
 }
 
 export function queuePrefix(queue: string): Bytes {

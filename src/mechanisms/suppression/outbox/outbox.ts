@@ -18,6 +18,7 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { ClaimOptions, JobClaim, Settled } from "../../assignment/queue/claim-types.ts";
 import type { QueueExplanation } from "../../assignment/queue/explain.ts";
+import { fromName } from "../../assignment/queue/policy.ts";
 import type { JobPolicy } from "../../assignment/queue/producer.ts";
 import { type Added, Queue, type QueueHandle } from "../../assignment/queue/queue.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
@@ -120,10 +121,10 @@ export function outbox(
   policy?: OutboxOptions<unknown>,
 ): OutboxHandle {
   const definition = isDefinition("outbox", given, policy)
-    ? (given as OutboxDefinition)
-    : defineOutbox(given as Name, policy);
+    ? (given as OutboxDefinition).queue
+    : fromName(defineOutbox(given as Name, policy).queue);
   const define: Define = (name, options) => defineOutbox(name, options).queue;
-  const messages = new Queue(on, definition.queue, OUTBOX, define);
+  const messages = new Queue(on, definition, OUTBOX, define);
   const { name } = messages;
   return {
     name,

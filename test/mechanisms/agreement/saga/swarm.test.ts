@@ -389,7 +389,7 @@ swarmTest("[SAG-28] a saga keeps its promises, whichever features a program uses
 
 deploymentSwarm("a saga", (q, options) => {
   const Deployed = define.saga("deployed", options);
-  const handle = q.saga(Deployed);
+  const handle = q.saga("deployed", options);
   return {
     handle,
     add: () => handle.start(0),

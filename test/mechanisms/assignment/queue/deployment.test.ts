@@ -214,7 +214,7 @@ test("[POL-1] a saga that is used by its name gets the stored retries and retent
   const list = steps(Named).step("a", {
     run: (step) => assert.fail(`${attempts.push(step.attempt)}`),
   });
-  q.saga(Named).work(list, { onError: () => {} });
+  q.saga("s").work(list, { onError: () => {} });
   await q.saga("s").start(0, { id: "a" });
   await clock.advance(10_000);
   assert.deepEqual([attempts, await q.saga("s").get("a")], [[1, 2], undefined]);
