@@ -77,7 +77,9 @@ test("[POL-3] the CLI adds, claims and explains with the policy of each stage of
   const endNewer = await pod(3);
   await assertInForce(3);
   assert.match(await run("explain"), /policy.*"concurrency":6[^]*override.*50\/s/);
-  await run(`set-policy '{"concurrency":9}'`);
+  await run(`override --per-tenant '{"concurrency":1}'`);
+  assert.match(await run("set-policy '{}' --dry-run"), /"concurrency":6[^]*perTenant/);
+  await run(`set-policy '{"concurrency":9}' --yes`);
   await run("clear-override");
   const { policy, override } = await emails.explain();
   assert.deepEqual([policy, override], [{ concurrency: 9 }, undefined]);

@@ -146,6 +146,13 @@ export class StoredPolicy<P extends object> {
     return this.isInForce(own) ? undefined : this.policy;
   }
 
+  /** Reports whether a definition has yet to appear. A policy that was set goes before it. */
+  isAhead(own: P): boolean {
+    if (this.policy === undefined || this.isInForce(own)) return false;
+    const id = definitionId(own);
+    return !this.record.definitions?.some((each) => each.isSet || each.id === id);
+  }
+
   /** Stores the policy of a producer if there is none, unless it is empty. */
   offer(policy: P | undefined): void {
     if (policy && this.policy === undefined && Object.keys(policy).length > 0) this.arrive(policy);
@@ -164,6 +171,9 @@ export class StoredPolicy<P extends object> {
   /** Brings a policy into force, whichever workers are alive. */
   set(policy: P): void {
     this.change((definitions) => {
+      // Policies that no worker ever had must not push the releases out of the list.
+      const last = definitions.all.at(-1);
+      if (last?.isSet && last.workers === undefined) definitions.all.pop();
       definitions.set({ id: definitionId(policy) });
       return policy;
     });

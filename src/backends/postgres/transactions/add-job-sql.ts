@@ -37,7 +37,7 @@ const requireForPolicy = (name: string): string =>
   refuse(
     `${name} is null and policy->>'${name}' = 'true'`,
     `its policy needs a ${name}`,
-    `Pass ${name} => a text that is not null.`,
+    `Pass ${name} => a text that is not null, or change the policy with set-policy.`,
   );
 
 export const addJobSql = (schema: string): string => `

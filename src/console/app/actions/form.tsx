@@ -36,7 +36,7 @@ export function FormFields({
   return (
     <>
       {fields.filter(isMain).map(input)}
-      {others.length <= 2 ? (
+      {others.length <= 3 ? (
         others
       ) : (
         <details>

@@ -59,7 +59,7 @@ export function ObjectFrame<T extends Framed>(props: {
           <div className="row">
             <b>Overridden:</b>{" "}
             {Object.entries(override)
-              .map((limit) => limit.join(" "))
+              .map(([name, limit]) => `${name} ${JSON.stringify(limit).replaceAll('"', "")}`)
               .join(", ")}
             <ActionButton subject={subject} method="clearOverride" />
           </div>

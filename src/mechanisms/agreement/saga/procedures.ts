@@ -135,7 +135,7 @@ export const sagaRequests: BatchProcedure<RunRef & RunRequest, RunReply> = batch
       runs.create(id, {
         input,
         nonce,
-        keepMs: runs.jobs.policy.keepRunMs,
+        keepMs: runs.jobs.policyFor(policy).keepRunMs,
         bytes,
         traceparent,
         tenant,

@@ -21,6 +21,7 @@ import {
   jobOfHolder,
   keys,
   linesSchema,
+  ranges,
   type Tries,
   triesOf,
   workerId,
@@ -113,6 +114,8 @@ export type Renewed = { readonly is: "renewed"; readonly until: number } | Claim
 export type Reported = { readonly is: "ok"; readonly duplicate: boolean } | ClaimEnded;
 
 const TIMEOUT_ERROR = "TIMEOUT: ";
+/** On etcd, each worker that a claim reads is one of 128 conditions. */
+const LOOPS_MAX = 16;
 
 /** Returns `until`, or the end of the attempt's time limit if that is earlier. */
 export function claimEnd(
@@ -128,8 +131,9 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
   const waiter = CALLER_SIGN + step.waiter;
   // As in a turn: without claims, a store that is full of jobs could not drain.
   tx.useReserve("locks");
-  const definition = arrive(jobs, step.policy);
-  const { claimMs = jobs.policy.claimMs } = step;
+  const yields = step.policy && jobs.stored.otherThan(step.policy) && hasDefinedLoop(jobs);
+  const definition = yields ? undefined : arrive(jobs, step.policy);
+  const { claimMs = jobs.policyFor(step.policy).claimMs } = step;
   jobs.isInTurn = true;
   jobs.idle.arrive(waiter);
   const result = claimJobs(jobs, { ...step, worker: undefined });
@@ -158,6 +162,11 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
   jobs.idle.remove(waiter);
   if (result.isAtLimit !== true) jobs.wakeIfReady();
   return taken;
+}
+
+/** Reports whether a worker loop has a definition. A caller of `claim` may be only a script. */
+function hasDefinedLoop(jobs: Jobs): boolean {
+  return jobs.scan(ranges.workers, LOOPS_MAX, CALLER_SIGN).some((kv) => workerOf(kv)?.definition);
 }
 
 /** Stores a worker without jobs. Most calls write nothing, so polling an empty queue is a read. */

@@ -202,7 +202,7 @@ export function requirePolicy(label: string, definition: QueueOptions<never>): v
       throw invalidValue(label, what, definition[what], "Give a function.");
   for (const [option, name] of Object.entries(NEEDS))
     if (definition[option as keyof typeof NEEDS] !== undefined && definition[name] === undefined) {
-      const remedy = `${option} needs a ${name}, such as (payload) => payload.userId.`;
+      const remedy = `${option} needs a ${name}, such as (payload) => payload.userId, or true in setPolicy.`;
       throw fail("INVALID", { object: label, what: `${name} is undefined`, remedy });
     }
 }

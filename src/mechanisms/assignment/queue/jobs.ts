@@ -216,9 +216,15 @@ export class Jobs {
     if (this.#applied?.of !== stored.record) this.#applied = undefined;
     this.#applied ??= {
       of: stored.record,
-      policy: applyDefaults(prefix, { ...stored.policy, ...stored.override }),
+      policy: applyDefaults(prefix, stored.policy, stored.override),
     };
     return this.#applied.policy;
+  }
+
+  /** Returns the policy for the jobs of one caller. Its own options count if it is ahead of the workers. */
+  policyFor(own: DefinedPolicy | undefined): QueuePolicy {
+    const { stored, prefix } = this;
+    return own && stored.isAhead(own) ? applyDefaults(prefix, stored.policy, own) : this.policy;
   }
 
   /** True once a deadline has done so much that it must leave other jobs to its next run. */
@@ -442,7 +448,7 @@ export class Jobs {
     this.stored.offer(own);
     if (own === undefined && mayRefuse) this.requireParts(missingParts([job]));
     if (mayRefuse) this.backlog.requireRoom(job.tenant, replaced);
-    const { retry, keep, timeoutMs, slots, keyRate: rate } = this.policy;
+    const { retry, keep, timeoutMs, slots, keyRate: rate } = this.policyFor(own);
     const applied = {
       retry: withRetry(retry, ownRetry),
       keep,

@@ -132,7 +132,7 @@ export function chargeKeyRate(jobs: Jobs, { key, rate }: Job): number | undefine
  */
 export function chargeRate(state: State, now: number, rate: readonly number[]): State | number {
   const at = rateAllowsAt(state, now, rate, 1);
-  return at > now ? at : withCount(state, now, rate, 1, at);
+  return at > now ? at : withStarts(state, now, rate, 1, at);
 }
 
 /** Returns the earliest time at which a rate allows this many starts together. */
@@ -155,7 +155,7 @@ export function refundRate(
   rate: readonly number[],
   atMs: number,
 ): State {
-  return withCount(state, now, rate, -1, atMs);
+  return withStarts(state, now, rate, -1, atMs);
 }
 
 /** A stored rate is its expiry, and then triples: a period, when some starts stop counting, and how many. */
@@ -168,9 +168,15 @@ function stateOf(stored: State, { periodMs }: Policy): State {
   return [0, 0, ...triplesOf(stored).flatMap(([of, ...pair]) => (of === periodMs ? pair : []))];
 }
 
-/** Adds `by` starts at `atMs`. The counts of other periods stay, for the end of an override or a rollback. */
-function withCount(stored: State, now: number, rate: State, by: number, atMs: number): State {
-  const policy = ratePolicy(rate);
+/** Adds `by` starts at `atMs` to each period of a rate. */
+function withStarts(stored: State, now: number, rate: State, by: number, atMs: number): State {
+  for (const periodMs of new Set(rate.slice(1)))
+    stored = withCount(stored, now, ratePolicy([1, periodMs]), by, atMs);
+  return stored;
+}
+
+/** The counts of other periods stay, for a rollback. */
+function withCount(stored: State, now: number, policy: Policy, by: number, atMs: number): State {
   const [end = 0, , ...pairs] = RULES[ALGORITHM].take(
     stateOf(stored, policy),
     now,

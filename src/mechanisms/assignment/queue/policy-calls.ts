@@ -3,12 +3,20 @@ import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import type { Accepted } from "../../kit/results.ts";
-import { LIMIT_OPTIONS, type QueueOptions, requirePolicy } from "./definition.ts";
+import {
+  LIMIT_OPTIONS,
+  type QueueOptions,
+  requirePolicy,
+  type TenantLimits,
+} from "./definition.ts";
 import { type DefinedPolicy, FUNCTIONS, policyFields, policyOf, type PolicyOf } from "./policy.ts";
 import { type PolicyStep, queueSteps } from "./procedures.ts";
 
 /** The limits that an operator can override. In a saga, they count steps. */
-export type PolicyOverride = Pick<QueueOptions<never>, "concurrency" | "rate">;
+export interface PolicyOverride extends Pick<QueueOptions<never>, "concurrency" | "rate"> {
+  /** The limits of each tenant. Not for an outbox. Default: no change. */
+  readonly perTenant?: Pick<TenantLimits, "concurrency" | "rate"> | undefined;
+}
 
 /** What `explain` says about the policy. */
 export interface PolicyInfo<Options = QueueOptions<never>> {
@@ -63,10 +71,15 @@ export class PolicyCalls {
   async override(limits: PolicyOverride, call?: CallOptions): Promise<Accepted> {
     // Staged calls only add work, so an operator need not wait for a backlog of them.
     const on = this.#on.unordered;
-    requireKnownOptions(on.object, limits, LIMIT_OPTIONS);
-    if ((limits?.concurrency ?? limits?.rate) === undefined)
+    const names = on.itemName === "message" ? LIMIT_OPTIONS : { ...LIMIT_OPTIONS, perTenant: true };
+    requireKnownOptions<object>(on.object, limits, names);
+    const { perTenant = {} } = limits;
+    requireKnownOptions(`${on.object}, perTenant`, perTenant, LIMIT_OPTIONS);
+    if (
+      (limits.concurrency ?? limits.rate ?? perTenant.concurrency ?? perTenant.rate) === undefined
+    )
       throw on.invalid("the override is empty", "Give concurrency or rate, or clear the override.");
-    requirePolicy(on.object, limits);
+    requirePolicy(on.object, { ...limits, tenant: String });
     return await send(on, { do: "override", limits: { ...limits } }, call);
   }
 

@@ -10,9 +10,19 @@ const limits = {
   concurrency: is.positive.optional().describe("the most that may run at once"),
   rate: rate.optional().describe("the most starts in a period"),
 };
+const withTenants = {
+  ...limits,
+  perTenant: is
+    .object(limits)
+    .optional()
+    .describe('the limits of each tenant, such as {"concurrency":1}'),
+};
 const present = z.literal(true).optional();
 
-export const override = is.object(limits).optional().describe("replaces the limits of the policy");
+export const override = is
+  .object(withTenants)
+  .optional()
+  .describe("replaces the limits of the policy");
 
 /** The options that all three kinds have. */
 export const handlerPolicy = {
@@ -56,7 +66,9 @@ export function policyMethods(
   return {
     setPolicy: write({
       ...shared,
-      summary: "replace the whole stored policy",
+      summary: "replace the whole stored policy, and drop each option that is left out",
+      destructive: true,
+      preview: "explain",
       creates: true,
       positional: ["policy"],
       input: { policy },
@@ -65,7 +77,7 @@ export function policyMethods(
     override: write({
       ...shared,
       summary: "override the limits of all workers",
-      input: limits,
+      input: "perTenant" in policy.shape ? withTenants : limits,
       call: (at, input) => handle(at).override(input, at.options),
     }),
     clearOverride: write({

@@ -25,7 +25,7 @@ const limits = {
   rate: is.optional(rate as is.Schema<Rate>),
 };
 
-export const overrideSchema = is.shape(limits);
+export const overrideSchema = is.shape({ ...limits, perTenant: is.optional(is.shape(limits)) });
 export const retrySchema: is.Schema<RetryOptions> = is.shape({
   attempts: is.optional(is.positive),
   minMs: duration,
@@ -61,9 +61,11 @@ export function policyOf(definition: QueueOptions<never>): DefinedPolicy | undef
   return POLICIES.get(definition);
 }
 
-/** Marks the definition of a handle that was given a name. Without a policy option, it has no policy. */
+/** Marks the definition of a handle that was given a name. Without any option, it has no policy. */
 export function fromName<D extends QueueOptions<never>>(definition: D): D {
-  if (JSON.stringify(policyOf(definition)) === "{}") POLICIES.set(definition, undefined);
+  const given = Object.entries(definition).filter(([, value]) => value !== undefined);
+  if (given.every(([field]) => field === "kind" || field === "name"))
+    POLICIES.set(definition, undefined);
   return definition;
 }
 
@@ -82,9 +84,10 @@ export interface QueuePolicy {
   readonly keep: readonly [resultMs: number, failedMs: number];
   readonly keepRunMs: number;
   readonly slots: number;
-  readonly keyRate?: readonly [count: number, periodMs: number] | undefined;
+  readonly keyRate?: QueuePolicy["rate"];
   readonly concurrency?: number | undefined;
-  readonly rate?: readonly [count: number, periodMs: number] | undefined;
+  /** Under an override, a start also counts for the period of the policy's rate. */
+  readonly rate?: readonly [count: number, periodMs: number, ...alsoMs: number[]] | undefined;
   readonly maxWaiting?: number | undefined;
   readonly tenantConcurrency?: number | undefined;
   readonly tenantRate?: QueuePolicy["rate"];
@@ -98,7 +101,12 @@ export const OUTBOX_PREFIX = "outbox";
 export const RETRY = { attempts: 5, minMs: 1_000, maxMs: 60_000 } as const;
 
 /** The defaults depend on the kind of object that has `prefix`. */
-export function applyDefaults(prefix: string, policy: DefinedPolicy = {}): QueuePolicy {
+export function applyDefaults(
+  prefix: string,
+  base: DefinedPolicy = {},
+  over?: DefinedPolicy,
+): QueuePolicy {
+  const policy = over ? overlay(base, over) : base;
   const isOutbox = prefix.startsWith(`${OUTBOX_PREFIX}/`);
   const attempts = isOutbox ? Number.MAX_SAFE_INTEGER : RETRY.attempts;
   return {
@@ -108,14 +116,21 @@ export function applyDefaults(prefix: string, policy: DefinedPolicy = {}): Queue
     slots: policy.perKey?.concurrency ?? 1,
     keyRate: rateOf(policy.perKey?.rate),
     concurrency: policy.concurrency,
-    rate: rateOf(policy.rate),
+    rate: rateOf(policy.rate, over && base.rate),
     maxWaiting: policy.maxWaiting,
     tenantConcurrency: policy.perTenant?.concurrency,
-    tenantRate: rateOf(policy.perTenant?.rate),
+    tenantRate: rateOf(policy.perTenant?.rate, over && base.perTenant?.rate),
     tenantMaxWaiting: policy.perTenant?.maxWaiting,
     claimMs: policy.claimMs ?? 10_000,
     timeoutMs: policy.timeoutMs ?? (isOutbox || prefix.startsWith("saga/") ? 30_000 : undefined),
   };
+}
+
+/** Returns `base` with each value that `over` states. */
+export function overlay(base: DefinedPolicy | undefined, over: DefinedPolicy): DefinedPolicy {
+  const groups = (["retry", "perKey", "perTenant"] as const).filter((name) => over[name]);
+  const merged = groups.map((name) => [name, { ...base?.[name], ...over[name] }] as const);
+  return { ...base, ...over, ...Object.fromEntries(merged) };
 }
 
 /** Lays the fields of `own` over a retry policy. */
@@ -123,7 +138,8 @@ export function withRetry(base: QueuePolicy["retry"], own?: RetryOptions): Queue
   return own ? [own.attempts ?? base[0], own.minMs ?? base[1], own.maxMs ?? base[2]] : base;
 }
 
-function rateOf(given: Rate | undefined): QueuePolicy["rate"] {
+function rateOf(given: Rate | undefined, replaced?: Rate): QueuePolicy["rate"] {
   const parsed = parseRate(given);
-  return parsed && [parsed.count, parsed.periodMs];
+  const alsoMs = replaced && parseRate(replaced)?.periodMs;
+  return parsed && [parsed.count, parsed.periodMs, ...(alsoMs ? [alsoMs] : [])];
 }

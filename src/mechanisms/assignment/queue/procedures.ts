@@ -72,7 +72,13 @@ import { keepNotice } from "./notices.ts";
 import { ACTIONS, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
 import { expireArgs, expireWorker } from "./worker-records.ts";
-import { type DefinedPolicy, type JobPart, overrideSchema, policySchema } from "./policy.ts";
+import {
+  type DefinedPolicy,
+  type JobPart,
+  overlay,
+  overrideSchema,
+  policySchema,
+} from "./policy.ts";
 
 /** The most jobs in one step. If they have ids, they still fit into one transaction. */
 export const PAGE_JOBS = 200;
@@ -353,9 +359,10 @@ function withOtherPolicy(jobs: Jobs, reply: QueueReply, added: JobToAdd | undefi
 function changePolicy(jobs: Jobs, step: PolicyStep): QueueReply {
   const { stored } = jobs;
   const state = (): string => JSON.stringify([stored.policy, stored.override]);
-  const before = state();
+  const [before, caps] = [state(), stored.override?.perTenant];
   if (step.do === "setPolicy") stored.set(step.policy);
-  else stored.setOverride(step.limits && { ...stored.override, ...step.limits });
+  else stored.setOverride(step.limits && overlay(stored.override, step.limits));
+  if (caps ?? stored.override?.perTenant) jobs.scheduleReview();
   const duplicate = state() === before;
   // Even without ready jobs, a worker may still be waiting out the earlier rate.
   if (!duplicate) jobs.idle.wakeAnother();

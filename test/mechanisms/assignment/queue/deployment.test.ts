@@ -78,7 +78,8 @@ for (const end of ["stopped", "killed"] as const)
 test("[POL-4] an idle worker rolls back at once after a stop, and callers of claim roll back too", async () => {
   await using world = await virtual();
   const [{ q, clock }, stop] = [world, new AbortController()];
-  q.queue(release(OLD)).work(() => {});
+  const stopOld = new AbortController();
+  const { done } = q.queue(release(OLD)).work(() => {}, { signal: stopOld.signal });
   await clock.advance(100);
   q.queue(release(NEW)).work(() => {}, { signal: stop.signal });
   await clock.advance(100);
@@ -86,7 +87,11 @@ test("[POL-4] an idle worker rolls back at once after a stop, and callers of cla
   stop.abort();
   await clock.advance(100);
   assert.equal(await inForce(q), OLD);
+  stopOld.abort();
+  await clock.runUntil(done);
   for (const n of [NEWER, OLD]) await q.queue(release(n)).claim({ waitMs: 0 });
+  q.queue(release(OLD)).work(() => {});
+  await clock.advance(100);
   assert.equal(await inForce(q), NEWER);
   await clock.advance(KILLED_MS);
   assert.equal(await inForce(q), OLD);
@@ -135,7 +140,7 @@ test("[POL-1] every way of adding gets the stored policy, and a job keeps it", a
   await using world = await virtual({ strict: true });
   const [{ q, clock }, jobs] = [world, world.q.queue("jobs")];
   await q.queue("jobs", { retry: { attempts: 7 }, keepResultMs: 60_000 }).add(0);
-  await q.queue(release(OLD)).add(1);
+  await q.queue("jobs", { concurrency: 1 }).add(1);
   await q.queue("parents").add(0, { children: [{ queue: "jobs", payload: 2 }] });
   await world.transaction((tx) => jobs.add(3, { tx }));
   await q.schedule("soon", { delayMs: 10 }).addTo("jobs", 4);

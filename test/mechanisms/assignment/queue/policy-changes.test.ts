@@ -1,6 +1,7 @@
 /** Tests what a change of the stored policy does to the work and the callers that exist. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import * as z from "zod";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { ranges } from "../../../../src/mechanisms/assignment/queue/layout.ts";
 import { prefixEnd } from "../../../../src/mechanisms/kit/name.ts";
@@ -132,3 +133,81 @@ for (const how of ["work", "claim"])
     await clock.advance(180_000);
     assert.deepEqual((await old.explain()).policy, { concurrency: 1 });
   });
+
+test("[POL-2] a name with a schema is a definition, so a later key does not refuse it", async () => {
+  await using world = await virtual();
+  await world.q.queue("x", { key: String }).add(0);
+  assert.equal((await world.q.queue("x", { payload: z.number() }).add(1)).ok, true);
+});
+
+test("[POL-10] a producer that is deployed before its workers gives its jobs its own options", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, attempts] = [world, [] as number[]];
+  const old = q.queue("x", { retry: { attempts: 7 } });
+  const next = q.queue("x", { retry: { attempts: 1 }, keepResultMs: 60_000 });
+  old.work((job) => attempts.push(job.maxAttempts));
+  await clock.advance(100);
+  for (const jobs of [next, old, q.queue("x", { retry: { minMs: 1 } })]) await jobs.add(0);
+  await old.setPolicy({ retry: { attempts: 3 } });
+  await next.add(0);
+  await clock.advance(100);
+  assert.deepEqual([attempts, await next.result("#1")], [[1, 7, 7, 3], { ok: true, value: 1 }]);
+});
+
+test("[POL-11] a caller of claim does not replace the policy of a running worker", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, jobs] = [world, world.q.queue("x", { rate: "2/min" })];
+  jobs.work(() => clock.sleep(1_000));
+  await jobs.addMany(upTo(5).map((payload) => ({ payload })));
+  await clock.advance(100);
+  const claimed = (await q.queue("x", { claimMs: 60_000 }).claim({ limit: 5 })).jobs;
+  const seconds = claimed.map((job) => Math.round((+job.expiresAt - +clock.now()) / 1_000));
+  await clock.advance(1_000);
+  assert.deepEqual([seconds, (await jobs.explain()).policy], [[60], { rate: "2/min" }]);
+});
+
+test("[POL-6] many calls of setPolicy do not make a known definition new", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("x", { concurrency: 100 });
+  await jobs.add(0);
+  for (const n of upTo(9)) await jobs.setPolicy({ concurrency: n + 1 });
+  await jobs.claim();
+  assert.deepEqual((await jobs.explain()).policy, { concurrency: 9 });
+});
+
+for (const of of ["queue", "perTenant"])
+  test(`[POL-9] the starts under an override count against the rate of the policy (${of})`, async () => {
+    await using world = await virtual();
+    const limits = (rate: "10/h" | "1/s") => (of === "queue" ? { rate } : { perTenant: { rate } });
+    const jobs = world.q.queue("x", { tenant: () => "a", ...limits("10/h") });
+    await jobs.addMany(upTo(20).map((payload) => ({ payload })));
+    await jobs.override(limits("1/s"));
+    jobs.work(run);
+    await world.clock.advance(3_000);
+    assert.equal((await jobs.explain()).ready, 17);
+    await jobs.clearOverride();
+    await world.clock.advance(3_000);
+    assert.equal((await jobs.explain()).ready, 10);
+  });
+
+test("[POL-7] an override of perTenant frees held tenants, and keeps the limits that it does not name", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("x", { tenant: String, perTenant: { concurrency: 2, maxWaiting: 5 } });
+  const runningAfter = async (change: Promise<unknown>): Promise<number> => {
+    await change;
+    await world.clock.advance(100);
+    await jobs.claim({ limit: 10, waitMs: 0 });
+    return (await jobs.explain()).running;
+  };
+  await jobs.addMany(upTo(10).map((n) => ({ payload: n % 2 })));
+  await jobs.override({ perTenant: { concurrency: 1 } });
+  await assert.rejects(jobs.add(0), { code: "OVERLOADED" });
+  assert.equal(await runningAfter(jobs.override({ perTenant: { rate: "50/s" } })), 2);
+  assert.equal(await runningAfter(jobs.clearOverride()), 4);
+  assert.equal(await runningAfter(jobs.override({ perTenant: { concurrency: 3 } })), 6);
+  for (const perTenant of [{}, { concurrency: 0 }, { concurrency: 1, maxWaiting: 1 }])
+    await assert.rejects(jobs.override({ perTenant }), { code: "INVALID" });
+  await assert.rejects(world.q.outbox("x").override({ perTenant: { concurrency: 1 } }), {
+    code: "INVALID",
+  });
+});
