@@ -309,6 +309,16 @@ describe("generated commands for primitives", { timeout: 480_000 }, () => {
     assert.deepEqual(await run("counter visits get"), [0, "7"]);
   });
 
+  test("[CLI-32] explain, a dry run, pause and resume show the tenants", async () => {
+    for (const tenant of ["acme", "acme", "globex"]) await run("queue shared add 1", { tenant });
+    const [, dry] = await run("queue shared cancel-all ready", { tenant: "acme", dryRun: true });
+    assert.match(dry, /tenant acme has 2 ready jobs.*only for tenant acme/s);
+    assert.match((await run("queue shared pause", { tenant: "acmee" }))[1], /acmee has 0 jobs/);
+    assert.match((await run("queue shared resume"))[1], /still paused: acmee/);
+    assert.match((await run("queue shared explain"))[1], /oldest.*acmee.*globex/s);
+    await run("queue shared delete", { yes: true });
+  });
+
   test("[CLI-32] jobs can be added, listed, followed, retried and cancelled", async () => {
     const children = '[{"queue":"parts","payload":1}]';
     assert.deepEqual(await run('queue mail add {"to":"ann"}', { id: "it", children }), [

@@ -69,7 +69,8 @@ export async function printByName(
   for (const explained of items) {
     terminal.line(summarize(explained));
     for (const fact of Object.entries(explained))
-      if (/^(policy|override)$/.test(fact[0]) && fact[1]) terminal.line(formatFacts([fact]));
+      if (/^(policy|override|oldest|pausedTenants)$/.test(fact[0]) && fact[1])
+        terminal.line(formatFacts([fact]));
     const descriptor = EXPLAINABLE.find((each) => each.name === explained.kind);
     const tables = [partyTable(explained, now), ...ownTables(descriptor, explained)];
     for (const [at, { heading, rows }] of tables.filter((each) => each.rows.length > 0).entries())

@@ -9,6 +9,7 @@
  * - I4 A misspelt name stores nothing, unless the method creates objects.
  */
 import { must } from "../../base/assert.ts";
+import { plural } from "../../base/plural.ts";
 import type { Primitive } from "../../mechanisms/explain.ts";
 import { PAGE_ITEMS, type Page } from "../../mechanisms/kit/method-pages.ts";
 import type { Api, Method, Stream, Target } from "../../mechanisms/kit/method.ts";
@@ -17,6 +18,7 @@ import type { Primitives } from "../../sdk/quorate.ts";
 import { askToConfirm, requireTerminal } from "../confirm.ts";
 import { callOptions, type CommandHandler, type Context, withPrimitives } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
+import { formatValue } from "../explain-format.ts";
 import { DELAY_MAX_MS, type Flags } from "../flags.ts";
 import { type Input, invalid, parseInput, validate } from "../methods/arguments.ts";
 import {
@@ -108,11 +110,37 @@ async function run(context: Context, q: Primitives, call: Call, flags: Flags): P
   }
   if (flags.on("dry-run")) {
     await preview(context, q, call);
-    terminal.note(`dry run: nothing was changed; ${line} would ${method.summary}`);
+    terminal.note(`dry run: nothing was changed; ${line} would ${effectOf(call)}`);
     return EXIT.ok;
   }
   if (previewOf(method) !== undefined && !flags.on("yes")) await confirm(context, q, call);
+  if (api.descriptor.name === "queue") await notePauses(context, q, call);
   return await printResult(terminal, subject, await resultOf(context, q, { ...call, method }));
+}
+
+function effectOf({ method, input: { tenant } }: Call): string {
+  return method.summary + (tenant ? `, only for tenant ${formatValue(tenant)}` : "");
+}
+
+/** A bare "done" would hide a misspelt tenant, and the tenants that stay paused. */
+async function notePauses(context: Context, q: Primitives, call: Call): Promise<void> {
+  const { api, name, method, input } = call;
+  if (method === api.methods["pause"] && input["tenant"]) await noteTenant(context, q, call);
+  if (method !== api.methods["resume"]) return;
+  const { pausedTenants = [] } = await q.queue(name).explain(callOptions(context));
+  const others = pausedTenants.filter((each) => each !== input["tenant"]).join(", ");
+  if (others) context.terminal.note(`these tenants are still paused: ${formatValue(others)}`);
+}
+
+/** Counts the jobs or runs of the call's tenant, up to one page. */
+async function noteTenant(context: Context, q: Primitives, call: Call): Promise<ExitCode> {
+  const { api, input } = call;
+  const method = must(api.methods["list"], "an object with tenants has a list");
+  const { items, next } = (await resultOf(context, q, { ...call, method })) as Page<unknown>;
+  const noun = [input["state"], api.descriptor.name === "saga" ? "run" : "job"].join(" ").trim();
+  const count = (next === undefined ? "" : "at least ") + plural(items.length, noun);
+  context.terminal.note(`tenant ${formatValue(input["tenant"])} has ${count}`);
+  return EXIT.ok;
 }
 
 /** Locks and barriers exist only while they are in use, and a call may wait for any object. */
@@ -160,6 +188,7 @@ async function resultOf(
 async function preview(context: Context, q: Primitives, call: Call): Promise<ExitCode> {
   const { api, name } = call;
   const kind = api.descriptor.name as Primitive;
+  if (call.input["tenant"] && "bulk" in call.method) return await noteTenant(context, q, call);
   const shown = previewOf(call.method) ?? "explain";
   if (shown === "explain") return await printByName(context, q, { kind, name });
   const method = must(api.methods[shown], "a preview names a method");
@@ -174,5 +203,5 @@ async function confirm(context: Context, q: Primitives, call: Call): Promise<voi
   // Standard output is reserved for the result.
   const line = (text: string): void => context.terminal.note(text);
   await preview({ ...context, terminal: { ...context.terminal, format: "table", line } }, q, call);
-  await askToConfirm(call.line, `will ${call.method.summary}`, context.interrupt);
+  await askToConfirm(call.line, `will ${effectOf(call)}`, context.interrupt);
 }

@@ -19,7 +19,7 @@ export async function changeAll(
   on: PrimitiveObject,
   keys: string | Selection,
   options: BulkOptions = {},
-  change: (rest: Bytes, call: CallOptions) => Promise<boolean>,
+  change: (rest: Bytes, call: CallOptions, listedAt: number) => Promise<boolean>,
 ): Promise<number> {
   requireCallOptions(on.object, options, { onProgress: true });
   const { onProgress, ...call } = options;
@@ -32,7 +32,7 @@ export async function changeAll(
     const last = (began ??= revision);
     // Skip the keys that entered the selection later. Otherwise a failing job could be retried forever.
     const older = kvs.filter((kv) => (where ? kv.modRevision : kv.createRevision) <= last);
-    const changes = older.map(({ key }) => change(key.slice(length) as Bytes, call));
+    const changes = older.map(({ key }) => change(key.slice(length) as Bytes, call, last));
     changed += (await Promise.all(changes)).filter(Boolean).length;
     onProgress?.(changed);
   }

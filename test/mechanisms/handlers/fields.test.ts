@@ -40,11 +40,12 @@ test("[QUE-111] extend stores progress and appends lines, but not twice or for a
   const { claimId = "" } = (await jobs.claim()).jobs[0] ?? {};
   for (const notes of [{ logs: ["a"] }, { logs: ["a"] }, { progress: 0 }, { logs: ["b", "c"] }, {}])
     await jobs.extend(claimId, notes);
+  for (const progress of [1, 0, 0]) await jobs.extend(claimId, { progress, logs: ["d"] });
   await assert.rejects(jobs.extend(claimId, { progress: 1n }), { code: "INVALID" });
   await jobs.release(claimId);
   await jobs.extend(claimId, { progress: 9, logs: ["late"] });
   const { progress, logs } = (await jobs.get("#1")) ?? {};
-  assert.deepEqual([progress, logs], [0, ["a", "b", "c"]]);
+  assert.deepEqual([progress, logs], [0, ["a", "b", "c", "d", "d"]]);
 });
 
 async function failTwice(logger: Logger, lines: readonly unknown[]): Promise<void> {

@@ -4,7 +4,7 @@ import { ActionButton, MethodMenu } from "../actions/buttons.tsx";
 import { capitalize, label, plural, words } from "../format.ts";
 import type { Live } from "../live.ts";
 import type { AnyObject } from "../messages.ts";
-import type { Place } from "../route.ts";
+import { type Place, useRoute } from "../route.ts";
 import type { Subject } from "../session.ts";
 import { Card, Heading, Notice } from "../ui/layout.tsx";
 import { Loaded } from "../ui/loaded.tsx";
@@ -24,6 +24,7 @@ export function ObjectFrame<T extends Framed>(props: {
   readonly children: (object: T) => ReactNode;
 }) {
   const { subject, live, buttons, children } = props;
+  const { tenant } = useRoute();
   const { kind, guarantee, failureModes } = subject.primitive;
   const { summary = "", trouble, paused, policy, override } = live.data ?? {};
   return (
@@ -41,9 +42,11 @@ export function ObjectFrame<T extends Framed>(props: {
               subject={subject}
               method={paused ? "resume" : "pause"}
               given={{ tenant: undefined }}
+              affects={tenant && "all tenants"}
               isPrimary={paused}
             />
           )}
+          <ActionButton subject={subject} method="override" />
           <MethodMenu subject={subject} />
         </div>
       </Heading>
@@ -77,7 +80,7 @@ export function ObjectFrame<T extends Framed>(props: {
         }
       </Loaded>
       {policy && (
-        <Card title="Policy" aside={<ActionButton subject={subject} method="override" />}>
+        <Card title="Policy">
           <div className="padded">
             {Object.keys(policy).length > 0 ? <Facts facts={{ ...policy }} /> : "The defaults."}
           </div>

@@ -1,4 +1,5 @@
 /** Describes the saga for the docs, the CLI and `explain`. */
+import { tenantTables } from "../../assignment/queue/tenant-views.ts";
 import type { Descriptor } from "../../kit/descriptor.ts";
 import { SAGA } from "./definition.ts";
 import { saga } from "./saga.ts";
@@ -40,6 +41,7 @@ export const sagaDescriptor: Descriptor = {
     "orders list --state needs-attention",
     "orders cancel order-7 --reason duplicate --yes",
   ],
+  tables: tenantTables,
   handle: saga,
   inspectOptions: {},
   metrics: [

@@ -2,8 +2,12 @@
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { ranges } from "../../assignment/queue/layout.ts";
-import { largestTenants, type TenantInfo } from "../../assignment/queue/tenant-views.ts";
+import { ranges, STATE_LETTERS } from "../../assignment/queue/layout.ts";
+import {
+  describeFull,
+  largestTenants,
+  type TenantInfo,
+} from "../../assignment/queue/tenant-views.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { STATE_PARTS } from "./layout.ts";
@@ -35,10 +39,15 @@ export async function explainSaga(
   on: PrimitiveObject,
   call: CallOptions,
 ): Promise<SagaExplanation> {
-  const counts = await on.countEach({ ...STATE_PARTS, refused: ranges.refused }, call);
+  const jobs = {
+    refused: ranges.refused,
+    ready: STATE_LETTERS.ready,
+    delayed: STATE_LETTERS.delayed,
+  };
+  const counts = await on.countEach({ ...STATE_PARTS, ...jobs }, call);
   const surveyed = await on.step(survey, { prefix: on.prefix }, call);
   const { versions, refused: job, stuck, policy, override } = surveyed;
-  const { "needs-attention": needsAttention, refused: steps, ...runs } = counts;
+  const { "needs-attention": needsAttention, refused: steps, ready, delayed, ...runs } = counts;
   const workers = versions.reduce((sum, each) => sum + each.workers, 0);
   const refused = job && {
     steps,
@@ -54,14 +63,16 @@ export async function explainSaga(
     override && "limits overridden",
   );
   const active = runs.running + runs.compensating;
+  const largest = await largestTenants(on, surveyed.largest, call);
   const trouble = joinFacts(
     stuck && describeStuck(stuck, needsAttention - 1),
     workers === 0 && active > 0 && `${plural(active, "run has", "runs have")} no worker`,
     refused && `workers refuse a step of run ${refused.id}: ${refused.why}`,
+    describeFull(ready + delayed, largest.tenants, policy),
   );
   const shared = {
     ...explanationOf("saga", on, summary, trouble),
-    ...(await largestTenants(on, surveyed.largest, call)),
+    ...largest,
     ...withoutUndefined({ policy, override }),
   };
   return { ...shared, ...runs, needsAttention, ...(refused && { refused }), workers, versions };

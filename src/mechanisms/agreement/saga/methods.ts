@@ -204,9 +204,9 @@ export const sagaApi: Api = {
       preview: "explain",
       input: tenantFilter,
       result: is.ok({ count: is.count.describe("how many runs were retried") }),
-      call: async (at, { tenant }) => ({
+      call: async (at, filter) => ({
         ok: true,
-        count: await handle(at).retryAll({ tenant, onProgress: at.onProgress, ...at.options }),
+        count: await handle(at).retryAll({ ...filter, onProgress: at.onProgress, ...at.options }),
       }),
     }),
     skip: write({

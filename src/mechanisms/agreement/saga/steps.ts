@@ -38,6 +38,8 @@ export interface StepContext<I = unknown, R = Readonly<Record<string, unknown>>>
    * compensation. Pass it to the receiver.
    */
   readonly key: string;
+  /** The run's tenant, if it has one. */
+  readonly tenant?: string | undefined;
   /** The attempt number, starting at 1. It also increases after a lost claim. */
   readonly attempt: number;
   /** A fencing token. It grows with each attempt, and from a step to its compensation. */

@@ -9,6 +9,7 @@
 import { type Bytes, text } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { withRetry } from "../../assignment/queue/policy.ts";
+import { partText } from "../../assignment/queue/layout.ts";
 import type { JobData, JobTask } from "../../assignment/queue/running-job.ts";
 import type { TurnResult, WorkerStep } from "../../assignment/queue/turn.ts";
 import { JobSource } from "../../assignment/queue/worker.ts";
@@ -119,6 +120,7 @@ class SagaSource extends JobSource<Call> {
       ...data,
       ...(action === "compensate" && { result: step.result }),
       key: `${nonce}.${step.name}`,
+      ...(job.tenant && { tenant: partText(job.tenant) }),
       attempt,
       token: fencingToken(tokenBase, job.claim),
       signal: signal(),

@@ -15,6 +15,8 @@ const [BEGUN, COUNTED] = ["!", "~"];
 
 export class Backlog {
   readonly #jobs: Jobs;
+  /** How many jobs this step has added, by tenant. The tenant "" stands for all. */
+  #added: Map<string, number> | undefined;
   #counter: readonly [count: number, cursor: string] | undefined;
 
   constructor(jobs: Jobs) {
@@ -54,12 +56,29 @@ export class Backlog {
 
   /** Throws OVERLOADED unless a job of `tenant` fits. `replaced` is a waiting job whose place it takes. */
   requireRoom(tenant?: string, replaced?: { readonly tenant?: string | undefined }): void {
-    const { maxWaiting, tenantMaxWaiting: most = Infinity } = this.#jobs.policy;
-    if (tenant && tenant !== replaced?.tenant && this.#jobs.tenants.get(tenant).waiting >= most)
-      throw refusal(this.#jobs, "perTenant.maxWaiting", most, partText(tenant));
+    const { maxWaiting, tenantMaxWaiting: most } = this.#jobs.policy;
+    if (most && tenant && tenant !== replaced?.tenant)
+      this.#admit(this.#jobs.tenants.get(tenant).waiting, most, partText(tenant));
     this.countPage();
-    if (maxWaiting && !replaced && this.#read()[0] >= maxWaiting)
-      throw refusal(this.#jobs, "maxWaiting", maxWaiting);
+    if (maxWaiting && !replaced) this.#admit(this.#read()[0], maxWaiting);
+  }
+
+  /** Throws INVALID instead if this step alone exceeds the limit, because no retry could succeed. */
+  #admit(waiting: number, maxWaiting: number, tenant = ""): void {
+    const own = (this.#added ??= new Map<string, number>()).get(tenant) ?? 0;
+    this.#added.set(tenant, own + 1);
+    if (waiting < maxWaiting) return;
+    const limit = tenant ? ` for tenant ${tenant}: perTenant.maxWaiting` : ": maxWaiting";
+    const [code, advice] =
+      own < maxWaiting
+        ? (["OVERLOADED", "Try again when the workers have caught up"] as const)
+        : (["INVALID", `Add at most ${maxWaiting} jobs at once`] as const);
+    throw fail(code, {
+      object: "queue",
+      what: `${queueOf(this.#jobs)} has no room${limit} is ${maxWaiting}`,
+      remedy: `${advice}, or raise the limit.`,
+      details: { maxWaiting, ...(tenant && { tenant }) },
+    });
   }
 
   /** A missing or damaged counter starts again. */
@@ -74,13 +93,4 @@ export class Backlog {
     this.#counter = [count, cursor];
     this.#jobs.put(keys.waiting, `${count} ${cursor}`);
   }
-}
-
-function refusal(jobs: Jobs, option: string, maxWaiting: number, tenant?: string): Error {
-  return fail("OVERLOADED", {
-    object: "queue",
-    what: `${queueOf(jobs)} has no room${tenant ? ` for tenant ${tenant}` : ""}: ${option} is ${maxWaiting}`,
-    remedy: "Try again when the workers have caught up, or raise the limit.",
-    details: { maxWaiting, ...(tenant && { tenant }) },
-  });
 }

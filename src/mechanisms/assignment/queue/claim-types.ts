@@ -16,7 +16,7 @@ export interface QueueExtendOptions extends CallOptions {
   readonly progress?: unknown;
   /**
    * Lines to append to the job's log, as by `job.log`. They are skipped if the claim's previous
-   * report had the same lines, so the call is safe to repeat.
+   * report had the same lines and progress, so the call is safe to repeat.
    */
   readonly logs?: readonly string[] | undefined;
 }

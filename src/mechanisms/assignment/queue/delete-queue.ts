@@ -23,11 +23,11 @@ export async function deleteQueue(on: PrimitiveObject, call: CallOptions): Promi
   for (;;) if (await sweepAll(on.unordered, call)) return { ok: true };
 }
 
-/** Returns false if the deletion must start again, because its mark or some of its steps are lost. */
+/** Returns false if the deletion must start again, because the store may have lost some of its steps. */
 async function sweepAll(on: PrimitiveObject, call: CallOptions): Promise<boolean> {
   const epoch = epochOf(on.layer);
   const send = async (step: SweepStep): Promise<Swept> => {
-    if (epoch !== epochOf(on.layer)) return { is: "swept", next: "start" };
+    if (epoch !== epochOf(on.layer)) return { is: "swept", next: "nothing" };
     const reply = (await on.step(
       queueSteps,
       { do: "sweep", prefix: on.prefix, ...step },
@@ -43,12 +43,14 @@ async function sweepAll(on: PrimitiveObject, call: CallOptions): Promise<boolean
         const replies = await Promise.all(
           kvs.map(({ key }) => send({ mark, range, rest: key.slice(length) })),
         );
-        if (replies.some(({ next }) => next === "start")) return false;
+        if (replies.some(({ next }) => next === "nothing")) return epoch === epochOf(on.layer);
         if (replies.at(-1)?.next === "range") break;
       }
     }
-    return (await send({ mark })).next !== "start" && epoch === epochOf(on.layer);
+    await send({ mark });
+    return epoch === epochOf(on.layer);
   } catch (error) {
+    if (epoch !== epochOf(on.layer)) return false;
     throw asIndefinite(error);
   }
 }

@@ -7,7 +7,9 @@
  *   the number of the last job to delete. Without a mark, a step changes nothing.
  * - I3 No call is refused for a deletion. The jobs that are added after its mark stay.
  * - I4 Other keys are deleted only while no job was added. The job counter and the policy go last.
+ * - I5 A pause or a policy that is set meanwhile stays. Its key follows the mark, after a `/`.
  */
+import { fail } from "../../../base/errors.ts";
 import { deleteEnding } from "./endings.ts";
 import { detachChildren } from "./flows.ts";
 import type { Jobs } from "./jobs.ts";
@@ -23,8 +25,8 @@ export interface SweepStep {
   readonly rest?: string | undefined;
 }
 
-/** What the caller takes next: the `same` key, the next `key` or `range`, or a new `start`. */
-type Next = "same" | "key" | "range" | "start";
+/** What the caller takes next: the `same` key, the next `key` or `range`, or `nothing`. */
+type Next = "same" | "key" | "range" | "nothing";
 
 export interface Swept {
   readonly is: "swept";
@@ -51,30 +53,59 @@ export function sweep(jobs: Jobs, { mark, range, rest = "" }: SweepStep, remove:
   jobs.tx.useReserve("locks");
   jobs.isDeleting = true;
   if (mark === undefined) {
-    const own = `${jobs.lastNumber} ${jobs.tx.now}`;
+    const own = `${jobs.lastNumber} ${jobs.get(keys.lastNumber)?.createRevision} ${jobs.tx.now}`;
     jobs.put(keys.paused, own);
+    // During a deployment, only the policy's record knows which definition is the newer one.
+    const inUse = jobs.stored.record.definitions?.filter(({ workers }) => workers) ?? [];
+    if (inUse.length > 1) keepThroughDeletion(jobs, keys.policy);
     jobs.stored.setOverride(undefined);
     return { is: "swept", mark: own };
   }
-  const stored = jobs.get(keys.paused)?.value;
-  if (!stored) return { is: "swept", next: "start" };
-  const isUnused = mark.startsWith(`${jobs.lastNumber} `);
+  const [stored, ...kept] = markOf(jobs);
+  if (!stored) return endWithoutMark(jobs, mark);
+  if (kept.includes((range ?? "") + rest)) return { is: "swept", next: "key" };
+  const isUnused =
+    mark.startsWith(`${jobs.lastNumber} `) && !kept.some((key) => key.startsWith(TENANTS));
   if (range === TENANTS) jobs.tenants.update(rest, { isPaused: 0, rate: [] });
   else if (range)
     return { is: "swept", next: sweepJob(jobs, Number.parseFloat(stored), range, rest, remove) };
   // A later deletion has taken over, and may have jobs left.
   else if (stored !== mark) return { is: "swept", next: "range" };
-  else if (range === undefined) finish(jobs, isUnused);
+  else if (range === undefined) finish(jobs, isUnused, kept);
   else if (!isUnused) return { is: "swept", next: "range" };
   else if (rest.startsWith(ranges.workers)) dropWorker(jobs, rest.slice(ranges.workers.length));
   else if (![keys.paused, keys.policy, ...COUNTERS].includes(rest)) jobs.delete(rest);
   return { is: "swept", next: "key" };
 }
 
-function finish(jobs: Jobs, isUnused: boolean): void {
+function markOf(jobs: Jobs): readonly string[] {
+  return jobs.get(keys.paused)?.value.split("/") ?? [];
+}
+
+/** Tells a deletion that is under way to leave a key. Returns false if that changes nothing. */
+export function keepThroughDeletion(jobs: Jobs, key: string): boolean {
+  const parts = markOf(jobs);
+  if (!parts[0] || parts.includes(key)) return false;
+  jobs.put(keys.paused, [...parts, key].join("/"));
+  return true;
+}
+
+/** Another deletion has finished, or somebody has resumed the queue. Throws if old jobs are left. */
+function endWithoutMark(jobs: Jobs, mark: string): Swept {
+  const [[upTo = 0, since], [first]] = [mark.split(" ", 2).map(Number), jobs.scan(ranges.jobs, 1)];
+  const isRenumbered = since !== 0 && since !== jobs.get(keys.lastNumber)?.createRevision;
+  if (!first || isRenumbered || jobNumber(first.rest) > upTo)
+    return { is: "swept", next: "nothing" };
+  const what = "was resumed during its deletion, and keeps its remaining jobs";
+  throw fail("CANCELLED", { object: "queue", what, remedy: "To remove them, delete it again." });
+}
+
+function finish(jobs: Jobs, isUnused: boolean, kept: readonly string[]): void {
   for (const key of [keys.paused, ...(isUnused ? COUNTERS : [])]) jobs.delete(key);
+  if (kept.includes(keys.paused)) jobs.put(keys.paused, "");
   // The policy's record counts the workers that have registered again.
-  if (isUnused && jobs.scan(ranges.workers, 1).length === 0) jobs.delete(keys.policy);
+  if (isUnused && !kept.includes(keys.policy) && jobs.scan(ranges.workers, 1).length === 0)
+    jobs.delete(keys.policy);
   jobs.wakeIfReady();
 }
 

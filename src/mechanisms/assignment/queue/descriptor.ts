@@ -3,6 +3,7 @@ import type { Descriptor } from "../../kit/descriptor.ts";
 import { QUEUE } from "./definition.ts";
 import { queue } from "./queue.ts";
 import { JOB_METRICS } from "./metrics.ts";
+import { tenantTables } from "./tenant-views.ts";
 
 export const queueDescriptor: Descriptor = {
   ...QUEUE,
@@ -38,6 +39,7 @@ export const queueDescriptor: Descriptor = {
     "emails cancel welcome/ann --dry-run",
     "emails retry-all --yes",
   ],
+  tables: tenantTables,
   handle: queue,
   inspectOptions: {},
   metrics: JOB_METRICS,

@@ -31,7 +31,7 @@ import {
   workerOf,
 } from "./layout.ts";
 import { LARGEST_AMONG } from "./tenants.ts";
-import { largestTenants, tenantAt, type TenantInfo } from "./tenant-views.ts";
+import { describeFull, largestTenants, tenantAt, type TenantInfo } from "./tenant-views.ts";
 import { policyRecord } from "../../kit/stored-policy.ts";
 import { withoutUndefined } from "../../kit/results.ts";
 import type { PolicyInfo } from "./policy-calls.ts";
@@ -164,6 +164,11 @@ export async function explainQueue<Kind extends string>(
       "partly deleted (if that has stopped, delete it again)",
     counts.failed > 0 && `${counts.failed} failed`,
     refused > 0 && `${refused} refused by a ${worker}'s schema`,
+    describeFull(
+      counts.ready + counts.delayed + counts.parked + counts.blocked,
+      largest.tenants,
+      policy,
+    ),
     describeStuck(on, found.delayed, oldest),
     found.pausedTenants.entries[0]?.rest.startsWith("0") && `tenant ${pausedTenants[0]} is paused`,
   );

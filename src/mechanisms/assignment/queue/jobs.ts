@@ -507,7 +507,7 @@ export class Jobs {
 
   /** Marks a job as ready to be claimed, and wakes a worker if one is needed. See `addReady`. */
   ready(name: string, job: Job, tries: Tries, ticket = 0): void {
-    const { tenant = "", weight = 1, priority, demotedAt } = job;
+    const { tenant = "", weight, priority, demotedAt } = job;
     if (demotedAt !== undefined) this.put(keys.demoted(demotedAt, name), "");
     this.addEntry(keys.ready(tenant, priority, name), name, tries, job.tenant);
     const isBehindOthers = this.tenants.addReady(tenant, weight, ticket);

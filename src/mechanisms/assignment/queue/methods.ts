@@ -153,10 +153,10 @@ export const queueApi: Api = {
       positional: ["state"],
       input: { state, ...tenantFilter },
       result: is.ok({ count: is.count }),
-      call: async (at, { state, tenant }) => ({
+      call: async (at, { state, ...filter }) => ({
         ok: true,
         count: await handle(at).cancelAll(state, {
-          tenant,
+          ...filter,
           onProgress: at.onProgress,
           ...at.options,
         }),

@@ -8,7 +8,7 @@ import { CLAIM_MS_MIN } from "./policy.ts";
 
 const limits = {
   concurrency: is.positive.optional().describe("the most that may run at once"),
-  rate: rate.optional().describe("the most starts in a period"),
+  rate: rate.optional().describe("the most starts in a period, such as 10/s"),
 };
 const withTenants = {
   ...limits,

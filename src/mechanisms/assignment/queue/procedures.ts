@@ -16,7 +16,13 @@ import {
   type Renewed,
   type Taken,
 } from "./claim-steps.ts";
-import { numberedSince, sweep, type SweepStep, type Swept } from "./deletion.ts";
+import {
+  keepThroughDeletion,
+  numberedSince,
+  sweep,
+  type SweepStep,
+  type Swept,
+} from "./deletion.ts";
 import { deleteEnding, type Ending, endingOf, type HowEnded } from "./endings.ts";
 import { countFailed, replaceFailed, replacementOf } from "./failed-ids.ts";
 import {
@@ -105,6 +111,10 @@ export type PolicyStep =
   /** Without `limits`, it clears the override. */
   | { readonly do: "override"; readonly limits?: is.Read<typeof overrideSchema> | undefined };
 
+/** A job's name. With `listedAt`, the step ignores a job that got its number after that revision. */
+const namedFields = { name: is.bytes, listedAt: is.optional(is.count) };
+export type NamedJob = is.Shape<typeof namedFields>;
+
 export type QueueStep = QueueArgs &
   (
     | WorkerStep
@@ -122,11 +132,12 @@ export type QueueStep = QueueArgs &
         readonly open: readonly JobRef[];
         readonly parts: readonly FlowPart[];
       }
-    | { readonly do: "cancel"; readonly name: string; readonly reason: string }
-    | { readonly do: "retry" | "look" | "follow"; readonly name: string }
+    | ({ readonly do: "cancel"; readonly reason: string } & NamedJob)
+    | ({ readonly do: "retry" } & NamedJob)
+    | { readonly do: "look" | "follow"; readonly name: string }
     | ({ readonly do: "sweep" } & SweepStep)
     /** With `state`, it spares a job that somebody has retried since the caller listed it. */
-    | { readonly do: "delete"; readonly name: string; readonly state?: Ended | undefined }
+    | ({ readonly do: "delete"; readonly state?: Ended | undefined } & NamedJob)
     | { readonly do: "pause" | "resume"; readonly tenant?: string | undefined }
   );
 
@@ -142,9 +153,9 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
       missing: is.optional(is.list(is.oneOf("key", "tenant"), 2)),
     },
     extend: { open: is.list(is.struct<JobRef>(refFields)), parts: is.list(partSchema) },
-    cancel: { name: is.bytes, reason: is.text },
-    retry: { name: is.bytes },
-    delete: { name: is.bytes, state: is.optional(is.oneOf("done", "failed")) },
+    cancel: { ...namedFields, reason: is.text },
+    retry: namedFields,
+    delete: { ...namedFields, state: is.optional(is.oneOf("done", "failed")) },
     setPolicy: { policy: policySchema },
     override: { limits: is.optional(overrideSchema) },
     look: { name: is.bytes },
@@ -294,11 +305,12 @@ export function jobsOf(tx: Tx, prefix: string): Jobs {
 
 /** Applies a batch of queue operations from the producers and workers in one process. */
 export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
-  "assignment/queue/steps@5",
+  "assignment/queue/steps@6",
   queueStep,
   (tx, step) => {
     if (step.do !== "add" && step.do !== "addMany" && step.do !== "extend") tx.useReserve("work");
     const jobs = jobsOf(tx, step.prefix);
+    if ("listedAt" in step && isNewerThanListed(jobs, step)) return { is: "none" };
     switch (step.do) {
       case "turn":
         return takeTurn(jobs, step);
@@ -351,6 +363,12 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
  */
 export const queueTurns: typeof queueSteps = { ...queueSteps, name: "assignment/queue/turns@2" };
 
+function isNewerThanListed(jobs: Jobs, { name, listedAt }: NamedJob): boolean {
+  if (listedAt === undefined) return false;
+  // Revision 0 stands for this transaction.
+  return (jobs.get(keys.job(nameOf(jobs, name)))?.createRevision || Infinity) > listedAt;
+}
+
 function withOtherPolicy(jobs: Jobs, reply: QueueReply, added: JobToAdd | undefined): QueueReply {
   const policy = added?.job.policy && jobs.stored.otherThan(added.job.policy);
   return policy === undefined ? reply : { ...reply, policy };
@@ -360,6 +378,7 @@ function changePolicy(jobs: Jobs, step: PolicyStep): QueueReply {
   const { stored } = jobs;
   const state = (): string => JSON.stringify([stored.policy, stored.override]);
   const [before, caps] = [state(), stored.override?.perTenant];
+  if (step.do === "setPolicy" || step.limits) keepThroughDeletion(jobs, keys.policy);
   if (step.do === "setPolicy") stored.set(step.policy);
   else stored.setOverride(step.limits && overlay(stored.override, step.limits));
   if (caps ?? stored.override?.perTenant) jobs.scheduleReview();
@@ -371,7 +390,8 @@ function changePolicy(jobs: Jobs, step: PolicyStep): QueueReply {
 
 function setPaused(jobs: Jobs, isPaused: boolean, tenant: string | undefined): QueueReply {
   const wasPaused = tenant ? jobs.tenants.get(tenant).isPaused : jobs.get(keys.paused);
-  if (Boolean(wasPaused) === isPaused) return { is: "ok", duplicate: true };
+  const isKept = isPaused && keepThroughDeletion(jobs, tenant ? keys.usage(tenant) : keys.paused);
+  if (Boolean(wasPaused) === isPaused) return { is: "ok", duplicate: !isKept };
   if (tenant) jobs.tenants.update(tenant, { isPaused: Number(isPaused) });
   else if (isPaused) jobs.put(keys.paused, "");
   else jobs.delete(keys.paused);

@@ -139,7 +139,7 @@ export async function prepareJob<Out>(
     traceparent: currentTraceparent(on.layer),
     id: partOf(on, "id", id),
     tenant,
-    key: partOf(on, "key", key),
+    key: partOf(on, "key", key, definition.key !== undefined),
     isParent: children.length > 0 || undefined,
   };
   return { job, ...start };
@@ -158,7 +158,7 @@ export function tenantFor<T>(
     throw on.invalid(`weight is ${formatValue(weight)}`, "Give a number, 0.1 to 10,000.");
   if (weight !== undefined && tenant === undefined)
     throw on.invalid("weight needs a tenant", "Give tenant, or define the queue with one.");
-  return { tenant: partOf(on, "tenant", tenant), weight };
+  return { tenant: partOf(on, "tenant", tenant, definition.tenant !== undefined), weight };
 }
 
 /** Returns the result of `add`. `id` is in its stored form. */
@@ -198,8 +198,9 @@ export function partOf(
   on: Pick<PrimitiveObject, "invalid">,
   what: string,
   given: unknown,
+  isRequired = false,
 ): string | undefined {
-  if (given === undefined) return undefined;
+  if (given === undefined && !isRequired) return undefined;
   // An id is always the last part of a key, so it needs no escaping.
   const read = typeof given === "string" ? given : "";
   const part = utf8(what === "id" ? read : keyPart(read));

@@ -73,7 +73,7 @@ import { deleteQueue } from "./delete-queue.ts";
 import { type Ending, ENDING_MS } from "./endings.ts";
 import { explainQueue, type QueueExplanation } from "./explain.ts";
 import type { FoundJob, JobToAdd } from "./jobs.ts";
-import { type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
+import { type NamedJob, type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
 import {
   asEnded,
   CHILD_STATES,
@@ -135,6 +135,7 @@ export type Cancelled = (Accepted & { readonly started: boolean }) | Refused<"no
 
 /** The jobs of a page are read at once, and each may have a large payload. */
 const LIST_PAGING = { limit: 16, isSnapshot: false, keysOnly: true };
+const NO_REASON = "no reason given";
 const ADD_OPTIONS = { ...JOB_OPTIONS, id: 0, replace: 0, children: 0, tx: 0 };
 
 export type CancelOptions = CallOptions & {
@@ -230,7 +231,8 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
    * or `undefined`.
    *
    * Works page by page, and `timeoutMs` applies to each page. After an indefinite error, no job may
-   * start until you call it again, or call `resume`.
+   * start until you call it again, or call `resume`. Throws CANCELLED (indefinite) if `resume`
+   * has stopped it.
    */
   delete(...options: [] | [options: CallOptions]): Promise<Deleted>;
   /**
@@ -417,7 +419,7 @@ export class Queue<K extends string> extends Claims<unknown> {
 
   async cancel(id: string, options: CancelOptions = {}): Promise<Cancelled> {
     requireCallOptions(this.#on.object, options, { reason: true });
-    const { reason = "no reason given", signal, timeoutMs } = options;
+    const { reason = NO_REASON, signal, timeoutMs } = options;
     const step = { do: "cancel", name: this.#nameOf(id), reason: errorText(reason) } as const;
     const reply = await this.#step(step, { signal, timeoutMs });
     if (reply.is !== "none")
@@ -445,34 +447,37 @@ export class Queue<K extends string> extends Claims<unknown> {
   }
 
   async retryAll(options: BulkOptions = {}): Promise<number> {
-    const parents: number[] = [];
-    let count = await this.#changeAll("failed", options, async (id, call) => {
-      const retried = await this.retry(id, call).catch((error: unknown) => {
+    const parents: NamedJob[] = [];
+    let count = await this.#changeAll("failed", options, async (job, call) => {
+      const reply = await this.#step({ do: "retry", ...job }, call).catch((error: unknown) => {
         if (!QuorateError.is(error, "LAYOUT")) throw error;
       });
       // An unreadable job stays set aside.
-      if (retried === undefined) return false;
-      if (!retried.ok && retried.reason === "children") parents.push(Number(id.slice(1)));
-      return retried.ok;
+      if (reply === undefined) return { is: "none" };
+      if (reply.is === "children") parents.push(job);
+      return reply;
     });
     // Children must be requeued before their parents. A child has a higher job number than its
     // parent, so sort in descending order.
     const call = { signal: options.signal, timeoutMs: options.timeoutMs };
-    for (const number of parents.toSorted((x, y) => y - x))
-      if ((await this.retry(`#${number}`, call)).ok) count++;
+    for (const job of parents.toSorted((x, y) => (x.name < y.name ? 1 : -1)))
+      if ((await this.#step({ do: "retry", ...job }, call)).is === "ok") count++;
     return count;
   }
 
   /** Ends the delay of all delayed jobs, and returns their count. */
   retryDelayed(options: BulkOptions): Promise<number> {
-    return this.#changeAll("delayed", options, async (id, call) => (await this.retry(id, call)).ok);
+    return this.#changeAll("delayed", options, (job, call) =>
+      this.#step({ do: "retry", ...job }, call),
+    );
   }
 
   cancelAll(state: JobState, options: BulkOptions = {}): Promise<number> {
-    return this.#changeAll(state, options, async (id, call) => {
-      if (state !== "failed" && state !== "done") return (await this.cancel(id, call)).ok;
-      return (await this.#step({ do: "delete", name: this.#nameOf(id), state }, call)).is === "ok";
-    });
+    return this.#changeAll(state, options, (job, call) =>
+      state === "failed" || state === "done"
+        ? this.#step({ do: "delete", ...job, state }, call)
+        : this.#step({ do: "cancel", ...job, reason: NO_REASON }, call),
+    );
   }
 
   delete(...given: [] | [CallOptions]): Promise<Deleted> {
@@ -502,7 +507,9 @@ export class Queue<K extends string> extends Claims<unknown> {
       read: (kvs, call) =>
         Promise.all(kvs.map(({ key }) => this.#getStored(this.#numberAt(part, key), call))),
     });
-    for await (const job of jobs) yield await this.#typed(job);
+    // After a deletion of the queue, a listed number can belong to another tenant.
+    for await (const job of jobs)
+      if (!tenant || (job.tenant ?? given.tenant) === given.tenant) yield await this.#typed(job);
   }
 
   async *children(
@@ -602,13 +609,14 @@ export class Queue<K extends string> extends Claims<unknown> {
   async #changeAll(
     state: JobState,
     given: BulkOptions & TenantOptions,
-    change: (id: string, call: CallOptions) => Promise<boolean>,
+    change: (job: NamedJob, call: CallOptions) => Promise<QueueReply>,
   ): Promise<number> {
     const [tenant, options] = splitTenant(this.#on, given);
     const selection = this.#select(state, tenant);
-    return await changeAll(this.#on, selection, options, (rest, call) =>
-      change(formatJobNumber(jobAt(selection.part.charAt(0), rest)), call),
-    );
+    return await changeAll(this.#on, selection, options, async (rest, call, listedAt) => {
+      const name = `#${jobAt(selection.part.charAt(0), rest)}`;
+      return (await change({ name, listedAt }, call)).is === "ok";
+    });
   }
 
   #numberAt(part: string, key: string): string {

@@ -265,14 +265,16 @@ function isCulprit({ retry: [attempts = 1] }: Job, tries: Tries, claims: number)
 export function storeNotes(jobs: Jobs, job: Job, report: Report, appends = false): void {
   const { job: name, claim, value, lines = [] } = report;
   const old = jobs.getJson(keys.notes(name), notesSchema);
-  const replaces = old?.claim === claim && (!appends || old.lines.join("\n") === lines.join("\n"));
+  const progress = value === undefined ? old?.progress : value;
+  const replaces =
+    old?.claim === claim &&
+    (!appends || JSON.stringify([old.lines, old.progress]) === JSON.stringify([lines, progress]));
   const all = old?.earlier.concat(replaces ? [] : old.lines) ?? [];
   let left = LOG_BYTES_MAX;
   const fits = (line: string): boolean => (left -= jsonBytes(line) + 1) >= 0;
   const latest = [...all, ...lines].slice(-LOG_LINES_MAX);
   const kept = latest.slice(latest.findLastIndex((line) => !fits(line)) + 1);
   const earlier = kept.splice(0, kept.length - lines.length);
-  const progress = value === undefined ? old?.progress : value;
   jobs.putJson(keys.notes(name), { claim, progress, earlier, lines: kept });
   if (old === undefined && job.isUnreadable !== true)
     jobs.put(keys.job(name), jobRecord.encode({ ...job, hasNotes: true }));

@@ -4,11 +4,15 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { keyPart } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { keys, partText } from "./layout.ts";
+import type { DefinedPolicy } from "./policy.ts";
 import { partOf } from "./producer.ts";
 import { tenantOf } from "./tenants.ts";
 
 export interface TenantOptions extends CallOptions {
-  /** Limits the call to this tenant. Its cost then does not depend on the others. Default: no limit. */
+  /**
+   * Limits the call to this tenant. Its cost then does not depend on the others. The value `undefined`
+   * throws INVALID, so that a missing value cannot select all tenants. Default: no limit.
+   */
   readonly tenant?: string | undefined;
 }
 
@@ -29,9 +33,20 @@ export function splitTenant<O extends TenantOptions>(
 ): [tenant: string | undefined, others: Omit<O, "tenant">] {
   if (!Object.hasOwn(options ?? {}, "tenant")) return [undefined, options];
   const { tenant, ...others } = options;
-  if (tenant !== undefined && on.itemName === "message")
-    throw on.invalid("has no tenants", "Leave out tenant.");
-  return [partOf(on, "tenant", tenant) && keyPart(tenant ?? ""), others];
+  if (on.itemName === "message") throw on.invalid("has no tenants", "Leave out tenant.");
+  return [partOf(on, "tenant", tenant, true) && keyPart(tenant ?? ""), others];
+}
+
+/** Describes the `maxWaiting` that refuses new work now, if any. */
+export function describeFull(
+  waiting: number,
+  tenants: readonly TenantInfo[] = [],
+  { maxWaiting = Infinity, perTenant }: DefinedPolicy = {},
+): string | undefined {
+  if (waiting >= maxWaiting) return `full (maxWaiting is ${maxWaiting})`;
+  const most = perTenant?.maxWaiting ?? Infinity;
+  const full = tenants.find((each) => each.waiting >= most);
+  return full && `tenant ${full.tenant} is full (perTenant.maxWaiting is ${most})`;
 }
 
 /** Returns the tenant in an entry of `ranges.largest` or `ranges.pausedTenants`. */
@@ -57,4 +72,8 @@ export async function largestTenants(
   });
   all.sort((a, b) => b.waiting + b.running - a.waiting - a.running);
   return { tenants: all.slice(0, LARGEST) };
+}
+
+export function tenantTables({ tenants = [] }: { readonly tenants?: readonly TenantInfo[] }) {
+  return [tenants.map((each) => ({ ...each }))];
 }

@@ -89,10 +89,13 @@ export class Tenants {
    * others there, so that no worker was woken.
    *
    * A tenant whose other jobs are parked leaves the queue at each start, although it is not idle.
-   * `ticket` is the one that it had then, or 0.
+   * `ticket` is the one that it had then, or 0. A job without a `weight` keeps that of the ready ones.
    */
-  addReady(name: string, weight: number, ticket: number): boolean {
-    const isFirst = !this.get(name).hasReady && this.update(name, { hasReady: 1, weight, ticket });
+  addReady(name: string, weight: number | undefined, ticket: number): boolean {
+    const before = this.get(name);
+    if (before.hasReady && weight && weight !== before.weight) this.update(name, { weight });
+    const isFirst =
+      !before.hasReady && this.update(name, { hasReady: 1, weight: weight ?? 1, ticket });
     return !isFirst && !this.get(name).isHeld;
   }
 

@@ -107,7 +107,7 @@ class Operator {
       );
       const stuck = (await this.#list(tenant)).filter(({ state }) => state === "needs-attention");
       for (const run of runs) run.decisions.push("retry");
-      const count = await saga.retryAll({ tenant });
+      const count = await saga.retryAll(tenant ? { tenant } : {});
       // "It is not atomic", and further runs may have failed since the list was read.
       const isPossible = count >= stuck.length && count <= runs.length;
       return world.check("replies-are-true", isPossible, () => `retried ${count}`);
@@ -273,7 +273,7 @@ class Operator {
 
   async #list(tenant?: string): Promise<readonly RunInfo[]> {
     const all: RunInfo[] = [];
-    for await (const info of this.#saga.list({ tenant })) all.push(info);
+    for await (const info of this.#saga.list(tenant ? { tenant } : {})) all.push(info);
     return all;
   }
 

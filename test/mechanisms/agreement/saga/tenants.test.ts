@@ -78,3 +78,12 @@ test("[SAG-41] an older worker continues a run behind the new runs of other tena
   await world.clock.advance(400);
   assert.equal((await saga.get(id))?.state, "done");
 });
+
+test("[SAG-40] a step gets the tenant of its run", async () => {
+  await using world = await virtual();
+  const [Saga, seen] = [define.saga("s"), [] as unknown[]];
+  await world.q.saga(Saga).start(1, { tenant: "é/1" });
+  world.q.saga(Saga).work(steps(Saga).step("a", { run: ({ tenant }) => seen.push(tenant) }));
+  await world.clock.advance(100);
+  assert.deepEqual(seen, ["é/1"]);
+});

@@ -145,3 +145,70 @@ test("[QUE-113] a cancelled parent does not stop the child of a deleted job with
   await jobs.cancel("#1");
   assert.equal((await below.claim({ waitMs: 0 })).jobs.length, 1);
 });
+
+/** Deletes the queue `a`, and calls `meanwhile` after the first step. */
+function deleteWith(q: Quorate, meanwhile: () => Promise<unknown>): Promise<unknown> {
+  const { on, state } = observed(q);
+  let once: Promise<unknown> | undefined;
+  state.around = (_args, call) => call().finally(() => (once ??= meanwhile()));
+  return queue(on, "a").delete();
+}
+
+test("[QUE-113] the slower of two deletions spares the jobs that follow the faster one", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("a");
+  await jobs.add("old");
+  await deleteWith(world.q, () => jobs.delete().then(() => jobs.add("new")));
+  assert.deepEqual(await payloadsOf(world.q, "a"), ["new"]);
+});
+
+test("[QUE-114] resume stops a deletion that is under way", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("a");
+  await jobs.add("old");
+  const deleting = deleteWith(world.q, () => jobs.add("new").then(() => jobs.resume()));
+  await assert.rejects(deleting, { code: "CANCELLED", outcome: "indefinite" });
+  assert.deepEqual(await payloadsOf(world.q, "a"), ["old", "new"]);
+});
+
+test("[QUE-113] a pause, a policy or an override that is set during a deletion stays", async () => {
+  await using world = await virtual();
+  const [jobs, limits] = [world.q.queue("a"), { concurrency: 3 }];
+  for (const [change, field, value] of [
+    [() => jobs.pause(), "paused", true],
+    [() => jobs.pause({ tenant: "0" }), "pausedTenants", ["0"]],
+    [() => jobs.setPolicy(limits), "policy", limits],
+    [() => jobs.override(limits), "override", limits],
+  ] as const) {
+    await fill(world.q);
+    await deleteWith(world.q, change);
+    const explained = await jobs.explain();
+    assert.deepEqual([explained[field], explained.trouble], [value, undefined]);
+    await checkQueue(world.q, "a");
+    await jobs.delete();
+    assert.deepEqual(await keysOf(world.q), []);
+  }
+});
+
+test("[QUE-113] a deletion during a deployment keeps the order of the definitions", async () => {
+  await using world = await virtual();
+  const claim = (concurrency: number) => world.q.queue("a", { concurrency }).claim({ waitMs: 0 });
+  for (const concurrency of [50, 2]) await claim(concurrency);
+  await world.q.queue("a").delete();
+  for (const concurrency of [2, 50]) await claim(concurrency);
+  assert.equal((await world.q.queue("a").explain()).policy?.concurrency, 2);
+});
+
+test("[QUE-124] a call for one tenant that spans a deletion reaches no new job with a listed number", async () => {
+  await using world = await virtual();
+  const [jobs, { on, state }] = [world.q.queue("a"), observed(world.q)];
+  const add = (tenant: string) =>
+    jobs.addMany(upTo(5).map((payload) => ({ payload, tenant, delayMs: HOUR_MS })));
+  await add("old");
+  const listing = jobs.list({ tenant: "old", state: "delayed" });
+  await listing.next();
+  let once: Promise<unknown> | undefined;
+  state.around = (_args, call) => (once ??= jobs.delete().then(() => add("new"))).then(call);
+  assert.equal(await queue(on, "a").cancelAll("delayed", { tenant: "old" }), 0);
+  for await (const job of listing) assert.equal(job.tenant, "old");
+});

@@ -1,4 +1,5 @@
 /** Runs random programs of the queue's features, and checks what its guides promise. */
+import { policyOf } from "../../../../src/mechanisms/assignment/queue/policy.ts";
 import { define, type QueueHandle } from "../../../../src/sdk/index.ts";
 import { deploymentSwarm } from "../../swarm/deployments.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
@@ -13,6 +14,7 @@ import {
   type QueueProgram,
   type Step,
 } from "./swarm/program.ts";
+import { only } from "./swarm/tenants.ts";
 import {
   checkBurst,
   checkEnds,
@@ -73,15 +75,18 @@ function limitChanger(
 async function run(world: World, { options, steps }: QueueProgram): Promise<void> {
   const { perSecond, slots, keyPerSecond, caps, ...shared } = options;
   const perKey = { concurrency: slots, rate: rateOf(keyPerSecond) };
-  // Each job gets its key and tenant from the options of `add`, or has none.
   const limits = {
     rate: rateOf(perSecond),
     perKey,
-    key: () => undefined as never,
-    tenant: () => undefined as never,
+    key: String,
+    tenant: String,
     ...optionsOf(caps),
   };
-  const definition = define.queue("jobs", { ...shared, ...limits }) as Definition;
+  const definition = { ...define.queue("jobs", { ...shared, ...limits }) } as Definition;
+  // Each job gets its key and tenant from the options of `add`, or has none, as in an older release.
+  // `policyOf` remembers the policy that has both functions.
+  policyOf(definition);
+  Object.assign(definition, { key: undefined, tenant: undefined });
   const [queue, ledger] = [world.q.queue(definition), new Ledger(world, options)];
   const [operator, workers] = [new Operator(ledger, queue), new Workers(ledger, definition)];
   const changeLimits = limitChanger(ledger, queue);
@@ -124,13 +129,13 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
       case "retryAll":
         return await operator.retryAll(view, step.tenant);
       case "pause":
-        await queue.pause({ tenant: step.tenant });
+        await queue.pause(only(step.tenant));
         if (step.tenant) return ledger.pausedTenants.set(step.tenant, world.now());
         return (ledger.pausedAt = Math.min(ledger.pausedAt, world.now()));
       case "resume":
         if (step.tenant) ledger.pausedTenants.delete(step.tenant);
         else ledger.pausedAt = Infinity;
-        return await queue.resume({ tenant: step.tenant });
+        return await queue.resume(only(step.tenant));
       case "stop":
       case "close":
       case "kill":

@@ -98,8 +98,10 @@ test("[QUE-122] caps can appear, fall, rise and go while jobs wait and run", asy
 test("[QUE-123] maxWaiting refuses only new work that does not fit", async () => {
   await using world = await virtual();
   const jobs = world.q.queue<string>("j", { tenant, maxWaiting: 3, perTenant: { maxWaiting: 2 } });
-  await assert.rejects(fill(jobs, times(3, "a")), FULL);
-  await assert.rejects(jobs.add("a", { children: [{ payload: "a" }, { payload: "a" }] }), FULL);
+  const never = { code: "INVALID", outcome: "definite", message: /at most \d jobs at once/ };
+  await assert.rejects(fill(jobs, times(3, "a")), never);
+  await assert.rejects(fill(jobs, ["a", "b", "c", "d"]), never);
+  await assert.rejects(jobs.add("a", { children: [{ payload: "a" }, { payload: "a" }] }), never);
   await jobs.add("a", { id: "x", delayMs: 60_000 });
   await jobs.add("a");
   await assert.rejects(jobs.add("a"), { ...FULL, details: { maxWaiting: 2, tenant: "a" } });
@@ -209,4 +211,49 @@ test("[QUE-126] a damaged record takes no place of its tenant", async () => {
   await fill(jobs, ["b", "c"]);
   await damage("gb");
   assert.equal(await claimed(jobs), "bc");
+});
+
+test("[QUE-124] an undefined tenant selects nobody, and escapes no cap", async () => {
+  await using world = await virtual();
+  const [jobs, saga] = [world.q.queue("j"), world.q.saga("s")];
+  const [nobody, missing] = [{ tenant: undefined as never }, () => undefined as never];
+  for (const call of [
+    () => jobs.cancelAll("ready", nobody),
+    () => jobs.retryAll(nobody),
+    () => jobs.pause(nobody),
+    () => jobs.resume(nobody),
+    () => take(jobs.list(nobody)),
+    () => saga.retryAll(nobody),
+    () => take(saga.list(nobody)),
+    () => world.q.queue("j", { tenant: missing }).add(1),
+    () => world.q.queue("j", { key: missing }).add(1),
+    () => world.q.saga(define.saga("s", { tenant: missing })).start(1),
+  ])
+    await assert.rejects(call, { code: "INVALID", message: /is undefined/ });
+});
+
+test("[QUE-20] a tenant with a backlog gets a new weight, and a job without one does not change it", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue<string>("j", { tenant });
+  await fill(jobs, [...times(100, "a"), ...times(100, "b")]);
+  await jobs.add("a", { weight: 9 });
+  await jobs.add("a");
+  const { length } = (await claimed(jobs)).replaceAll("b", "");
+  assert.ok(length > 85 && length < 95, `${length} of 100`);
+  await checkQueue(world.q, "j");
+});
+
+test("[QUE-125] a queue, a saga or a tenant at maxWaiting has trouble", async () => {
+  await using world = await virtual();
+  const options = { tenant, maxWaiting: 3, perTenant: { maxWaiting: 2 } };
+  const jobs = world.q.queue<string>("j", options);
+  const saga = world.q.saga(define.saga<string>("s", options));
+  for (const [name, expected] of [
+    ["a", /^(?!.*full)/],
+    ["a", /tenant a is full/],
+    ["b", /full \(maxWaiting is 3/],
+  ] as const) {
+    await Promise.all([jobs.add(name), saga.start(name)]);
+    for (const each of [jobs, saga]) assert.match((await each.explain()).trouble ?? "", expected);
+  }
 });

@@ -12,7 +12,7 @@ import type {
 import { take } from "../../../../support/shorthands.ts";
 import type { Entry, Ledger, Payload } from "./ledger.ts";
 import type { JobSpec } from "./program.ts";
-import { fits } from "./tenants.ts";
+import { fits, only } from "./tenants.ts";
 
 export type View = ReadonlyMap<Entry, JobInfo<Payload>>;
 
@@ -71,8 +71,10 @@ export class Operator {
       );
     const added = await adding.catch((error: unknown) => {
       if (error === ROLLBACK) return;
-      if (QuorateError.is(error, "OVERLOADED") && error.outcome === "definite") {
+      if (QuorateError.is(error) && error.details?.["maxWaiting"] && error.outcome === "definite") {
         for (const each of ledger.treeOf(job)) each.isRolledBack = true;
+        const mayFit = ledger.treeOf(job).length <= Number(error.details["maxWaiting"]);
+        world.check("max-waiting", error.code === "OVERLOADED" || !mayFit, () => error.message);
         return checkRoom(false);
       }
       // Guide: "A job has at most 3.5 MiB, 1.5 MiB with `tx`".
@@ -263,9 +265,9 @@ export class Operator {
   }
 
   async #deleteDone(view: View, tenant?: string): Promise<void> {
-    const count = await this.#queue.cancelAll("done", { tenant });
+    const count = await this.#queue.cancelAll("done", only(tenant));
     const done = [...view.values()].filter(({ state }) => state === "done");
-    const left = await take(this.#queue.list({ state: "done", tenant }));
+    const left = await take(this.#queue.list({ state: "done", ...only(tenant) }));
     const isTrue =
       count <= this.#ledger.jobs.length &&
       !left.some(({ number }) => done.some((each) => each.number === number));
@@ -280,7 +282,7 @@ export class Operator {
       (job) => view.get(job)?.state === state || !ledger.isExact,
     );
     for (const job of named) this.#name(job, "cancelled");
-    const count = await this.#queue.cancelAll(state, { tenant });
+    const count = await this.#queue.cancelAll(state, only(tenant));
     ledger.world.check("count-is-true", count <= named.length, () => `${count} were ${state}`);
     // A child may be cancelled with its parent, and a job that is not ready may move meanwhile.
     const mustFind = ledger.isExact && state === "ready" && named.some(({ parent }) => !parent);
@@ -303,7 +305,7 @@ export class Operator {
       (job) => view.get(job)?.state === "failed" || !ledger.isExact,
     );
     for (const job of failed) job.wasRetried = true;
-    const count = await this.#queue.retryAll({ tenant });
+    const count = await this.#queue.retryAll(only(tenant));
     ledger.world.check("count-is-true", count <= failed.length, () => `${count} were retried`);
   }
 }

@@ -74,10 +74,15 @@ export function mayBeHeld(ledger: Ledger, { spec: { tenant } }: Entry, view: Vie
   const reserved = own.filter(
     (job) => view.get(job)?.state === "delayed" && (job.lostClaims ?? 0) >= 2,
   ).length;
-  // Guide: "A start may count for a sixteenth longer than the period." A worker must then wake.
+  // Guide: "The real rate can be up to 6% lower." A worker must then wake.
   const starts = own
     .flatMap(({ runs }) => runs)
     .filter(({ startedAt }) => startedAt > ledger.world.now() - 2_500 - ledger.lagMs);
   const taken = countIn(view, /running/, tenant) + reserved;
   return ledger.pausedTenants.has(tenant) || taken + starts.length >= Math.min(slots, perSecond);
+}
+
+/** Returns the options that select a tenant, or else all. */
+export function only(tenant: string | undefined): { readonly tenant?: string } {
+  return tenant === undefined ? {} : { tenant };
 }
