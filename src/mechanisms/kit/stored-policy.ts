@@ -10,6 +10,7 @@
  * - I5 Nothing is written while the same workers keep working.
  */
 import type { Bytes } from "../../base/bytes.ts";
+import { rememberLast } from "../../base/remember-last.ts";
 import type { Tx } from "../../contract/procedure.ts";
 import { hashKey } from "../../structures/hash.ts";
 import { warn } from "./error-text.ts";
@@ -112,6 +113,9 @@ export const policyRecord = record(
   }),
 );
 
+const readRecord = rememberLast((value: Bytes) => policyRecord.read({ value }));
+const NO_RECORD = {};
+
 /** The policy record of one object within a transaction. An unreadable one counts as absent. */
 export class StoredPolicy<P extends object> {
   /** The policy in force, without the override. */
@@ -127,7 +131,7 @@ export class StoredPolicy<P extends object> {
   constructor(tx: Tx, key: string, schema: is.Schema<P>) {
     [this.#tx, this.#key, this.#schema] = [tx, key as Bytes, schema];
     const kv = tx.get(this.#key);
-    this.record = (kv && policyRecord.read(kv)) ?? {};
+    this.record = (kv && readRecord(kv.value)) ?? NO_RECORD;
     this.policy = schema.read(this.record.policy);
   }
 

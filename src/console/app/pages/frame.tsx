@@ -25,7 +25,7 @@ export function ObjectFrame<T extends Framed>(props: {
 }) {
   const { subject, live, buttons, children } = props;
   const { tenant } = useRoute();
-  const { kind, guarantee, failureModes } = subject.primitive;
+  const { kind } = subject.primitive;
   const { summary = "", trouble, paused, policy, override } = live.data ?? {};
   return (
     <>
@@ -86,19 +86,7 @@ export function ObjectFrame<T extends Framed>(props: {
           </div>
         </Card>
       )}
-      <Card title="Guarantee">
-        <div className="padded stack tight">
-          <p>{capitalize(guarantee)}.</p>
-          <details>
-            <summary>What can go wrong</summary>
-            <ul className="bullets">
-              {failureModes.map((mode) => (
-                <li key={mode}>{capitalize(mode)}.</li>
-              ))}
-            </ul>
-          </details>
-        </div>
-      </Card>
+      <Guarantee subject={subject} />
     </>
   );
 }
@@ -122,4 +110,23 @@ export function DataCards({ values }: { readonly values: Fields }) {
         </div>
       </Card>
     ));
+}
+
+function Guarantee({ subject }: { readonly subject: Subject }) {
+  const { guarantee, failureModes } = subject.primitive;
+  return (
+    <Card title="Guarantee">
+      <div className="padded stack tight">
+        <p>{capitalize(guarantee)}.</p>
+        <details>
+          <summary>What can go wrong</summary>
+          <ul className="bullets">
+            {failureModes.map((mode) => (
+              <li key={mode}>{capitalize(mode)}.</li>
+            ))}
+          </ul>
+        </details>
+      </div>
+    </Card>
+  );
 }

@@ -69,6 +69,8 @@ const LATE_SHARE = 1 / 64;
 /** A deadline may read and write 96 times each. After this many, the rest is enough for one more job. */
 const PAGE_KEYS = 44;
 const SALT_LENGTH = 10;
+/** The parsed policy of a record. The steps of a batch share the record. */
+const APPLIED = new WeakMap<object, { readonly prefix: string; readonly policy: QueuePolicy }>();
 
 export interface Entry {
   /** The rest of the key, after the queue's prefix and the scanned prefix. */
@@ -180,7 +182,6 @@ export class Jobs {
   #claims: number | undefined;
   #salt: string | undefined;
   #stored: StoredPolicy<DefinedPolicy> | undefined;
-  #applied: { readonly of: unknown; readonly policy: QueuePolicy } | undefined;
 
   constructor(tx: Tx, prefix: string, deadlines: Deadlines, owner?: JobOwner) {
     [this.tx, this.prefix, this.deadlines, this.owner] = [tx, prefix, deadlines, owner];
@@ -213,12 +214,11 @@ export class Jobs {
   /** The policy in force, with the override and the defaults. */
   get policy(): QueuePolicy {
     const { stored, prefix } = this;
-    if (this.#applied?.of !== stored.record) this.#applied = undefined;
-    this.#applied ??= {
-      of: stored.record,
-      policy: applyDefaults(prefix, stored.policy, stored.override),
-    };
-    return this.#applied.policy;
+    const known = APPLIED.get(stored.record);
+    if (known?.prefix === prefix) return known.policy;
+    const policy = applyDefaults(prefix, stored.policy, stored.override);
+    APPLIED.set(stored.record, { prefix, policy });
+    return policy;
   }
 
   /** Returns the policy for the jobs of one caller. Its own options count if it is ahead of the workers. */

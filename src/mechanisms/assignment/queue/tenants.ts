@@ -13,6 +13,7 @@
  *
  * Source: start-time fair queueing (Goyal, Vin, Cheng 1996).
  */
+import { rememberLast } from "../../../base/remember-last.ts";
 import type { Jobs } from "./jobs.ts";
 import { chargeRate, rateAllowsAt, refundRate } from "./key-slots.ts";
 import { keys, ranges, RESERVED, STATE_LETTERS, WAITING_LETTERS } from "./layout.ts";
@@ -45,6 +46,8 @@ export function tenantOf(value = ""): Tenant {
   return tenant;
 }
 
+const readTenant = rememberLast<string, Tenant>(tenantOf);
+
 interface NextTenant {
   readonly tenant: string;
   /** How many jobs it may start before another tenant's turn. */
@@ -64,7 +67,8 @@ export class Tenants {
   }
 
   get(name: string): Readonly<Tenant> {
-    const tenant = this.#records.get(name) ?? tenantOf(this.#jobs.get(keys.usage(name))?.value);
+    const tenant =
+      this.#records.get(name) ?? readTenant(this.#jobs.get(keys.usage(name))?.value ?? "");
     this.#records.set(name, tenant);
     return tenant;
   }

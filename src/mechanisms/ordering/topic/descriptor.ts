@@ -54,7 +54,6 @@ export const topicDescriptor: Descriptor = {
     "orders publish '{\"id\":7}' --event-key ann",
     "orders events --limit 20",
     "orders reset billing beginning --create --yes",
-    "orders delete --yes",
   ],
   handle: topic,
   inspectOptions: {},
