@@ -6,7 +6,7 @@
  * - I1 A staged call runs exactly once, shortly after the transaction commits. It never runs if the
  *   transaction rolls back.
  * - I2 The calls of one object run in the order of their commits, and those of one transaction in
- *   the order in which they were staged.
+ *   the order in which they were staged. Only a `Scope` lets a call pass another.
  * - I3 For each `Settlement`, exactly one of `onCommit` and `onRollback` runs, even if the process
  *   dies.
  * - I4 An open transaction delays only calls that use the same idempotency key or guard.
@@ -71,6 +71,29 @@ export interface DeferredCall {
   readonly args: unknown;
   /** Set if the call takes work away, so that workers must wait for it. */
   readonly isUrgent?: boolean | undefined;
+  /** The scope of one item that has an id. */
+  readonly scope?: Scope | undefined;
+}
+
+/** A job or a run. Each field is in its stored form. */
+export type Item = { readonly [Field in "tenant" | "id" | "key"]?: string | undefined };
+
+/** Two calls may run in any order if both have a lane, and they share no mark. */
+export interface Scope {
+  /** The tenant of the first item. Undefined if any item has none. */
+  readonly lane?: string | undefined;
+  /** The tenant, id and key of each item, in this order. */
+  readonly marks: readonly string[];
+}
+
+export function scopeOf(items: readonly Item[]): Scope {
+  const all = items.flatMap(({ tenant, id, key }) => [
+    tenant && `t${tenant}`,
+    id && `i${id}`,
+    key && `k${key}`,
+  ]);
+  const lane = items.every(({ tenant }) => tenant !== undefined) ? items[0]?.tenant : undefined;
+  return { lane, marks: all.filter((mark) => mark !== undefined) };
 }
 
 /** Creates a `DeferredCall`. For a batch procedure, pass an array with one step. */
@@ -184,6 +207,8 @@ export interface JoinOptions {
   readonly onlyUrgent?: boolean | undefined;
   /** Makes `awaitStaged` wait only for this many of the object's oldest calls. */
   readonly onlyFirst?: number | undefined;
+  /** Lets `awaitStaged` end while only calls remain that this scope may pass. */
+  readonly scope?: Scope | undefined;
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Lets a client over HTTP see what transactions do in the handler's SQL backend. It cannot join one. */
 import { QuorateError } from "../../base/errors.ts";
 import type { CallOptions, Keyspace } from "../../contract/keyspace.ts";
-import type { GuardState, SqlSupport, Values } from "../../contract/sql.ts";
+import type { GuardState, Scope, SqlSupport, Values } from "../../contract/sql.ts";
 import { StagedWaiters } from "../../contract/staged-waiters.ts";
 import type { SqlCall } from "../../wire/http/messages.ts";
 import type { HttpOptions } from "./http.ts";
@@ -10,11 +10,14 @@ import type { HttpOptions } from "./http.ts";
 type Send = (call: SqlCall, options?: CallOptions) => Promise<unknown>;
 
 export function sqlOverHttp(keyspace: Keyspace, options: HttpOptions, send: Send): SqlSupport {
-  const waitersUntil = (signal?: AbortSignal): StagedWaiters =>
+  const waitersUntil = (signal?: AbortSignal, scope?: Scope): StagedWaiters =>
     new StagedWaiters(keyspace, options.clock, "Try again.", async (of, isWanted) => {
       while (isWanted())
         try {
-          return void (await send({ do: "awaitStaged", of }, { signal }));
+          return void (await send(
+            { do: "awaitStaged", of: of && { ...of, scope: of.scope ?? scope } },
+            { signal },
+          ));
         } catch (error) {
           // Each waiter has a timeout of its own.
           if (!QuorateError.is(error, "TIMEOUT")) throw error;
@@ -22,7 +25,10 @@ export function sqlOverHttp(keyspace: Keyspace, options: HttpOptions, send: Send
     });
   const shared = options.callsMax === Infinity ? undefined : waitersUntil();
   return {
-    awaitStaged: (given = {}, of) => (shared ?? waitersUntil(given.signal)).wait(of, given),
+    // A call that shares no poll sends its scope at once, so that it leaves no request open.
+    awaitStaged: (given = {}, of) =>
+      shared?.wait(of, given) ??
+      waitersUntil(given.signal, of?.scope).wait(of && { ...of, scope: undefined }, given),
     refusals: (of, given) => send({ do: "refusals", of }, given) as Promise<string[]>,
     peek: async (of, keys, given) => {
       const found = (await send({ do: "peek", of, keys }, given)) as Values | undefined;

@@ -45,7 +45,7 @@ import { DIALECT } from "./rows.ts";
 import { StagedWaiters } from "../../contract/staged-waiters.ts";
 import { pollStaged } from "./transactions/poll-staged.ts";
 import { Guards } from "./transactions/guards.ts";
-import { join, keysText, LOCKED, ownerText, parseValues } from "./transactions/join.ts";
+import { join, keysText, LOCKED, marksText, ownerText, parseValues } from "./transactions/join.ts";
 import { requireTransaction } from "./transactions/libraries.ts";
 import { Mover } from "./transactions/mover.ts";
 
@@ -283,6 +283,7 @@ class Postgres extends CommandClient {
           upTo,
           onlyUrgent: of?.onlyUrgent,
           onlyFirst: of?.onlyFirst,
+          marks: marksText(of?.scope),
         });
       return pollStaged({ clock, entropy }, this.#mover, read, isWanted);
     });

@@ -141,9 +141,9 @@ function rowsSql(schema: string): Record<Table, string> {
     guards: `select * from ${schema}.guards`,
     once: `select * from ${schema}.once o where expires > ${NOW_MS}
       or exists (select from ${schema}.staged where id = o.staged)`,
-    staged: `select id, at, procedure, call, pending, error, refused_by, object, false as is_open, is_urgent
+    staged: `select id, at, procedure, call, pending, error, refused_by, object, false as is_open, is_urgent, lane, id_mark, key_mark
       from ${schema}.staged union all
-      select (select coalesce(max(id), 0) from ${schema}.staged) + row_number() over (order by key), 0, null, 'onRollback', encode(key, 'escape'), null, null, '', false, false
+      select (select coalesce(max(id), 0) from ${schema}.staged) + row_number() over (order by key), 0, null, 'onRollback', encode(key, 'escape'), null, null, '', false, false, null, null, null
       from ${schema}.keys where key >= '${PENDING}' and key < '${PENDING_END}'
         and not exists (select from ${schema}.staged where pending = encode(key, 'escape'))`,
   };

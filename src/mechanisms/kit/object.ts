@@ -13,7 +13,7 @@ import type { CallOptions, ProcedureResult } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "../../contract/requests.ts";
-import type { JoinOptions, SqlSupport } from "../../contract/sql.ts";
+import { type Item, type JoinOptions, scopeOf, type SqlSupport } from "../../contract/sql.ts";
 import { batcherFor, type BatchProcedure } from "./batch.ts";
 import { nameText, prefixEnd, prefixOf, type Name } from "./name.ts";
 
@@ -114,11 +114,17 @@ export class PrimitiveObject {
 
   /**
    * Runs one operation of a batch procedure. Concurrent operations on this connection share one
-   * request.
+   * request. If the operation changes only `items`, it may pass the staged calls of other tenants.
    */
-  async step<S, R>(procedure: BatchProcedure<S, R>, step: S, options?: CallOptions): Promise<R> {
+  async step<S, R>(
+    procedure: BatchProcedure<S, R>,
+    step: S,
+    options?: CallOptions,
+    items?: readonly Item[],
+  ): Promise<R> {
     requireCallOptions(this.object, options, {});
-    const call = this.#waitsForStaged ? await waitForStaged(this, options, this.inSql) : options;
+    const of = this.#waitsForStaged && { ...this.inSql, scope: items && scopeOf(items) };
+    const call = of ? await waitForStaged(this, options, of) : options;
     try {
       return await batcherFor(this.layer, procedure).call(step, call ?? {});
     } catch (error) {

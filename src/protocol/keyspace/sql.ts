@@ -16,6 +16,7 @@ const of = is.struct<JoinOptions>({
   object: is.text,
   onlyUrgent: is.optional(is.flag),
   onlyFirst: is.optional(is.count),
+  scope: is.optional(is.shape({ lane: is.optional(bytes), marks: is.list(bytes, 1_000) })),
 });
 const sqlCall = is.variants<SqlCall, "do">(
   "do",

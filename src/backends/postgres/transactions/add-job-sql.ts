@@ -24,6 +24,8 @@ const keyPart = (text: string): string =>
   `replace(replace(${text} collate "C", '%', '%25'), '/', '%2F')`;
 const byteString = (text: string): string =>
   `('"' || escaped(${text}, chr(92) || 'u00') || '"')::json`;
+const mark = (letter: string, text: string): string =>
+  `encode(${utf8(`'${letter}' || ${text}`)}, 'escape')`;
 const refuse = (condition: string, what: string, remedy: string): string =>
   `if ${condition} then raise invalid_parameter_value using
     message = format('queue %s: ${what}. ${remedy}', left(queue, 100), inexact); end if;`;
@@ -99,7 +101,8 @@ begin
     ('job', job), ('replace', to_json(replace)), ('delayMs', to_json(coalesce(delay_ms, 0))),
     ('atMs', to_json(ceil(extract(epoch from at)::numeric * 1000)))) fields (name, value) where value is not null;
   perform stage(store, owner, '${queueSteps.name}', json_build_object('procedure', '${queueSteps.name}',
-    'args', json_build_array(step), 'prefix', ${byteString("space")})::text, null, (replace is true)::text);
+    'args', json_build_array(step), 'prefix', ${byteString("space")})::text, null, (replace is true)::text,
+    case when tenant is not null then json_build_array(${mark("t", keyPart("tenant"))}, ${mark("i", "id")}, ${mark("k", keyPart("key"))})::text end);
   return id;
 end $$;
 `;

@@ -77,9 +77,8 @@ class Transaction implements joined.JoinedTransaction {
     for (let start = 0, end = 0; start < calls.length; start = end) {
       end = pageEnd(lines, start, PAGE, (line) => line.length);
       const [page, body] = [calls.slice(start, end), lines.slice(start, end).join("\n")];
-      const isUrgent = page.some((call) => call.isUrgent);
       try {
-        await this.#stage(page[0]?.procedure ?? "", body, null, isUrgent);
+        await this.#stage(page[0]?.procedure ?? "", body, null, page);
       } catch (error) {
         // After a timeout in the user's library, the transaction could commit some of the pages.
         if (page.length < calls.length && !QuorateError.is(error)) await this.abort();
@@ -176,11 +175,13 @@ class Transaction implements joined.JoinedTransaction {
     procedure: string,
     call: string,
     pending: string | null,
-    isUrgent = false,
+    page: readonly joined.DeferredCall[] = [],
   ): Promise<string> {
     this.#backend.onStage();
-    const values = [this.#owner, procedure, call, pending, `${isUrgent}`];
-    return this.#call("stage($1, $2, $3, $4, $5, $6)", values);
+    const isUrgent = page.some((each) => each.isUrgent);
+    const marks = page.map(({ scope }) => marksText(scope)).join("\n");
+    const values = [this.#owner, procedure, call, pending, `${isUrgent}`, marks];
+    return this.#call("stage($1, $2, $3, $4, $5, $6, $7)", values);
   }
 
   #callText({ procedure, args }: joined.DeferredCall): string {
@@ -220,6 +221,10 @@ export function ownerText({ prefix, object }: joined.JoinOptions): string {
 
 export function keysText(prefix: Bytes, keys: readonly Bytes[]): string {
   return JSON.stringify(keys.map((key) => DIALECT.encode((prefix + key) as Bytes)));
+}
+
+export function marksText(scope: joined.Scope | undefined): string | undefined {
+  return scope?.lane && keysText("" as Bytes, scope.marks as Bytes[]);
 }
 
 /** The reply of `lock_key` and `peek` if they have no values. */

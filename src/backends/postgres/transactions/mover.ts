@@ -12,6 +12,8 @@
  * - I4 The mover rolls back a prepared change only if the user's transaction has ended and left no
  *   staged row. Both facts must come from the same snapshot.
  * - I5 Waiting for new rows does not keep the process alive.
+ * - I6 During a backlog of tenants, every second page has the oldest rows of each lane instead. A row
+ *   never passes one with the same mark, or one without a lane. The other pages keep I1.
  *
  * Cost: one read every 50 ms while this client stages or moves calls, otherwise two per second.
  * None while the client is idle.
@@ -29,7 +31,7 @@ import type { Entropy } from "../../../base/ports/entropy.ts";
 import type { SqlRow } from "../../../base/ports/sql.ts";
 import { DATA } from "../connection.ts";
 import { failureOf, isCancelled, isTransient } from "../errors.ts";
-import { isMovableSql, NOW_MS } from "./sql.ts";
+import { HALVES, isMovableSql, NOW_MS } from "./sql.ts";
 import { createMoveProcedure, PENDING, PENDING_END, type StagedRow } from "./staged.ts";
 
 const BUSY_POLL_MS = 50;
@@ -62,9 +64,16 @@ interface SqlKeyspace extends Pick<Keyspace, "label" | "run" | "connectionError"
   query(text: string, json?: string): Promise<readonly SqlRow[]>;
 }
 
+/** The column whose values take turns in a page. */
+type Turns = "object" | "lane";
+
 interface PageRow extends StagedRow {
-  readonly object: string;
-  /** The row's position among those of its object, from 1. */
+  /** The row's object or lane. */
+  readonly owner: string;
+  readonly lane: string | null;
+  /** "true" if the row must wait for one outside its lane. */
+  readonly blocked: string | null;
+  /** The row's position among those of its owner, from 1. */
   readonly place: string;
   readonly recent: string;
 }
@@ -86,8 +95,9 @@ export class Mover {
   readonly #warnedAt = new Map<string, number>();
   #busyUntil = 0;
   #cleanupAt = 0;
-  /** The last object of a page that had no room for all objects. The next page begins after it. */
-  #after: string | undefined;
+  /** The last owner of a page that had no room for all owners. The next page begins after it. */
+  readonly #after: { [By in Turns]?: string | undefined } = {};
+  #turns: Turns = "object";
   /** Aborting this controller wakes the poll loop immediately. */
   #pause = new AbortController();
 
@@ -160,13 +170,15 @@ export class Mover {
    * Runs one page of calls from the table `staged`. Returns the delay before the next poll, in ms.
    */
   async #movePage(): Promise<number> {
-    const page = (await this.#readPage()) as readonly (SqlRow & PageRow)[];
+    const by = this.#turns;
+    const page = (await this.#readPage(by)) as readonly (SqlRow & PageRow)[];
     const heldUp = new Set<string>();
     const rows: StagedRow[] = [];
-    for (const { id, procedure, call, pending, object, recent } of page) {
+    for (const { id, procedure, call, pending, owner, recent, blocked } of page) {
+      if (blocked === "true") heldUp.add(owner);
       if (recent === "true" && procedure !== null && !this.#options.procedures.has(procedure))
-        heldUp.add(object);
-      if (!heldUp.has(object)) rows.push({ id, procedure, call, pending });
+        heldUp.add(owner);
+      if (!heldUp.has(owner)) rows.push({ id, procedure, call, pending });
     }
     if (rows.length > 0) {
       await this.#moveAll(rows.sort((a, b) => Number(a.id) - Number(b.id)));
@@ -174,9 +186,12 @@ export class Mover {
     }
     const bytes = page.reduce((sum, { call }) => sum + utf8(call).length, 0);
     const [last, isFull] = [page.at(-1), page.length === ROWS_MAX || bytes >= PAGE_BYTES];
-    const mayHaveMore = isFull || this.#after !== undefined;
-    this.#after = isFull && last?.place === "1" ? last.object : undefined;
-    if (this.#after !== undefined || (mayHaveMore && rows.length > 0)) return 0;
+    const mayHaveMore = isFull || this.#after[by] !== undefined;
+    this.#after[by] = isFull && last?.place === "1" ? last.owner : undefined;
+    const hasBacklog = by === "object" && (isFull || heldUp.size > 0);
+    this.#turns = hasBacklog && page.some(({ lane }) => lane !== null) ? "lane" : "object";
+    if (by === "lane" || this.#after[by] !== undefined || (mayHaveMore && rows.length > 0))
+      return 0;
     return this.#clock.monotonicMs() < this.#busyUntil ? BUSY_POLL_MS : IDLE_POLL_MS;
   }
 
@@ -184,10 +199,10 @@ export class Mover {
    * Reads the next page. If cleanup is due, it runs in the same round trip. If cleanup fails, the
    * read is retried alone.
    */
-  #readPage(): Promise<readonly SqlRow[]> {
+  #readPage(by: Turns): Promise<readonly SqlRow[]> {
     const { schema } = this.#keyspace;
-    const page = pageSql(schema, this.release, this.#after !== undefined);
-    const after = this.#after === undefined ? undefined : JSON.stringify(this.#after);
+    const page = pageSql(schema, this.release, by, this.#after[by] !== undefined);
+    const after = this.#after[by] === undefined ? undefined : JSON.stringify(this.#after[by]);
     const read = (cleanup = ""): Promise<readonly SqlRow[]> =>
       this.#keyspace.query(`${SETTINGS} ${cleanup} ${page}`, after);
     const now = this.#clock.monotonicMs();
@@ -231,24 +246,33 @@ function isCausedByRow(error: unknown): error is QuorateError {
 }
 
 /**
- * Selects the first row of each object, then the second of each, and so on. The recursion skips
- * through the index from one object to the next, so the cost does not grow with the backlog.
+ * Selects the first row of each owner, then the second of each, and so on. The recursion skips
+ * through the index from one owner to the next, so the cost does not grow with the backlog.
  */
-function pageSql(schema: string, release: number, isAfterData: boolean): string {
+export function pageSql(schema: string, release: number, by: Turns, isAfterData: boolean): string {
   const movable = `${schema}.staged where ${isMovableSql(`${release}`)}`;
-  const start = isAfterData ? `and object > (${DATA}::json #>> '{}')` : "";
+  const indexes = (by === "lane" ? ["lane <> ''"] : HALVES).map((is) => `${movable} and ${is}`);
+  const start = isAfterData ? `and ${by} > (${DATA}::json #>> '{}')` : "";
+  const first = (bound: string): string =>
+    `least(${indexes.map((rows) => `(select ${by} from ${rows} ${bound} order by ${by} limit 1)`).join()})`;
+  const oldest = (rows: string): string => `(select * from ${rows} and ${by} between name and name
+    order by ${by}, id limit ${ROWS_MAX + 1} - (select count(*) from owners))`;
+  // The nearest earlier row is enough. If it is in the same lane, it gets this test too.
+  const follows = (column: string, index = `${column} <> ''`): string =>
+    `(select lane is distinct from page.lane from ${movable} and ${index} and ${column} >= page.${column}
+      and (${column}, id) < (page.${column}, page.id) order by ${column} desc, id desc limit 1)`;
+  const isBlocked = `${follows("object", "lane is null")} or ${follows("id_mark")} or ${follows("key_mark")}`;
   return `with recursive walk (name) as (
-    (select object from ${movable} ${start} order by object limit 1) union all
-    select (select object from ${movable} and object > name order by object limit 1) from walk where name is not null
-  ), objects as (select name from walk where name is not null limit ${ROWS_MAX})
-  select id::text, procedure, call, pending, object, place::text, (at > ${NOW_MS} - ${UPGRADE_MS})::text as recent from (
-    select *, sum(octet_length(call)) over (order by place, object) - octet_length(call) as bytes_before from (
-      select oldest.* from objects, lateral (
-        select *, row_number() over (order by object, id) as place from ${movable} and object between name and name
-        order by object, id limit ${ROWS_MAX + 1} - (select count(*) from objects)
-      ) oldest order by place, object limit ${ROWS_MAX}
+    select ${first(start)} union all select ${first(`and ${by} > name`)} from walk where name is not null
+  ), owners as (select name from walk where name is not null limit ${ROWS_MAX})
+  select id::text, procedure, call, pending, ${by} as owner, lane, (${by === "lane" && isBlocked})::text as blocked,
+    place::text, (at > ${NOW_MS} - ${UPGRADE_MS})::text as recent from (
+    select *, sum(octet_length(call)) over (order by place, ${by}) - octet_length(call) as bytes_before from (
+      select oldest.* from owners, lateral (
+        select *, row_number() over (order by id) as place from (${indexes.map(oldest).join(" union all ")}) own
+      ) oldest order by place, ${by} limit ${ROWS_MAX}
     ) turns
-  ) page where bytes_before < ${PAGE_BYTES} order by page.place, object`;
+  ) page where bytes_before < ${PAGE_BYTES} order by page.place, ${by}`;
 }
 
 /**

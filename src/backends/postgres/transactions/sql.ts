@@ -18,6 +18,9 @@ export const OVERTAKEN = "QR004";
 export const NAME_BYTES_MAX = 1_500;
 /** How long `peek` waits for a row. Other reads wait behind it, so this is short. */
 const PEEK_MS = 3;
+const MARKS = ["lane", "id_mark", "key_mark"];
+/** The rows of an object are in two indexes. Each condition selects one. */
+export const HALVES: readonly string[] = ["lane is null", "lane is not null"];
 export const NOW_MS = "(extract(epoch from statement_timestamp()) * 1000)::bigint";
 
 /** Returns the key of the advisory lock with which a move waits for users' transactions. */
@@ -32,6 +35,7 @@ export function transactionTablesSql(schema: string): string {
 -- "refused_by" lists the releases that could not read it. If there are any, other releases try it again.
 -- If "pending" names a key, "call" selects the "onCommit" or "onRollback" call stored in that key.
 -- A row with "is_open" gets a new id when its transaction commits. Workers wait for urgent rows.
+-- The row of a tenant has marks: hashes of its object with its tenant ("lane"), its id and its key.
 create table ${schema}.staged (
   id bigint generated always as identity primary key,
   at bigint not null default ${NOW_MS},
@@ -42,9 +46,12 @@ create table ${schema}.staged (
   refused_by bigint[],
   object text not null default '',
   is_open boolean not null default false,
-  is_urgent boolean not null default false
+  is_urgent boolean not null default false,
+  ${MARKS.map((mark) => `${mark} text collate "C"`).join(", ")}
 );
-create index staged_object on ${schema}.staged (object, id);
+create index staged_object on ${schema}.staged (object, id) where lane is null;
+create index staged_object_lanes on ${schema}.staged (object, id) where lane is not null;
+${MARKS.map((mark) => `create index staged_${mark} on ${schema}.staged (${mark}, id) where ${mark} <> '';`).join("\n")}
 create index staged_refused on ${schema}.staged (object, id) where error is not null;
 create index staged_urgent on ${schema}.staged (object, id) where is_urgent;
 
@@ -89,12 +96,23 @@ export function isMovableSql(release: string): string {
 }
 
 function stagedSql(schema: string, requireStore: string): string {
-  const isWanted = `id <= up_to and ${isMovableSql("(step->>'release')::bigint")}`;
+  const isMovable = isMovableSql("(step->>'release')::bigint");
+  const isWanted = `id <= up_to and ${isMovable}`;
   // The row comparisons make the planner use the index of the object, whatever the statistics say.
   const ofObject = `select id from staged
     where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to)`;
   const lastOfObject = (condition: string): string =>
     `(${ofObject} and ${condition} order by object desc, id desc limit 1)`;
+  const [plain, inLane] = HALVES.map((half) => lastOfObject(`${half} and ${isWanted}`));
+  const oldest = (half: string): string =>
+    `(${ofObject} and ${half} and ${isWanted} order by object, id limit (step->>'onlyFirst')::bigint)`;
+  const lastWith = (
+    mark: string,
+  ): string => `(select id from staged where ${mark} <> '' and ${mark} >= hash
+    and (${mark}, id) <= (hash, up_to) and ${isMovable} order by ${mark} desc, id desc limit 1)`;
+  // A collision only keeps two calls in order.
+  const hashOf = (owner: string, mark: string): string =>
+    `left(encode(sha256(convert_to(${owner} || ' ', 'UTF8') || decode(${mark}, 'escape')), 'hex'), 16)`;
   return `
 -- Gives a row its place in the order of commits. The transaction may have changed its role by now.
 -- A lookup in an index would make serializable transactions fail, and one by ctid does not.
@@ -110,13 +128,14 @@ if not exists (select from pg_trigger where tgrelid = '${schema}.staged'::regcla
     for each row when (new.is_open) execute function ${schema}.number_staged();
 end if;
 
--- Each line of "body" is one call.
-create or replace function ${schema}.stage(store text, owner text, name text, body text, key text, urgent text)
+-- Each line of "body" is one call. The same line of "marks" lists its marks, or is empty.
+create or replace function ${schema}.stage(store text, owner text, name text, body text, key text, urgent text, marks text)
 returns text language plpgsql as $$ begin
   ${requireStore}
   set constraints ${schema}.staged_order deferred;
-  insert into ${schema}.staged (object, procedure, call, pending, is_open, is_urgent)
-    select owner, name, unnest(string_to_array(body, chr(10))), key, true, urgent::boolean;
+  insert into ${schema}.staged (object, procedure, call, pending, is_open, is_urgent, ${MARKS.join()})
+    select owner, name, line, key, true, urgent::boolean, ${MARKS.map((_, at) => hashOf("owner", `own::json->>${at}`)).join()}
+    from (select unnest(string_to_array(body, chr(10))) line, unnest(string_to_array(marks, chr(10), '')) own) lines;
   return pg_current_xact_id();
 end $$;
 
@@ -126,10 +145,12 @@ declare up_to bigint := coalesce((step->>'upTo')::bigint, 9223372036854775807);
 begin
   if not step ? 'object' then return (select id from staged where ${isWanted} order by id desc limit 1); end if;
   if step ? 'onlyFirst' then
-    return (select max(id) from (${ofObject} and ${isWanted} order by object, id limit (step->>'onlyFirst')::bigint) oldest);
+    return (select max(id) from (${HALVES.map(oldest).join(" union all ")} order by id limit (step->>'onlyFirst')::bigint) oldest);
   end if;
   if (step->>'onlyUrgent')::boolean then return ${lastOfObject(`is_urgent and ${isWanted}`)}; end if;
-  return ${lastOfObject(isWanted)};
+  if not step ? 'marks' then return greatest(${plain}, ${inLane}); end if;
+  return greatest(${plain}, (select max(greatest(${MARKS.map(lastWith).join()}))
+    from json_array_elements_text((step->>'marks')::json) mark, ${hashOf("(step->>'object')", "mark")} hash));
 end $$;
 
 create or replace function ${schema}.refusals(owner text) returns json language plpgsql stable as $$ begin

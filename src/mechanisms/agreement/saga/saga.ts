@@ -12,6 +12,7 @@ import { randomId } from "../../../base/ports/entropy.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
+import { scopeOf } from "../../../contract/sql.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { PAGING } from "../../assignment/queue/job-info.ts";
 import { afterInstant } from "../../assignment/queue/layout.ts";
@@ -250,7 +251,8 @@ class Saga extends PolicyCalls implements SagaHandle {
         if (reply.is === "ok") warnOfOtherPolicy(on, policy, reply.policy);
         return { ok: true, duplicate: reply.is === "exists", id, result };
       }
-      const deferred = sagaRequests.defer({ ...request, prefix: on.prefix, id: this.#idOf(id) });
+      const step = { ...request, prefix: on.prefix, id: this.#idOf(id) };
+      const deferred = { ...sagaRequests.defer(step), scope: scopeOf([step]) };
       const staging = (await joining).stage([deferred]);
       onSent();
       await staging;
@@ -489,7 +491,7 @@ class Saga extends PolicyCalls implements SagaHandle {
 
   #send(id: string, request: RunRequest, options: CallOptions | undefined): Promise<RunReply> {
     const step = { ...request, prefix: this.#on.prefix, id: this.#idOf(id) };
-    return this.#on.step(sagaRequests, step, options);
+    return this.#on.step(sagaRequests, step, options, step.do === "look" ? undefined : [step]);
   }
 }
 

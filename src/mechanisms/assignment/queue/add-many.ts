@@ -110,9 +110,10 @@ async function sendPages(
     const step = { do: "addMany", prefix: on.prefix, jobs, missing } as const;
     progress.sent = jobs.length;
     try {
-      // The first page has waited for the transactions that committed before the call.
-      const object = added.length === 0 ? on : on.unordered;
-      const page = await object.step(queueSteps, step, call);
+      // A first page without tenants has waited for all transactions that committed before the call.
+      const object = added.length === 0 || all[0]?.job.tenant !== undefined ? on : on.unordered;
+      const items = jobs.map(({ job }) => job);
+      const page = await object.step(queueSteps, step, call, items);
       const { replies } = page as PageReply;
       warnOfOtherPolicy(on, jobs[0]?.job.policy, page.policy);
       added.push(...replies.map((reply, at) => addedOf(reply, jobs[at]?.job.id)));

@@ -17,7 +17,7 @@ import {
   requireHandlerTimeout,
   type RetryOptions,
 } from "../../../contract/retry-options.ts";
-import type { DeferredCall, JoinOptions } from "../../../contract/sql.ts";
+import { type DeferredCall, type JoinOptions, scopeOf } from "../../../contract/sql.ts";
 import { currentTraceparent } from "../../kit/diagnostics.ts";
 import { keyPart, type Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
@@ -179,7 +179,7 @@ export function deferAdd(
   };
   const call = queueSteps.defer({ do: "add", prefix, ...addition, job });
   return {
-    call: { ...call, isUrgent: addition.replace === true },
+    call: { ...call, isUrgent: addition.replace === true, scope: scopeOf([job]) },
     added: { ok: true, duplicate: false, id: formatJobId("", job) },
   };
 }

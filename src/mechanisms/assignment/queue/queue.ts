@@ -652,7 +652,9 @@ export class Queue<K extends string> extends Claims<unknown> {
 
   #step(step: StepOf<QueueStep>, options?: CallOptions): Promise<QueueReply> {
     const given = { ...step, prefix: this.#on.prefix } as QueueStep;
-    return this.#on.step(queueSteps, given, options);
+    const changesOne = step.do === "cancel" || step.do === "retry" || step.do === "delete";
+    const items = step.do === "add" ? [step.job] : changesOne ? [{ id: step.name }] : undefined;
+    return this.#on.step(queueSteps, given, options, items);
   }
 }
 

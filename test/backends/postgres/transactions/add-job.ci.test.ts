@@ -99,7 +99,7 @@ describe("add_job", { skip: postgresMissing, timeout: 120_000 }, () => {
         };
         assert.equal(await addJob(tx, { ...options, ...args }), options.id);
         const { rows } = await tx.query(
-          "delete from quorate.staged returning object, procedure, call::json, is_open, is_urgent",
+          "delete from quorate.staged returning object, procedure, call::json, is_open, is_urgent, lane, id_mark, key_mark",
         );
         assert.equal(rows.length, 2);
         assert.deepEqual(rows[1], rows[0]);
