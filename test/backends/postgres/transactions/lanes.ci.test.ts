@@ -12,11 +12,11 @@ import { type Fixture, openFixture } from "./fixture.ts";
 
 const oneOf = (...values: string[]) => fc.constantFrom(...values);
 const JOB = fc.record({
-  tenant: fc.option(oneOf("acme", "b", "c", "d", "ü/\\"), { nil: undefined, freq: 15 }),
-  id: fc.option(oneOf("1", "2", "3", 'ü"\n'), { nil: undefined, freq: 2 }),
-  key: fc.option(oneOf("1", "2", "3", "ü%"), { nil: undefined, freq: 2 }),
+  tenant: fc.option(oneOf("acme", "b", "c", "d", "ü/\\"), { nil: undefined, freq: 10 }),
+  id: fc.option(oneOf("1", 'ü"\n'), { nil: undefined, freq: 2 }),
+  key: fc.option(oneOf("1", "ü%"), { nil: undefined, freq: 2 }),
 });
-const JOBS = fc.array(JOB, { minLength: 4, maxLength: 10 });
+const JOBS = fc.array(JOB, { minLength: 2, maxLength: 6 });
 const jobsOf = (count: number, tenant: (at: number) => string) =>
   upTo(count).map((at) => ({ payload: -1, tenant: tenant(at) }));
 
@@ -129,17 +129,21 @@ describe("the lanes of tenants", { skip: postgresMissing, timeout: 300_000 }, ()
     await using q = await connect(fixture.url);
     await using tx = await fixture.begin();
     let round = 0;
-    const keepsOrder = fc.asyncProperty(JOBS, JOBS, async (staged, direct) => {
+    const keepsOrder = fc.asyncProperty(JOBS, JOBS, async (others, direct) => {
+      // These jobs are behind the backlog, so the other tenants get the chance to pass them.
+      const last = [{ id: "1" }, { id: 'ü"\n' }, { key: "1" }, { key: "ü%" }];
+      const acme = { tenant: "acme", id: undefined, key: undefined };
+      const staged = [...last.map((job) => ({ ...acme, ...job })), ...others];
       const queue = `random${round++}`;
       const [jobs, all] = [q.queue(queue), [...staged, ...direct]];
       const given = all.map((job) => ({ ...job, replace: job.id !== undefined }));
-      const backlog = jobsOf(400, () => "acme");
+      const backlog = jobsOf(250, () => "acme");
       await fixture.q.queue(queue).addMany(backlog, { tx });
       for (const [at, job] of given.slice(0, staged.length).entries())
         await (at % 2 ? jobs.add(at, { ...job, tx }) : addJob(tx, { queue, payload: at, ...job }));
       await tx.query("commit and chain");
       await Promise.all(given.flatMap((job, at) => (at < staged.length ? [] : jobs.add(at, job))));
-      const found = await Promise.all(upTo(400 + all.length).map((at) => jobs.get(`#${at + 1}`)));
+      const found = await Promise.all(upTo(250 + all.length).map((at) => jobs.get(`#${at + 1}`)));
       const order = found.map((job) => job?.payload);
       for (const [at, job] of all.entries()) {
         const isReplaced = all.slice(at + 1).some(({ id }) => id !== undefined && id === job.id);
