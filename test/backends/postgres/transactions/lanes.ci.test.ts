@@ -54,6 +54,19 @@ describe("the lanes of tenants", { skip: postgresMissing, timeout: 300_000 }, ()
     await fixture.untilCount("quorate.staged", 300);
   });
 
+  test("[UTX-23] a job passes none with its tenant, id or key, and none without a tenant", async () => {
+    await fixture.untilMoved();
+    await using _ = await holdUp((tx) =>
+      addJob(tx, { queue: "m", tenant: "a", id: "i", key: "k" }),
+    );
+    await fixture.admin
+      .query(`select quorate.add_job('m', tenant => t, id => i, key => k) from (values
+      ('b', 'i', null), ('b', null, null), ('c', null, 'k'), ('d', 'free', null),
+      (null, null, null), ('e', null, null)) jobs (t, i, k)`);
+    await fixture.untilCount("quorate.staged where call ~ 'free'", 0);
+    assert.equal(await fixture.count("quorate.staged"), 6);
+  });
+
   test("[UTX-23] a page or a poll reads few rows of a backlog, whatever the statistics say", async () => {
     await (await connect(`${fixture.url}?quorate_schema=cost`)).close();
     const polls = [{}, { onlyFirst: 1 }, { onlyUrgent: true }, { marks: '["t0", "i7", "k"]' }];
