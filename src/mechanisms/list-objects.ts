@@ -21,7 +21,7 @@ import {
   selectKinds,
 } from "./explain.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
-import { warn } from "./kit/error-text.ts";
+import { warn } from "./kit/warn.ts";
 import { decodeCursor, encodeCursor, type Listed } from "./kit/list.ts";
 import { decodeKeyPart, keyPart, NAMESPACES, prefixEnd, prefixOf } from "./kit/name.ts";
 import { objectOf, withObjectName } from "./kit/object.ts";

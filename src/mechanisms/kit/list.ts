@@ -5,7 +5,7 @@ import type { CallOptions } from "../../contract/keyspace.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { PrimitiveObject } from "./object.ts";
 import { readPages, type Paging } from "./pages.ts";
-import { warn } from "./error-text.ts";
+import { warn } from "./warn.ts";
 import type { StoredRecord } from "./record.ts";
 
 export interface ListOptions<S extends string = string> extends CallOptions {

@@ -13,7 +13,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import { rememberLast } from "../../base/remember-last.ts";
 import type { Tx } from "../../contract/procedure.ts";
 import { hashKey } from "../../structures/hash.ts";
-import { warn } from "./error-text.ts";
+import { warn } from "./warn.ts";
 import { canonicalJson } from "./fingerprint.ts";
 import { lru } from "./lru.ts";
 import type { PrimitiveObject } from "./object.ts";
@@ -176,8 +176,8 @@ export class StoredPolicy<P extends object> {
   set(policy: P): void {
     this.change((definitions) => {
       // Policies that no worker ever had must not push the releases out of the list.
-      const last = definitions.all.at(-1);
-      if (last?.isSet && last.workers === undefined) definitions.all.pop();
+      const spare = definitions.all.findLastIndex(({ workers }) => workers === undefined);
+      if (spare >= 0 && definitions.all.length >= DEFINITIONS_MAX) definitions.all.splice(spare, 1);
       definitions.set({ id: definitionId(policy) });
       return policy;
     });

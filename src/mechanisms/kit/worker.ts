@@ -21,7 +21,7 @@ import { Attempt, type AttemptContext, type ErrorListener } from "./attempt.ts";
 import { AttemptBatches, type Batching } from "./attempt-batches.ts";
 import { outageGraceMs } from "./attempt-history.ts";
 import { Claim, RENEW_SHARE } from "./claim.ts";
-import { waitWarner, warn } from "./error-text.ts";
+import { waitWarner, warn } from "./warn.ts";
 import { FinalFailures } from "./final-failures.ts";
 import type { PrimitiveObject } from "./object.ts";
 import { type Outcome, UNSTARTED } from "./outcome.ts";

@@ -10,7 +10,7 @@
 import type { ConnectionTransactionOrigin, Document } from "@hocuspocus/server";
 import * as Y from "yjs";
 import type { LoadedDocument } from "../../mechanisms/convergence/document/handle.ts";
-import { warn } from "../../mechanisms/kit/error-text.ts";
+import { warn } from "../../mechanisms/kit/warn.ts";
 import { asIndefinite } from "../../mechanisms/kit/retry-waiting.ts";
 import { Compactor } from "./compactor.ts";
 import { Gate } from "./gate.ts";

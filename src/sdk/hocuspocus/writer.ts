@@ -12,7 +12,7 @@
 import { fail, QuorateError } from "../../base/errors.ts";
 import { retry } from "../../base/ports/backoff.ts";
 import type { DocumentHandle } from "../../mechanisms/convergence/document/handle.ts";
-import { warn } from "../../mechanisms/kit/error-text.ts";
+import { warn } from "../../mechanisms/kit/warn.ts";
 import type { PrimitiveObject } from "../../mechanisms/kit/object.ts";
 import { asIndefinite, isTemporaryForMember } from "../../mechanisms/kit/retry-waiting.ts";
 

@@ -3,7 +3,7 @@ import * as Y from "yjs";
 import { requireCallback, requireCallOptions } from "../../contract/call-options.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { AppendOptions, VersionSaved } from "../../mechanisms/convergence/document/handle.ts";
-import { warn } from "../../mechanisms/kit/error-text.ts";
+import { warn } from "../../mechanisms/kit/warn.ts";
 import type { Name } from "../../mechanisms/kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../mechanisms/kit/object.ts";
 import { notFound } from "../../mechanisms/kit/results.ts";

@@ -71,6 +71,7 @@ function inputFor({ shape }: z.ZodObject): Record<string, unknown> {
       [{ payload: 1 }],
       { ageMs: 1_000 },
       "2026-01-01T00:00:00Z",
+      {},
     ];
     const parsed = (name === "waitMs" ? [0] : [...values, ...choicesOf(schema)]).map((v) =>
       schema.safeParse(v),

@@ -39,7 +39,8 @@ onRedis("rate limits", (test) => {
     const head = await server.command("HGET", `${PREFIX}meta`, "head");
     await server.command("HSET", `${PREFIX}meta`, "lock", "other", "lockUntil", 1e15);
     const sent: string[] = [];
-    proxy.onSent = (text) => void sent.push(...(text.match(/(?<="op":")(?!read)\w+/g) ?? []));
+    // The executor syncs in the background. A call that needed it would wait for the lock.
+    proxy.onSent = (text) => void sent.push(...(text.match(/(?<="op":")(?!read|sync)\w+/g) ?? []));
     assert.equal((await api.allow("ann", PATIENT)).remaining, 9_998);
     assert.deepEqual(
       [sent, await server.command("HGET", `${PREFIX}meta`, "head")],

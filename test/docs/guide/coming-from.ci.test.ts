@@ -20,7 +20,7 @@ const SCOPE = `
   const queue = q.queue(name), schedule = q.schedule(name), saga = q.saga(name);
   declare const at: any, attempts: any, blockMs: any, burst: any, children: any, claimId: any,
     claimMs: any, compensate: any, concurrency: any, cost: any, cron: any, definition: any,
-    delayMs: any, error: any, tenant: any, fn: any, group: any, id: any, input: any,
+    delayMs: any, error: any, tenant: any, perTenant: any, fn: any, group: any, id: any, input: any,
     keepFailedMs: any, keepResultMs: any, key: any, line: any, max: any, maxMs: any, message: any,
     minMs: any, names: any, onError: any, onOutage: any, options: any, payload: any, perKey: any,
     priority: any, rate: any, retry: any, sessionTtlMs: any, signal: any, size: any, timeoutMs: any,

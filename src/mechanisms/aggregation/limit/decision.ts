@@ -1,7 +1,7 @@
 /** Decides a call to a limit: by the backend if it replies, and otherwise in this process. */
 import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
-import { warn } from "../../kit/error-text.ts";
+import { warn } from "../../kit/warn.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { decideLocally } from "./local.ts";
 import { OutageDetector } from "./outage.ts";

@@ -8,7 +8,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { workPartitions } from "../../assignment/group/partitions.ts";
 import { isDefinition } from "../../kit/definition.ts";
-import { warn } from "../../kit/error-text.ts";
+import { warn } from "../../kit/warn.ts";
 import { waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import {

@@ -15,7 +15,7 @@ import { requireKnownOptions, type OptionNames } from "../../../contract/call-op
 import { isStoreReplaced } from "../../../contract/gone.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { requireId } from "../../kit/arguments.ts";
-import { waitWarner } from "../../kit/error-text.ts";
+import { waitWarner } from "../../kit/warn.ts";
 import { followRange } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { isTemporary } from "../../kit/retry-waiting.ts";

@@ -446,7 +446,8 @@ export class Jobs {
     replaced?: Pick<Job, "tenant">,
   ): NewJob {
     this.stored.offer(own);
-    if (own === undefined && mayRefuse) this.requireParts(missingParts([job]));
+    if (own === undefined && mayRefuse && this.stored.policy)
+      this.requireParts(missingParts([job]));
     if (mayRefuse) this.backlog.requireRoom(job.tenant, replaced);
     const { retry, keep, timeoutMs, slots, keyRate: rate } = this.policyFor(own);
     const applied = {

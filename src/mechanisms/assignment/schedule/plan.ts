@@ -1,7 +1,7 @@
 /** The options of a schedule and their validation. */
 import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { warn } from "../../kit/error-text.ts";
+import { warn } from "../../kit/warn.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import {
   parseRetry,

@@ -19,7 +19,7 @@ import { invalid, requireInteger } from "../../../structures/arguments.ts";
 import type * as ot from "../../../structures/convergence/ot/client.ts";
 import { sizeOf } from "../../../structures/convergence/ot/client.ts";
 import { apply, isText, transform } from "../../../structures/convergence/ot/text.ts";
-import { warn } from "../../kit/error-text.ts";
+import { warn } from "../../kit/warn.ts";
 import type { Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { epochOf } from "../../../contract/epoch.ts";

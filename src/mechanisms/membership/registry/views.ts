@@ -10,7 +10,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { retry } from "../../../base/ports/backoff.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { warn } from "../../kit/error-text.ts";
+import { warn } from "../../kit/warn.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import { followRange } from "../../kit/follow.ts";
 import { readPages } from "../../kit/pages.ts";

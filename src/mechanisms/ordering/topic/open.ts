@@ -1,7 +1,7 @@
 /** Lets a worker create its topic, or wait for one that it cannot create. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { warn } from "../../kit/error-text.ts";
+import { warn } from "../../kit/warn.ts";
 import { waitForKey } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { type Settings, settingsKey, type TopicRef } from "./layout.ts";

@@ -14,7 +14,7 @@ import { Backoff } from "../../../../base/ports/backoff.ts";
 import { idle } from "../../../../base/ports/clock.ts";
 import { epochOf } from "../../../../contract/epoch.ts";
 import { isStoreReplaced } from "../../../../contract/gone.ts";
-import { warn } from "../../../kit/error-text.ts";
+import { warn } from "../../../kit/warn.ts";
 import { follow } from "../../../kit/follow.ts";
 import { isTemporary } from "../../../kit/retry-waiting.ts";
 import { keepWatching } from "../../../kit/run-loop.ts";

@@ -19,7 +19,7 @@ import {
   type ErrorListener,
 } from "../../../kit/attempt.ts";
 import { hasLostTooMany, LOST_BEFORE_ALONE, LOST_ERROR } from "../../../kit/attempt-history.ts";
-import { warn } from "../../../kit/error-text.ts";
+import { warn } from "../../../kit/warn.ts";
 import { JobError, type Outcome, UNSTARTED } from "../../../kit/outcome.ts";
 import type { StoredEvent } from "../segment.ts";
 import { Committer } from "./committer.ts";

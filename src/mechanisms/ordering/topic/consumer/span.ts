@@ -11,7 +11,7 @@
 import { fail, QuorateError } from "../../../../base/errors.ts";
 import { retry } from "../../../../base/ports/backoff.ts";
 import { requireCallback, requireCallOptions } from "../../../../contract/call-options.ts";
-import { warn } from "../../../kit/error-text.ts";
+import { warn } from "../../../kit/warn.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import type { TopicEvent } from "../events.ts";
 import type {
