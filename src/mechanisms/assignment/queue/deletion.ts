@@ -58,7 +58,6 @@ export function sweep(jobs: Jobs, { mark, range, rest = "" }: SweepStep, remove:
     // During a deployment, only the policy's record knows which definition is the newer one.
     const inUse = jobs.stored.record.definitions?.filter(({ workers }) => workers) ?? [];
     if (inUse.length > 1) keepThroughDeletion(jobs, keys.policy);
-    jobs.stored.setOverride(undefined);
     return { is: "swept", mark: own };
   }
   const [stored, ...kept] = markOf(jobs);

@@ -341,6 +341,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "retry":
         return retry(jobs, nameOf(jobs, step.name));
       case "sweep":
+        if (step.mark === undefined) changePolicy(jobs, { do: "override" });
         return sweep(jobs, step, (name, reason) => {
           if (cancel(jobs, name, reason).is === "none") deleteEnded(jobs, name, "done");
         });

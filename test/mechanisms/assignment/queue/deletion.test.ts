@@ -212,3 +212,30 @@ test("[QUE-124] a call for one tenant that spans a deletion reaches no new job w
   assert.equal(await queue(on, "a").cancelAll("delayed", { tenant: "old" }), 0);
   for await (const job of listing) assert.equal(job.tenant, "old");
 });
+
+test("[QUE-114] after a stopped deletion, the override that it has cleared holds no tenant", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("a", { tenant: () => "acme" });
+  await jobs.addMany(upTo(3).map((payload) => ({ payload })));
+  await jobs.override({ perTenant: { rate: "1/h" } });
+  jobs.work(() => {});
+  await world.clock.advance(1_000);
+  const deleting = deleteWith(world.q, () => jobs.resume());
+  await assert.rejects(deleting, { code: "CANCELLED" });
+  await world.clock.advance(1_000);
+  const { override, ready } = await jobs.explain();
+  assert.deepEqual([override, ready], [undefined, 0]);
+});
+
+test("[QUE-113] no worker waits out the rate of an override that a deletion has cleared", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("a");
+  await jobs.addMany(upTo(3).map((payload) => ({ payload })));
+  await jobs.override({ rate: "1/h" });
+  jobs.work(() => {});
+  await world.clock.advance(1_000);
+  await deleteWith(world.q, () => jobs.add("later", { delayMs: HOUR_MS }));
+  await jobs.add("now");
+  await world.clock.advance(1_000);
+  assert.deepEqual(await payloadsOf(world.q, "a"), ["later"]);
+});
