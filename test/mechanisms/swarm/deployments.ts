@@ -1,4 +1,5 @@
 /** Random deployments and overrides under traffic, for the swarms of queues, outboxes and sagas. */
+import { isDeepStrictEqual } from "node:util";
 import type { PolicyOverride, Primitives, Work } from "../../../src/sdk/index.ts";
 import { upTo } from "../../support/shorthands.ts";
 import type { Draw } from "./draw.ts";
@@ -8,53 +9,89 @@ import type { Process, World } from "./world.ts";
 interface Policy {
   readonly timeoutMs?: number | undefined;
   readonly claimMs?: number | undefined;
+  readonly retry?: { readonly attempts?: number | undefined } | undefined;
 }
 
-/** One object, as a process with the given options sees it. */
+/** The payload of a job. `attempts` is what its policy must allow, or 0 for the default. */
+export interface Item {
+  readonly attempts: number;
+  readonly tenant?: string;
+}
+
+/** A step of a saga has no `maxAttempts`. */
+interface Job {
+  readonly payload: Item;
+  readonly attempt: number;
+  readonly maxAttempts?: number;
+}
+
+/** One object, as a process with the given options sees it. Without them, it has only the name. */
 type Open = (
   q: Primitives,
-  options: Policy,
+  options?: Policy,
 ) => {
   readonly handle: {
-    setPolicy(policy: Policy): Promise<unknown>;
+    setPolicy(policy?: Policy): Promise<unknown>;
     override(limits: PolicyOverride): Promise<unknown>;
     clearOverride(): Promise<unknown>;
     explain(): Promise<{ policy?: Policy | undefined; override?: PolicyOverride | undefined }>;
   };
-  add(this: void): Promise<unknown>;
+  add(this: void, item: Item): Promise<unknown>;
   work(
     this: void,
-    handler: () => Promise<void>,
+    handler: (job: Job) => Promise<void>,
     options: { signal: AbortSignal; concurrency: number },
   ): Work;
 };
 
-const FEATURES = ["stop", "kill", "set", "concurrency", "rate", "clear", "name only"] as const;
+const CHANGES = ["set", "concurrency", "rate", "clear"] as const;
+const FEATURES = [...CHANGES, "stop", "kill", "name only", "no options", "tenant"] as const;
 
 /** `n` is a release, a worker counted back from the latest, a limit or a time. */
 interface Step {
-  readonly do: Exclude<(typeof FEATURES)[number], "name only"> | "add" | "work" | "wait";
+  readonly do: (typeof CHANGES)[number] | "stop" | "kill" | "add" | "work" | "wait";
   readonly n: number;
+  /** The tenant of the jobs. A limit with a tenant is one of `perTenant`. */
+  readonly tenant?: string | undefined;
 }
 
 /** Guide: a rollback takes at most 30 s after a stop, and three minutes after a kill. */
 const [STOPPED_MS, KILLED_MS] = [30_000, 180_000];
 
+/** The release whose definition has no options. */
+const EMPTY = 4;
+
 /** Release 0 has no definition. */
-function policyOf(release: number): Policy {
-  return release === 0 ? {} : { timeoutMs: 60_000 + release, claimMs: 8_000 * release };
+function policyOf(release = 0): Policy | undefined {
+  if (release === 0) return undefined;
+  if (release === EMPTY) return {};
+  return {
+    timeoutMs: 60_000 + release,
+    claimMs: 8_000 * release,
+    retry: { attempts: 100 * release },
+  };
 }
 
-function generate(draw: Draw<(typeof FEATURES)[number]>): { options: object; steps: Step[] } {
-  const of = (kind: Step["do"], least: number) => () => ({ do: kind, n: least + draw.below(3) });
-  const least = (): number => draw.sometimes("name only", () => 0) ?? 1;
+function generate(
+  draw: Draw<(typeof FEATURES)[number]>,
+  hasTenants: boolean,
+): { options: object; steps: Step[] } {
+  const tenant = () =>
+    hasTenants ? draw.sometimes("tenant", () => draw.pick(["a", "b"])) : undefined;
+  const of = (kind: Step["do"], least: number) => () => ({
+    do: kind,
+    n: least + draw.below(3),
+    tenant: tenant(),
+  });
+  const least = (): number =>
+    draw.sometimes("name only", () => 0) ?? draw.sometimes("no options", () => EMPTY - 2) ?? 1;
   const steps = draw.steps<Step>([
     [undefined, 3, () => of("add", least())()],
     [undefined, 3, () => of("work", least())()],
     [undefined, 4, () => ({ do: "wait", n: draw.pick([100, 1_500, STOPPED_MS, KILLED_MS]) })],
     ["stop", 3, of("stop", 0)],
     ["kill", 2, of("kill", 0)],
-    ...(["set", "concurrency", "rate", "clear"] as const).map((f) => [f, 1, of(f, 1)] as const),
+    ...CHANGES.map((f) => [f, 1, of(f, 1)] as const),
   ]);
   return { options: {}, steps };
 }
@@ -63,7 +100,7 @@ class Deployments {
   readonly #world: World;
   readonly #open: Open;
   readonly #workers: { release: number; process: Process; stop(): Promise<void> }[] = [];
-  readonly #runs: { startedAt: number; process: Process; hasEnded?: true }[] = [];
+  readonly #runs: { startedAt: number; process: Process; item: Item; hasEnded?: true }[] = [];
   /** The releases in the order of their first appearance. */
   #order: number[] = [];
   /** The release of `setPolicy`, until a worker has it or a new release appears. */
@@ -74,22 +111,20 @@ class Deployments {
   #mayMissWorker = false;
   #override: PolicyOverride = {};
   #rateSince = 0;
+  #tenantRateSince = 0;
   #added = 0;
 
   constructor(world: World, open: Open) {
     [this.#world, this.#open] = [world, open];
   }
 
-  async act({ do: kind, n }: Step): Promise<void> {
-    const [world, { handle }] = [this.#world, this.#open(this.#world.q, {})];
+  async act({ do: kind, n, tenant }: Step): Promise<void> {
+    const [world, { handle }] = [this.#world, this.#open(this.#world.q)];
     if (kind === "wait") await world.advance(world.isExact ? n : 100);
     else if (kind === "work") await this.#work(n);
     else if (kind === "stop" || kind === "kill") await this.#end(kind, n);
-    else if (kind === "add") {
-      if (this.#order.length === 0 && n > 0) [this.#order, this.#last] = [[n], n];
-      this.#added += 4;
-      await world.wait(kind, Promise.all(upTo(4).map(this.#open(world.q, policyOf(n)).add)));
-    } else if (kind === "set") {
+    else if (kind === "add") await this.#add(n, tenant);
+    else if (kind === "set") {
       const hasWorker = this.#workers.some(({ release }) => release === n);
       await world.wait(kind, handle.setPolicy(policyOf(n)));
       this.#order = [...this.#order.filter((each) => each !== n), n];
@@ -100,8 +135,12 @@ class Deployments {
     } else {
       const limit = kind === "rate" ? { rate: `${n}/s` as const } : { concurrency: n };
       if (this.#override.rate === undefined) this.#rateSince = world.now();
-      this.#override = kind === "clear" ? {} : { ...this.#override, ...limit };
-      await world.wait(kind, kind === "clear" ? handle.clearOverride() : handle.override(limit));
+      const { perTenant } = this.#override;
+      if (perTenant?.rate === undefined) this.#tenantRateSince = world.now();
+      const changed = tenant ? { perTenant: { ...perTenant, ...limit } } : limit;
+      this.#override = kind === "clear" ? {} : { ...this.#override, ...changed };
+      const given = tenant ? { perTenant: limit } : limit;
+      await world.wait(kind, kind === "clear" ? handle.clearOverride() : handle.override(given));
     }
     await world.advance(5);
     await this.#check();
@@ -115,11 +154,24 @@ class Deployments {
     this.#world.check("accepted-work-ends", hasEnded, () => `${left()} are left`);
   }
 
+  /** Guide: if "a new producer starts before its workers", its jobs get the retries that it states. */
+  async #add(release: number, tenant: string | undefined): Promise<void> {
+    const hasOptions = release !== 0 && release !== EMPTY;
+    if (this.#order.length === 0 && hasOptions) [this.#order, this.#last] = [[release], release];
+    // Specification: that does not hold "while a policy from `setPolicy` has no worker".
+    const isAhead = hasOptions && !this.#order.includes(release) && this.#set === undefined;
+    const attempts = policyOf(isAhead ? release : this.#last)?.retry?.attempts ?? 0;
+    const { add } = this.#open(this.#world.q, policyOf(release));
+    this.#added += 4;
+    const adding = upTo(4).map(() => add({ attempts, ...(tenant && { tenant }) }));
+    await this.#world.wait("add", Promise.all(adding));
+  }
+
   async #work(release: number): Promise<void> {
     const [process, stopping] = [await this.#world.start(), new AbortController()];
     const options = { signal: stopping.signal, concurrency: 3 };
     const { work } = this.#open(process.q, policyOf(release));
-    const { done } = work(() => this.#handle(process), options);
+    const { done } = work((job) => this.#handle(process, job), options);
     if (!this.#world.isExact) await this.#world.advance(200 + 4 * this.#world.stallMs);
     if (release === 0) return;
     this.#workers.push({ release, process, stop: () => (stopping.abort(), done) });
@@ -136,21 +188,40 @@ class Deployments {
     // While it drained, the newest live worker may have brought its policy back.
     const { policy } = await this.#world.wait(
       "explain",
-      this.#open(this.#world.q, {}).handle.explain(),
+      this.#open(this.#world.q).handle.explain(),
     );
-    if (policy?.timeoutMs === policyOf(worker.release).timeoutMs) this.#last = worker.release;
+    if (isDeepStrictEqual(policy, policyOf(worker.release))) this.#last = worker.release;
     this.#settlesAt = this.#world.now() + (this.#mayMissWorker ? KILLED_MS : STOPPED_MS);
   }
 
-  async #handle(process: Process): Promise<void> {
-    const [world, runs, now] = [this.#world, this.#runs, this.#world.now()];
-    const { concurrency = Infinity, rate = "Infinity" } = this.#override;
+  /** Checks the overridden limits of a tenant, or by default those of the whole object. */
+  #checkLimits(tenant?: string): void {
+    const [world, now] = [this.#world, this.#world.now()];
+    const runs = this.#runs.filter(({ item }) => !tenant || item.tenant === tenant);
+    const [limits, since] = tenant
+      ? [this.#override.perTenant, this.#tenantRateSince]
+      : [this.#override, this.#rateSince];
+    const { concurrency = Infinity, rate = "Infinity" } = limits ?? {};
     const held = runs.filter((run) => !run.hasEnded && !run.process.isKilled).length;
-    const recent = runs.filter((run) => run.startedAt > Math.max(this.#rateSince, now - 999));
+    const recent = runs.filter((run) => run.startedAt > Math.max(since, now - 999));
     // Limits apply to claims. Only in virtual time does a handler begin at the time of its claim.
     const fits = held < concurrency && recent.length < Number.parseFloat(rate);
     world.check("override-holds", fits || !world.isExact, () => `${held} run, ${recent.length}/s`);
-    const run: (typeof runs)[number] = { startedAt: now, process };
+  }
+
+  async #handle(process: Process, { payload: item, attempt, maxAttempts }: Job): Promise<void> {
+    const [world, runs] = [this.#world, this.#runs];
+    this.#checkLimits();
+    if (item.tenant) this.#checkLimits(item.tenant);
+    // On a real backend, a rollback can come between the test's last view and an add.
+    if (maxAttempts !== undefined && world.isExact) {
+      // No handler fails, so each earlier attempt is a lost claim.
+      const allowed = maxAttempts - (attempt - 1);
+      const isDefault = allowed === 5 || maxAttempts === Number.MAX_SAFE_INTEGER;
+      const isRight = item.attempts === (isDefault ? 0 : allowed);
+      world.check("job-keeps-its-policy", isRight, () => `${allowed}, and not ${item.attempts}`);
+    }
+    const run: (typeof runs)[number] = { startedAt: world.now(), process, item };
     runs.push(run);
     await process.sleep(world.isExact ? 400 : 20);
     run.hasEnded = true;
@@ -162,8 +233,8 @@ class Deployments {
     let [release, shown]: [number | undefined, PolicyOverride] = [undefined, {}];
     const wanted = this.#set ?? live ?? this.#last;
     const isRight = async (): Promise<boolean> => {
-      const explained = await world.wait("explain", this.#open(world.q, {}).handle.explain());
-      release = order.find((n) => policyOf(n).timeoutMs === explained.policy?.timeoutMs);
+      const explained = await world.wait("explain", this.#open(world.q).handle.explain());
+      release = [1, 2, 3, EMPTY].find((n) => isDeepStrictEqual(policyOf(n), explained.policy));
       shown = explained.override ?? {};
       const isLater = order.indexOf(release ?? 0) > order.indexOf(wanted ?? 0);
       const isAwaited = release === this.#last && isLater;
@@ -172,8 +243,7 @@ class Deployments {
     };
     const holds = world.isExact ? await isRight() : await world.until(isRight, 5_000);
     world.check("policy-in-force", holds, () => `release ${release}, and not ${wanted}`);
-    const { concurrency, rate } = this.#override;
-    const stays = shown.concurrency === concurrency && shown.rate === rate;
+    const stays = isDeepStrictEqual(shown, this.#override);
     world.check("override-stays", stays, () => JSON.stringify(shown));
     this.#last = release;
   }
@@ -182,7 +252,7 @@ class Deployments {
 export function deploymentSwarm(kind: string, open: Open): void {
   swarmTest(`[POL-3] ${kind} has the right policy through random deployments and overrides`, {
     features: FEATURES,
-    generate,
+    generate: (draw) => generate(draw, kind !== "an outbox"),
     run: async (world, { steps }) => {
       const deployments = new Deployments(world, open);
       for (const step of steps) {

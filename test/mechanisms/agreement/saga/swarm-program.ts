@@ -16,6 +16,7 @@ export const FEATURES = [
   ...(["cancel", "retry", "retryAll", "skip", "compensate", "delete", "deleteAll"] as const),
   ...(["deploy", "stop", "kill", "pause", "tx", "tx with a taken id"] as const),
   ...(["tenant", "tenantSlots", "tenantRate", "maxWaiting"] as const),
+  ...(["tenant of start", "weight", "producer ahead"] as const),
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
@@ -63,6 +64,12 @@ export interface SagaProgram {
     readonly concurrency?: number | undefined;
     /** With tenants, the runs alternate between two. */
     readonly hasTenants?: boolean | undefined;
+    /** `start` gives the tenant, and the definition returns a wrong one. */
+    readonly givesTenant?: boolean | undefined;
+    /** The weight of one tenant in a backlog, which follows the steps. */
+    readonly weight?: number | undefined;
+    /** Only the definition of the client states `keepMs`. */
+    readonly isAhead?: boolean | undefined;
     readonly tenantSlots?: number | undefined;
     readonly tenantPerSecond?: number | undefined;
     readonly tenantWaiting?: number | undefined;
@@ -111,6 +118,9 @@ export function generate(draw: Draw<Feature>): SagaProgram {
     keepMs: draw.has("keepMs") ? draw.durationMs(1_000) : undefined,
     concurrency: draw.has("concurrency") ? 1 + draw.below(3) : undefined,
     hasTenants: draw.has("tenant") || undefined,
+    givesTenant: draw.has("tenant of start") || undefined,
+    weight: draw.has("weight") && draw.chance(1, 4) ? draw.pick([0.25, 4]) : undefined,
+    isAhead: draw.sometimes("producer ahead", () => true),
     tenantSlots: draw.sometimes("tenantSlots", () => draw.pick([1, 1, 2])),
     tenantPerSecond: draw.sometimes("tenantRate", () => draw.pick([3, 10])),
     tenantWaiting: draw.sometimes("maxWaiting", () => 1),

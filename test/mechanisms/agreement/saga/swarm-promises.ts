@@ -21,6 +21,7 @@ export function checkRun(view: View): void {
     checkOutcome(view, step);
     checkWait(view, step);
   }
+  check(view, "tenant-is-true", view.info.tenant === view.workers.tenantOf(view.run.number));
   checkTurningBack(view);
   checkVersion(view);
 }

@@ -74,13 +74,23 @@ export class Workers {
     );
   }
 
-  definition(version: number): SagaDefinition {
+  definition(version: number, isOfWorker = false): SagaDefinition {
+    const { givesTenant, isAhead } = this.program.options;
+    // Only in virtual time is the first worker certain to store its policy before the client.
+    const isBehind = isOfWorker && isAhead && this.#world.isExact;
     const { attempts, hasSchemas, timeoutMs, claimMs, keepMs, maxWaiting } = this.program.options;
     const { hasTenants, tenantSlots, tenantPerSecond, tenantWaiting } = this.program.options;
     const rate = tenantPerSecond === undefined ? undefined : (`${tenantPerSecond}/s` as const);
     const perTenant = { concurrency: tenantSlots, rate, maxWaiting: tenantWaiting };
-    const tenants = hasTenants && { tenant: (input: unknown) => this.tenantOf(input), perTenant };
-    const shared = { timeoutMs, claimMs, keepMs, maxWaiting, ...(tenants as object) };
+    const tenant = (input: unknown) => (givesTenant ? "wrong" : this.tenantOf(input));
+    const tenants = hasTenants && { tenant, perTenant };
+    const shared = {
+      timeoutMs,
+      claimMs,
+      keepMs: isBehind ? undefined : keepMs,
+      maxWaiting,
+      ...(tenants as object),
+    };
     const schemas = (has: (kind: Plan[number]["kind"]) => boolean) =>
       Object.fromEntries(
         this.#plan(version).flatMap(({ name, kind }) => (has(kind) ? [[name, z.string()]] : [])),
@@ -97,7 +107,7 @@ export class Workers {
     const [process, stop] = [await this.#world.start(), new AbortController()];
     const worker = { process, version, stop, readyAt: Infinity, disturbedAt: Infinity };
     this.all.push(worker);
-    const definition = this.definition(version);
+    const definition = this.definition(version, true);
     process.q.saga(definition).work(this.#steps(definition, worker), {
       concurrency: this.program.options.concurrency,
       signal: stop.signal,
@@ -125,6 +135,7 @@ export class Workers {
   #checkCaps({ context, worker, beganAt }: Call): void {
     const { tenantSlots = Infinity, tenantPerSecond = Infinity } = this.program.options;
     const tenant = this.tenantOf(context.input);
+    this.#world.check("tenant-is-true", context.tenant === tenant, () => `${context.tenant}`);
     // Caps apply to claims. Only a healthy worker in virtual time begins a step at its claim.
     if (tenant === undefined || !this.#world.isExact || worker.disturbedAt < Infinity) return;
     const calls = this.runs

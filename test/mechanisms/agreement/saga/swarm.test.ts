@@ -6,9 +6,11 @@ import {
   type SagaHandle,
   steps as stepsOf,
 } from "../../../../src/sdk/index.ts";
-import { deploymentSwarm } from "../../swarm/deployments.ts";
+import { deploymentSwarm, type Item } from "../../swarm/deployments.ts";
+import { upTo } from "../../../support/shorthands.ts";
 import { readQueue } from "../../assignment/queue/invariants.ts";
 import { checkTenants } from "../../assignment/queue/tenant-invariants.ts";
+import { checkNeeds } from "../../swarm/refusals.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
 import { type Action, FEATURES, generate, type SagaProgram, type Start } from "./swarm-program.ts";
@@ -217,10 +219,13 @@ class Operator {
     runs.push(run);
     const usesTx = start.tx === "any id" || (start.tx === "free id" && before === undefined);
     const fits = world.isExact && ((usesTx && !!world.transaction) || (await this.#fits(run)));
+    const tenant = this.#workers.program.options.givesTenant
+      ? this.#workers.tenantOf(run.number)
+      : undefined;
     const starting =
       usesTx && world.transaction
-        ? world.transaction((tx) => this.#typed.start(run.number, { id, tx }))
-        : this.#typed.start(run.number, { id });
+        ? world.transaction((tx) => this.#typed.start(run.number, { id, tenant, tx }))
+        : this.#typed.start(run.number, { id, tenant });
     const reply = await starting.catch((error: unknown) => {
       if (QuorateError.is(error, "OVERLOADED"))
         return world.check("max-waiting", !fits, () => String(error));
@@ -239,14 +244,13 @@ class Operator {
     world.check("runs-are-kept", freeAt <= world.now() + 1, () => `run ${id} was replaced`);
     this.#runs.set(id, run);
     void this.#follow(id, run).catch(() => {});
+    if (tenant) await checkNeeds(world, "tenant", this.#saga.start(-1));
   }
 
   /** "While this many steps wait for a worker or a retry, `start` without `tx` throws OVERLOADED". */
   async #fits({ number }: Run): Promise<boolean> {
     const { maxWaiting = Infinity, tenantWaiting = Infinity } = this.#workers.program.options;
-    const waiting = (await this.#list()).flatMap(({ why, tenant }) =>
-      (why.match(/waits for (a|another) worker|will be retried/g) ?? []).map(() => tenant),
-    );
+    const waiting = waitingIn(await this.#list());
     const own = waiting.filter((tenant) => tenant && tenant === this.#workers.tenantOf(number));
     return waiting.length < maxWaiting && own.length < tenantWaiting;
   }
@@ -321,6 +325,13 @@ class Operator {
     const own = infos.filter(({ input }) => this.#workers.tenantOf(input) === "t1");
     const idsOf = (all: readonly RunInfo[]): string => all.map(({ id }) => id).join();
     world.check("views-agree", idsOf(own) === idsOf(ofTenant), () => "the runs of a tenant");
+    const { waiting: shown = 0 } = explanation.tenants?.find(({ tenant }) => tenant === "t1") ?? {};
+    // On a real backend, a step can run and wait again between the two lists.
+    world.check(
+      "views-agree",
+      shown === waitingIn(own).length || !world.isExact,
+      () => `${shown} steps of a tenant wait`,
+    );
     checkLocks(
       world,
       infos.map((info) => ({ info, run: runs[info.input as number] as Run })),
@@ -361,6 +372,36 @@ class Operator {
   }
 }
 
+/** Returns the tenant of each step that waits for a worker or a retry. */
+function waitingIn(infos: readonly RunInfo[]): RunInfo["tenant"][] {
+  return infos.flatMap(({ why, tenant }) =>
+    (why.match(/waits for (a|another) worker|will be retried/g) ?? []).map(() => tenant),
+  );
+}
+
+const BACKLOG = 20;
+
+/** Checks that two tenants with a backlog share one handler by their weights. */
+async function checkShares(world: World, weight: number): Promise<void> {
+  const Backlog = define.saga<string>("backlog", {
+    tenant: String,
+    weight: (tenant) => (tenant === "gold" ? weight : 1),
+  });
+  const [saga, ran, stop] = [world.q.saga(Backlog), [] as string[], new AbortController()];
+  const starting = upTo(BACKLOG).flatMap(() => [saga.start("gold"), saga.start("free")]);
+  await world.wait("start", Promise.all(starting));
+  const steps = stepsOf(Backlog).step("only", {
+    run: ({ input }) => {
+      if (ran.push(input) === BACKLOG) stop.abort();
+    },
+  });
+  await world.wait("the backlog", saga.work(steps, { concurrency: 1, signal: stop.signal }).done);
+  const gold = ran.slice(0, BACKLOG).filter((tenant) => tenant === "gold").length;
+  // "The steps of different tenants take turns." The count ends in the middle of a round.
+  const isFair = Math.abs(gold - (BACKLOG * weight) / (weight + 1)) <= 2;
+  world.check("shares", isFair, () => `weight ${weight} got ${gold} of ${BACKLOG} starts`);
+}
+
 function statesOf(infos: readonly RunInfo[]): string {
   return infos.map(({ input, state, why }) => [input, state, why].join()).join();
 }
@@ -384,15 +425,22 @@ swarmTest("[SAG-28] a saga keeps its promises, whichever features a program uses
     const operator = new Operator(world, withSlack(program, world));
     for (const action of program.steps) await operator.act(action);
     await operator.drain();
+    if (program.options.weight) await checkShares(world, program.options.weight);
   },
 });
 
 deploymentSwarm("a saga", (q, options) => {
-  const Deployed = define.saga("deployed", options);
-  const handle = q.saga("deployed", options);
+  const Deployed = define.saga<Item>("deployed", options);
+  const handle = options ? q.saga(Deployed) : q.saga<Item>("deployed");
   return {
     handle,
-    add: () => handle.start(0),
-    work: (run, given) => handle.work(stepsOf(Deployed).step("only", { run }), given),
+    add: (item) => handle.start(item, { tenant: item.tenant }),
+    work: (run, given) =>
+      handle.work(
+        stepsOf(Deployed).step("only", {
+          run: ({ input, attempt }) => run({ payload: input, attempt }),
+        }),
+        given,
+      ),
   };
 });

@@ -1,7 +1,8 @@
 /** Runs random programs of the queue's features, and checks what its guides promise. */
 import { policyOf } from "../../../../src/mechanisms/assignment/queue/policy.ts";
 import { define, type QueueHandle } from "../../../../src/sdk/index.ts";
-import { deploymentSwarm } from "../../swarm/deployments.ts";
+import { deploymentSwarm, type Item } from "../../swarm/deployments.ts";
+import { checkNeeds } from "../../swarm/refusals.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
 import { Ledger } from "./swarm/ledger.ts";
@@ -11,6 +12,7 @@ import {
   FEATURES,
   TENANTS,
   generate,
+  type Options,
   type QueueProgram,
   type Step,
 } from "./swarm/program.ts";
@@ -46,22 +48,37 @@ function rateOf(perSecond: number | undefined): `${number}/s` | undefined {
   return perSecond === undefined ? undefined : `${perSecond}/s`;
 }
 
+function overlay(base: Options, over: Options): Options {
+  return { ...base, ...over, caps: { ...base.caps, ...over.caps } };
+}
+
+/** Adds a job without its key or tenant, through a handle that has only the name. */
+async function omit(world: World, part: "key" | "tenant"): Promise<void> {
+  const queue = world.q.queue("jobs");
+  // Guide: "Until a policy is stored, these callers get the defaults."
+  if ((await queue.explain()).policy === undefined) return;
+  await checkNeeds(world, part, queue.add(null, { key: "a", tenant: "free", [part]: undefined }));
+}
+
 /** Returns a function that changes the limits while the workers keep their definition. */
 function limitChanger(
   ledger: Ledger,
   queue: Pick<QueueHandle, "explain" | "setPolicy" | "override" | "clearOverride">,
 ) {
-  let [defined, override] = [ledger.options, {}];
+  let [defined, override]: [Options, Options] = [ledger.options, {}];
   return async ({
     do: kind,
     options,
   }: Step & { do: "override" | "setPolicy" }): Promise<unknown> => {
     const { concurrency, perSecond } = options;
-    const [limits, clears] = [{ concurrency, rate: rateOf(perSecond) }, !concurrency && !perSecond];
+    const limits = { concurrency, rate: rateOf(perSecond) };
+    const perTenant = { concurrency: options.caps?.slots, rate: rateOf(options.caps?.perSecond) };
+    const clears = !(concurrency ?? perSecond ?? perTenant.concurrency ?? perTenant.rate);
     if (kind === "setPolicy") defined = { ...defined, concurrency, perSecond, caps: options.caps };
-    else override = clears ? {} : { ...override, ...options };
-    [ledger.options, ledger.changedAt] = [{ ...defined, ...override }, ledger.world.now()];
-    if (kind === "override") return await (clears ? queue.clearOverride() : queue.override(limits));
+    else override = clears ? {} : overlay(override, options);
+    [ledger.options, ledger.changedAt] = [overlay(defined, override), ledger.world.now()];
+    if (kind === "override")
+      return await (clears ? queue.clearOverride() : queue.override({ ...limits, perTenant }));
     // The workers' definition must have appeared before.
     await queue.setPolicy();
     return await queue.setPolicy({
@@ -102,6 +119,8 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
       case "override":
       case "setPolicy":
         return await changeLimits(step);
+      case "omit":
+        return await omit(world, step.part);
       case "work":
         return await workers.start(step.options);
       case "claim":
@@ -192,6 +211,12 @@ swarmTest("[QUE-3] random programs keep the promises of the queue", {
 });
 
 deploymentSwarm("a queue", (q, options) => {
-  const handle = q.queue("deployed", options);
-  return { handle, add: () => handle.add(0), work: (run, given) => handle.work(run, given) };
+  const handle = options
+    ? q.queue(define.queue<Item>("deployed", options))
+    : q.queue<Item>("deployed");
+  return {
+    handle,
+    add: (item) => handle.add(item, { tenant: item.tenant }),
+    work: (run, given) => handle.work(run, given),
+  };
 });

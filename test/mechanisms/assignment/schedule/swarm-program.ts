@@ -4,7 +4,7 @@ import type { Draw } from "../../swarm/draw.ts";
 export const FEATURES = [
   ...["addTo", "cron", "overlap", "misfire", "retry", "timeoutMs", "claimMs", "keepResultMs"],
   ...["slow", "throw", "ignoreSignal", "stop", "outage", "close", "kill", "freeze"],
-  ...["pause", "runNow", "backfill", "change", "setPolicy"],
+  ...["pause", "runNow", "backfill", "change", "setPolicy", "key", "tenant", "policyAsData"],
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
@@ -29,6 +29,10 @@ export type Step =
 export interface Program {
   readonly everyMs: number;
   readonly drainMs: number;
+  /** The options of `addTo`. The queue's definition then returns wrong values. */
+  readonly job: { readonly key?: string | undefined; readonly tenant?: string | undefined };
+  /** `setPolicy` gets an argument, on a handle that has only the name. */
+  readonly setsData: boolean;
   readonly options: {
     readonly addTo?: boolean | undefined;
     readonly cron?: boolean | undefined;
@@ -91,5 +95,10 @@ export function generate(draw: Draw<Feature>): Program {
     ["runNow", 2, () => ({ do: "runNow" })],
     ["backfill", 1, () => ({ do: "backfill", back: 1 + draw.below(3), count: 1 + draw.below(8) })],
   ]);
-  return { everyMs, drainMs: draw.pick([0, ms()]), options, steps };
+  const job = {
+    key: draw.sometimes("key", () => "k"),
+    tenant: draw.sometimes("tenant", () => "t"),
+  };
+  const setsData = draw.has("policyAsData");
+  return { everyMs, drainMs: draw.pick([0, ms()]), job, setsData, options, steps };
 }

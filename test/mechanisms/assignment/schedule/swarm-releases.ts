@@ -37,6 +37,12 @@ export class Releases {
     this.#world.check("rollback-ends", hasEnded, () => `releases ${running.join()} run`);
   }
 
+  /** `addTo` returns `superseded` exactly if it has left another definition in force. */
+  async checkReply(release: number, { ok }: { readonly ok: boolean }): Promise<void> {
+    const applies = this.#order[await this.#inForce()] === release;
+    this.#world.check("true-replies", ok === applies, () => `addTo of release ${release}: ${ok}`);
+  }
+
   #newestOf(running: readonly number[]): number {
     return Math.max(
       ...(this.#isSet ? [EXPLICIT] : running).map((each) => this.#order.lastIndexOf(each)),

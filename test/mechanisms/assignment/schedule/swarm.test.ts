@@ -1,5 +1,5 @@
 /** The swarm test of schedules, with `work` and with `addTo`. */
-import { define } from "../../../../src/sdk/index.ts";
+import { define, type RunningJob } from "../../../../src/sdk/index.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { Process, World } from "../../swarm/world.ts";
 import { type Behaviour, FEATURES, generate, type Program, type Step } from "./swarm-program.ts";
@@ -90,10 +90,13 @@ class Deployment {
     if (++this.#changes > CHANGES_MAX) return;
     if (step.do === "change") return void (this.#release = step.release);
     const schedule = world.q.schedule("s", optionsOf(program, EXPLICIT));
+    const { timeoutMs: _, claimMs: __, ...policy } = optionsOf(program, EXPLICIT);
+    const set = () =>
+      program.setsData ? world.q.schedule("s").setPolicy(policy) : schedule.setPolicy();
     const call: Promise<{ readonly ok: boolean }> =
       step.do === "replace" && program.options.addTo
-        ? schedule.addTo(queueOf(program), null, { replace: true })
-        : schedule.setPolicy();
+        ? schedule.addTo(queueOf(program), null, { ...program.job, replace: true })
+        : set();
     world.check("true-replies", (await world.wait(step.do, call)).ok, () => step.do);
     this.#releases.note(EXPLICIT);
   }
@@ -129,9 +132,10 @@ class Deployment {
     if (program.options.addTo && this.#installers.length < PODS_MAX) {
       const process = await world.start();
       const schedule = process.q.schedule("s", optionsOf(program, release));
-      await world.wait("addTo", schedule.addTo(queueOf(program), null));
+      const reply = await world.wait("addTo", schedule.addTo(queueOf(program), null, program.job));
       this.#installers.push({ process, release });
       this.#releases.note(release);
+      if (this.#checksReleases) await this.#releases.checkReply(release, reply);
     }
     if (this.#pods.length >= (program.options.addTo ? 1 : PODS_MAX)) return;
     const [process, stop] = [await world.start(), new AbortController()];
@@ -145,11 +149,18 @@ class Deployment {
     if (program.options.addTo)
       process.q
         .queue(queueOf(program))
-        .work((job) => this.#handle(pod, job, undefined), { ...options, concurrency: 1_000 });
+        .work((job) => this.#handleJob(pod, job), { ...options, concurrency: 1_000 });
     else
       process.q
         .schedule("s", optionsOf(program, release))
         .work((run) => this.#handle(pod, run, run.token), options);
+  }
+
+  async #handleJob(worker: Pod, job: RunningJob<null>): Promise<void> {
+    const { key, tenant } = this.#program.job;
+    const isTrue = job.key === key && job.tenant === tenant;
+    this.#world.check("facts-are-true", isTrue, () => `key ${job.key}, tenant ${job.tenant}`);
+    await this.#handle(worker, job, undefined);
   }
 
   async #handle(worker: Pod, run: Run, token: number | undefined): Promise<void> {
@@ -217,14 +228,21 @@ function optionsOf({ everyMs, options }: Program, release: number) {
   };
 }
 
-function queueOf({ options: { keepResultMs } }: Program) {
-  return define.queue<null>("jobs", { keepResultMs, retry: { attempts: 1 } });
+function queueOf({ job, options: { keepResultMs } }: Program) {
+  return define.queue<null>("jobs", {
+    keepResultMs,
+    retry: { attempts: 1 },
+    // The history needs each job to start when it is added.
+    ...(job.key && { key: () => "wrong", perKey: { concurrency: 1_000 } }),
+    ...(job.tenant && { tenant: () => "wrong" }),
+  });
 }
 
 /** Stores the schedule without running anything. */
 async function declare(world: World, program: Program): Promise<void> {
   const schedule = world.q.schedule("s", optionsOf(program, 0));
-  if (program.options.addTo) return void (await schedule.addTo(queueOf(program), null));
+  if (program.options.addTo)
+    return void (await schedule.addTo(queueOf(program), null, program.job));
   const stop = new AbortController();
   const { done } = schedule.work(() => {}, { signal: stop.signal });
   for await (const _ of schedule.watch())

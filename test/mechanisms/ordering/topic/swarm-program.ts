@@ -17,7 +17,7 @@ export const FEATURES = [
   ...["transact", "unawaited", "includeEarlier", "throw after"],
   ...["redrive", "discard", "retry", "skip", "reset", "deleteGroup"],
   ...["stop", "kill", "pause"],
-  ...["releases", "setPolicy", "by name"],
+  ...["releases", "setPolicy", "by name", "shared topic"],
 ];
 
 export const DAY_MS = 86_400_000;
@@ -83,7 +83,16 @@ export interface Operate {
   readonly options: { readonly isOne?: true | undefined };
 }
 
+/** A call of the second topic. "by name" and "by definition" publish. */
+export interface PolicyStep {
+  readonly do: "shared";
+  readonly call: "create" | "needsKey" | "by name" | "by definition";
+  readonly partitions?: number | undefined;
+  readonly hasKey: boolean;
+}
+
 export type Step =
+  | PolicyStep
   | Publish
   | Operate
   | { readonly do: "setPolicy" }
@@ -171,11 +180,18 @@ export function generate(draw: Draw<string>): TopicProgram {
       1,
       (): Step => ({ do: verb, pick: draw.below(60), ms: draw.pick([ms(), 15_000]) }),
     ] as const;
+  const shared = (): Step => ({
+    do: "shared",
+    call: draw.pick(["create", "needsKey", "by name", "by name", "by definition"] as const),
+    partitions: draw.pick([undefined, undefined, 1, 3]),
+    hasKey: draw.chance(1, 2),
+  });
   const steps = draw.steps<Step>([
     [undefined, 5, publish],
     [undefined, 2, work],
     [undefined, 5, () => ({ do: "advance", ms: ms() })],
     ["setPolicy", 1, () => ({ do: "setPolicy" })],
+    ["shared topic", 4, shared],
     operate("redrive", 3),
     ...(["discard", "retry", "skip", "reset", "deleteGroup"] as const).map((v) => operate(v, 1)),
     ...(["stop", "kill", "pause"] as const).map(fault),

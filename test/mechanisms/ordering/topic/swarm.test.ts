@@ -4,6 +4,7 @@ import { take, upTo } from "../../../support/shorthands.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
 import { definitionOf, Group } from "./swarm-group.ts";
+import { SharedTopic } from "./swarm-policy.ts";
 import {
   DAY_MS,
   FEATURES,
@@ -23,6 +24,7 @@ const SETTLE_MS = 10 * LONGEST_MS;
 class Run {
   readonly #world: World;
   readonly #topic: TopicHandle<Payload>;
+  readonly #shared: SharedTopic;
   readonly #published: Payload[] = [];
   readonly #healing = new AbortController();
   readonly #groups: readonly Group[];
@@ -36,6 +38,7 @@ class Run {
   constructor(world: World, options: TopicProgram["options"]) {
     [this.#world, this.#options] = [world, options];
     this.#topic = world.q.topic(definitionOf(options));
+    this.#shared = new SharedTopic(world);
     const shared = { options, published: this.#published, healed: this.#healing.signal };
     this.#groups = ["a", "b"].map((name) => new Group(name, world, shared));
   }
@@ -46,6 +49,7 @@ class Run {
     const group = this.#groups["group" in step && step.group === "b" ? 1 : 0] as Group;
     if (step.do === "work" || step.do === "publish") await this.#deploy(step);
     if (step.do === "setPolicy") await world.wait(step.do, this.#setPolicy());
+    else if (step.do === "shared") await world.wait(step.call, this.#shared.step(step));
     else if (step.do === "advance") await world.advance(step.ms);
     else if (step.do === "work") await group.work(step.options);
     else if (step.do === "publish") await world.wait("publish", this.#publish(step));

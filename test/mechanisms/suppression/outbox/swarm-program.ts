@@ -5,7 +5,7 @@ export const FEATURES = [
   ...["key", "attempts", "own-policy", "tx", "backlog", "concurrency", "drain"],
   ...["slow", "throws", "status", "hangs", "ignores-signal"],
   ...["stop", "close", "kill", "crash-loop", "stall"],
-  ...["pause", "cancel", "retry", "retry-all", "claim", "delete"],
+  ...["pause", "cancel", "retry", "retry-all", "claim", "delete", "extend", "key-function"],
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
@@ -40,6 +40,7 @@ export type Step =
   | {
       readonly do: "claim";
       readonly limit: number;
+      readonly reports?: boolean | undefined;
       readonly ms: number;
       readonly end: "complete" | "fail" | "release" | "abandon";
     };
@@ -48,7 +49,11 @@ export interface OutboxProgram {
   readonly timeoutMs: number;
   readonly claimMs: number;
   readonly retryMs: number;
-  readonly options: { readonly attempts?: number | undefined };
+  readonly options: {
+    readonly attempts?: number | undefined;
+    /** The definition gives a key of its own to each message that has none. */
+    readonly hasKey?: boolean | undefined;
+  };
   readonly steps: readonly Step[];
 }
 
@@ -81,6 +86,7 @@ export function generate(draw: Draw<Feature>): OutboxProgram {
   const claim = (): Step => ({
     do: "claim",
     limit: draw.pick([1, 8]),
+    reports: draw.sometimes("extend", () => true),
     ms: duration(),
     end: draw.pick(["complete", "fail", "release", "abandon"] as const),
   });
@@ -88,7 +94,10 @@ export function generate(draw: Draw<Feature>): OutboxProgram {
     timeoutMs,
     claimMs: Math.max(100, Math.round(timeoutMs * draw.pick([0.3, 1, 3]))),
     retryMs: duration(),
-    options: { attempts: draw.sometimes("attempts", attempts) },
+    options: {
+      attempts: draw.sometimes("attempts", attempts),
+      hasKey: draw.sometimes("key-function", () => true),
+    },
     steps: draw.steps<Step>([
       [undefined, 6, () => publish(1)],
       ["backlog", 1, () => publish(draw.pick([5, 20]))],

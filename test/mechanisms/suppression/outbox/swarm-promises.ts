@@ -1,11 +1,12 @@
 /** What the guides promise of an outbox, checked against what its users see. */
-import type { JobInfo, OutboxHandle } from "../../../../src/sdk/index.ts";
+import type { JobFacts, JobInfo, OutboxHandle } from "../../../../src/sdk/index.ts";
 import type { World } from "../../swarm/world.ts";
 import type { Sending } from "./swarm-program.ts";
 
 /** A message whose `publish` was accepted or is under way. Its payload is its index. */
 export interface Sent extends Sending {
   readonly id: string;
+  readonly sentAt: number;
   token: number;
   runs: number;
   isDelivered?: boolean;
@@ -28,11 +29,18 @@ export class Promises {
   }
 
   /** Call this when a handler starts, or a caller has claimed a message. */
-  began({ id, payload, token }: { id: string; payload: number; token: number }): Sent {
+  began(given: JobFacts & { payload: number }): Sent {
+    const { id, payload, token, key, attempt, maxAttempts, addedAt } = given;
     const [world, message] = [this.#world, this.sent[payload] as Sent];
     const isAfter = (atMs = Infinity): boolean => world.now() > atMs + world.slackMs;
     world.check("same-id", id === message.id, () => `${message.id} came as ${id}`);
     world.check("rollback-sends-nothing", message.tx !== "rollback", () => id);
+    const lost = maxAttempts - (message.attempts ?? Number.MAX_SAFE_INTEGER);
+    const isItsTime =
+      Number(addedAt) + world.slackMs >= message.sentAt &&
+      Number(addedAt) <= world.now() + world.slackMs;
+    const isTrue = key === message.key && isItsTime && lost >= 0 && lost < attempt;
+    world.check("facts-are-true", isTrue, () => JSON.stringify(given));
     world.check("tokens-grow", token > message.token, () => id);
     world.check("pause-starts-nothing", !isAfter(this.pausedAt), () => id);
     world.check("cancelled-never-starts", !isAfter(message.cancelledAt), () => id);

@@ -1,6 +1,12 @@
 /** Runs random programs of publishers, relays, receivers and operators against an outbox. */
-import type { Message, OutboxHandle, Primitives } from "../../../../src/sdk/index.ts";
-import { deploymentSwarm } from "../../swarm/deployments.ts";
+import {
+  define,
+  type Message,
+  type OutboxHandle,
+  type Primitives,
+} from "../../../../src/sdk/index.ts";
+import { deploymentSwarm, type Item } from "../../swarm/deployments.ts";
+import { checkNeeds } from "../../swarm/refusals.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { Process, World } from "../../swarm/world.ts";
 import {
@@ -42,7 +48,8 @@ class Run {
     // "If the outage outlasts `claimMs`, the signals of running handlers abort" (workers.md). A slow
     // reply on a busy machine must not count as one.
     const limits = { timeoutMs, claimMs: Math.max(claimMs, this.#world.slackMs) };
-    return q.outbox<number>("o", { ...limits, retry: this.#retry(options.attempts) });
+    const key = options.hasKey ? String : undefined;
+    return q.outbox<number>("o", { ...limits, key, retry: this.#retry(options.attempts) });
   }
 
   #retry(attempts: number | undefined) {
@@ -85,10 +92,15 @@ class Run {
   async #publish(count: number, sending: Sending): Promise<readonly Sent[]> {
     const [{ transaction }, { sent }] = [this.#world, this.#promises];
     const { key, attempts = this.#program.options.attempts } = sending;
+    const { hasKey } = this.#program.options;
     const tx = transaction && sending.tx;
     for (let n = 0; n < count; n++) {
       const [payload, id] = [sent.length, `m${sent.length}`];
-      sent.push({ ...sending, id, attempts, tx, token: 0, runs: 0 });
+      const facts = {
+        key: key ?? (hasKey ? String(payload) : undefined),
+        sentAt: this.#world.now(),
+      };
+      sent.push({ ...sending, ...facts, id, attempts, tx, token: 0, runs: 0 });
       const retry = sending.attempts === undefined ? undefined : this.#retry(attempts);
       const options = { id, key, retry };
       if (tx === undefined) await this.#box.publish(payload, options);
@@ -100,6 +112,8 @@ class Run {
           if (error !== "rollback") throw error;
         });
     }
+    if (hasKey && tx === undefined)
+      await checkNeeds(this.#world, "key", this.#world.q.outbox("o").publish(-1));
     return sent.slice(-count);
   }
 
@@ -170,10 +184,11 @@ class Run {
     await this.#world.advance(2);
   }
 
-  async #claim({ limit, ms, end }: Step & { readonly do: "claim" }): Promise<void> {
+  async #claim({ limit, ms, end, reports }: Step & { readonly do: "claim" }): Promise<void> {
     const box = this.#box;
     const { messages } = await box.claim({ limit, waitMs: 0 });
     const claimed = messages.map((each) => [each.claimId, this.#promises.began(each)] as const);
+    if (reports) for (const [claimId, { id }] of claimed) await this.#report(claimId, id);
     await this.#world.advance(ms);
     await this.#promises.look();
     for (const [claimId, message] of claimed) {
@@ -181,6 +196,17 @@ class Run {
       if (end === "fail") await box.fail(claimId, "refused");
       else if (end !== "abandon") await box[end](claimId);
     }
+  }
+
+  /** "`extend` stores progress and appends log lines". "A repetition appends nothing" (specification). */
+  async #report(claimId: string, id: string): Promise<void> {
+    const notes = { progress: claimId, logs: [claimId] };
+    await this.#box.extend(claimId, notes);
+    await this.#box.extend(claimId, notes);
+    const { progress, logs = [] } = (await this.#box.get(id)) ?? {};
+    const isShown = progress === claimId && logs.filter((line) => line === claimId).length === 1;
+    // On a real backend, the attempt may have timed out by now.
+    this.#world.check("progress-is-shown", isShown || !this.#world.isExact, () => id);
   }
 
   async run(): Promise<void> {
@@ -245,6 +271,12 @@ swarmTest("[BOX-7] an outbox keeps its promises whichever features and faults me
 });
 
 deploymentSwarm("an outbox", (q, options) => {
-  const handle = q.outbox("deployed", options);
-  return { handle, add: () => handle.publish(0), work: (run, given) => handle.relay(run, given) };
+  const handle = options
+    ? q.outbox(define.outbox<Item>("deployed", options))
+    : q.outbox<Item>("deployed");
+  return {
+    handle,
+    add: (item) => handle.publish(item),
+    work: (run, given) => handle.relay(run, given),
+  };
 });

@@ -10,7 +10,7 @@ export const FEATURES = [
   ...(["cancel", "retry", "cancelAll", "retryAll", "pause", "backlog", "delete"] as const),
   ...(["stop", "close", "kill", "pauseProcess", "hang", "crash"] as const),
   ...(["echo", "burst", "override", "setPolicy", "addMany", "deleteQueue"] as const),
-  ...(["tenantSlots", "tenantRate", "tenantWaiting", "maxWaiting"] as const),
+  ...(["tenantSlots", "tenantRate", "tenantWaiting", "maxWaiting", "omit"] as const),
 ];
 export type Feature = (typeof FEATURES)[number];
 
@@ -76,6 +76,7 @@ export type Step =
   | { do: "cancelAll"; state: JobState; tenant?: string | undefined }
   | { do: "delete"; which: number }
   | { do: "deleteQueue" }
+  | { do: "omit"; part: "key" | "tenant" }
   | { do: "retryAll" | "pause" | "resume"; tenant?: string | undefined }
   | { do: "backlog"; options: BacklogSpec };
 
@@ -140,7 +141,10 @@ export function generate(given: Draw<Feature>): QueueProgram {
     options: {
       concurrency: draw.pick([undefined, 1, 3]),
       perSecond: draw.pick([undefined, undefined, 3]),
-      ...(kind === "setPolicy" && { caps: caps() }),
+      caps:
+        kind === "setPolicy"
+          ? caps()
+          : { ...caps(), tenantWaiting: undefined, maxWaiting: undefined },
     },
   });
   const steps = draw
@@ -151,6 +155,7 @@ export function generate(given: Draw<Feature>): QueueProgram {
       ...(["stop", "close", "kill", "pauseProcess"] as const).map(fault),
       ["override", 1, limit("override")],
       ["setPolicy", 1, limit("setPolicy")],
+      ["omit", 1, () => ({ do: "omit", part: draw.pick(["key", "tenant"] as const) })],
       ["claim", 3, claim],
       ["claim", 4, settle],
       ["cancel", 4, byName("cancel")],
