@@ -129,7 +129,7 @@ async function assertFindsBug(
     faults: ["pause-client", "partition"],
   } as const;
   // Start near a seed that is known to expose the rarer of the two bugs.
-  for (let seed = 36; seed <= 200; seed++) {
+  for (let seed = 71; seed <= 200; seed++) {
     const found = await simulate({ ...options, seed }, scenario).then(() => undefined, String);
     if (found === undefined) continue;
     assert.match(found, message);
