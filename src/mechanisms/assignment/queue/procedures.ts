@@ -305,7 +305,7 @@ export function jobsOf(tx: Tx, prefix: string): Jobs {
 
 /** Applies a batch of queue operations from the producers and workers in one process. */
 export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
-  "assignment/queue/steps@6",
+  "assignment/queue/steps@5",
   queueStep,
   (tx, step) => {
     if (step.do !== "add" && step.do !== "addMany" && step.do !== "extend") tx.useReserve("work");

@@ -25,6 +25,87 @@ CREATE SCHEMA quorate;
 
 
 --
+-- Name: add_job(text, jsonb, text, boolean, interval, timestamp with time zone, integer, text, text, double precision, text[]); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.add_job(queue text, payload jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text, replace boolean DEFAULT NULL::boolean, delay interval DEFAULT NULL::interval, at timestamp with time zone DEFAULT NULL::timestamp with time zone, priority integer DEFAULT NULL::integer, key text DEFAULT NULL::text, tenant text DEFAULT NULL::text, weight double precision DEFAULT NULL::double precision, namespace text[] DEFAULT NULL::text[]) RETURNS text
+    LANGUAGE plpgsql
+    SET search_path TO 'quorate', 'pg_temp'
+    SET extra_float_digits TO '1'
+    AS $_$
+declare
+  -- Variables would inherit the collation of an argument, and some collations allow no search.
+  store text collate "default" := (select m.id || current_database() from meta m);
+  space text collate "default" := array_to_string(array(select 'ns/' || replace(replace(part collate "C", '%', '%25'), '/', '%2F') || '/' from unnest(namespace) part), '');
+  prefix text := 'q/' || replace(replace(queue collate "C", '%', '%25'), '/', '%2F') || '/';
+  owner text collate "default" := escaped(space || 'queue ' || queue, '%');
+  delay_ms float8 := extract(epoch from delay) * 1000;
+  parts bigint; inexact text; reply text collate "default"; policy json; job json; step json;
+begin
+  if store is null then raise invalid_parameter_value using
+    message = format('queue %s: the tables of the schema quorate are empty. Run quorate postgres init.', left(queue, 100), inexact); end if;
+  if (queue = '' or '' = any (coalesce(namespace, '{}'))) is not false then raise invalid_parameter_value using
+    message = format('queue %s: its name or namespace is empty or null. Give non-empty text.', left(queue, 100), inexact); end if;
+  if length(owner) > 1500 then raise invalid_parameter_value using
+    message = format('queue %s: its name and namespace are too long. Give at most 1500 bytes, percent-encoded.', left(queue, 100), inexact); end if;
+  if length(convert_to(id, 'UTF8')) not between 1 and 512 then raise invalid_parameter_value using
+    message = format('queue %s: id is empty or too long. Give 1 to 512 bytes.', left(queue, 100), inexact); end if;
+  if length(convert_to(replace(replace(key collate "C", '%', '%25'), '/', '%2F'), 'UTF8')) not between 1 and 512 then raise invalid_parameter_value using
+    message = format('queue %s: key is empty or too long. Give 1 to 512 bytes.', left(queue, 100), inexact); end if;
+  if length(convert_to(replace(replace(tenant collate "C", '%', '%25'), '/', '%2F'), 'UTF8')) not between 1 and 512 then raise invalid_parameter_value using
+    message = format('queue %s: tenant is empty or too long. Give 1 to 512 bytes.', left(queue, 100), inexact); end if;
+  if ascii(id) = ascii('#') then raise invalid_parameter_value using
+    message = format('queue %s: id begins with #, as job numbers do. Give another id.', left(queue, 100), inexact); end if;
+  if replace and id is null then raise invalid_parameter_value using
+    message = format('queue %s: replace needs an id. Give the id of the job to be replaced.', left(queue, 100), inexact); end if;
+  if priority not between -500 and 500 then raise invalid_parameter_value using
+    message = format('queue %s: priority is out of range. Give -500 to 500.', left(queue, 100), inexact); end if;
+  if weight not between 0.1 and 10000 then raise invalid_parameter_value using
+    message = format('queue %s: weight is out of range. Give 0.1 to 10,000.', left(queue, 100), inexact); end if;
+  if weight is not null and tenant is null then raise invalid_parameter_value using
+    message = format('queue %s: weight needs a tenant. Pass tenant too.', left(queue, 100), inexact); end if;
+  if at is not null and delay is not null then raise invalid_parameter_value using
+    message = format('queue %s: at and delay are both set. Give one of them.', left(queue, 100), inexact); end if;
+  if delay_ms not between 0 and 3155760000000 then raise invalid_parameter_value using
+    message = format('queue %s: delay is out of range. Give 0 to 100 years.', left(queue, 100), inexact); end if;
+  if not isfinite(at) or at >= '5000-01-01Z' then raise invalid_parameter_value using
+    message = format('queue %s: at is out of range. Give a finite time before the year 5000.', left(queue, 100), inexact); end if;
+  if length(convert_to(payload::text, 'UTF8')) > 1572864 then raise invalid_parameter_value using
+    message = format('queue %s: the payload is longer than 1572864 bytes. Store the data elsewhere.', left(queue, 100), inexact); end if;
+  if jsonb_path_exists(payload, 'strict $.**{200}') then raise invalid_parameter_value using
+    message = format('queue %s: the payload has over 200 levels. Pass such data as one string.', left(queue, 100), inexact); end if;
+  select count(*), min(left(part::text, 40)) filter (where case when jsonb_typeof(part) <> 'number' or part = '0' then false
+    when abs(part::numeric) not between 1e-307 and 1e308 then true else part::float8::text::numeric <> part::numeric end)
+  into parts, inexact from jsonb_path_query(payload, 'strict $.**') part;
+  if parts > 100000 then raise invalid_parameter_value using
+    message = format('queue %s: the payload has over 100000 values. Pass such data as one string.', left(queue, 100), inexact); end if;
+  if inexact is not null then raise invalid_parameter_value using
+    message = format('queue %s: the payload has the number %s, which JavaScript would round. Cast it to text or float8.', left(queue, 100), inexact); end if;
+  -- A current read would fail to serialize whenever a worker has come or gone.
+  reply := values_of(json_build_array(encode(convert_to(space || prefix || 'P', 'UTF8'), 'escape'))::text, true, null);
+  begin
+    policy := convert_from(bytes(substr(reply, strpos(reply, ' '))::json->>0), 'UTF8')::json->'policy';
+  exception when data_exception then null; -- The queue ignores an unreadable policy too.
+  end;
+  if key is null and policy->>'key' = 'true' then raise invalid_parameter_value using
+    message = format('queue %s: its policy needs a key. Pass key => a text that is not null, or change the policy with set-policy.', left(queue, 100), inexact); end if;
+  if tenant is null and policy->>'tenant' = 'true' then raise invalid_parameter_value using
+    message = format('queue %s: its policy needs a tenant. Pass tenant => a text that is not null, or change the policy with set-policy.', left(queue, 100), inexact); end if;
+  id := coalesce(id, gen_random_uuid()::text);
+  select json_object_agg(name, value) into job from (values ('payload', payload::json), ('priority', to_json(priority)),
+    ('id', ('"' || escaped(id, chr(92) || 'u00') || '"')::json), ('key', ('"' || escaped(replace(replace(key collate "C", '%', '%25'), '/', '%2F'), chr(92) || 'u00') || '"')::json),
+    ('weight', to_json(weight)), ('tenant', ('"' || escaped(replace(replace(tenant collate "C", '%', '%25'), '/', '%2F'), chr(92) || 'u00') || '"')::json)) fields (name, value) where value is not null;
+  select json_object_agg(name, value) into step from (values ('do', '"add"'), ('prefix', ('"' || escaped(prefix, chr(92) || 'u00') || '"')::json),
+    ('job', job), ('replace', to_json(replace)), ('delayMs', to_json(coalesce(delay_ms, 0))),
+    ('atMs', to_json(ceil(extract(epoch from at)::numeric * 1000)))) fields (name, value) where value is not null;
+  perform stage(store, owner, 'assignment/queue/steps@5', json_build_object('procedure', 'assignment/queue/steps@5',
+    'args', json_build_array(step), 'prefix', ('"' || escaped(space, chr(92) || 'u00') || '"')::json)::text, null, (replace is true)::text,
+    case when tenant is not null then json_build_array(encode(convert_to('t' || replace(replace(tenant collate "C", '%', '%25'), '/', '%2F'), 'UTF8'), 'escape'), encode(convert_to('i' || id, 'UTF8'), 'escape'), encode(convert_to('k' || replace(replace(key collate "C", '%', '%25'), '/', '%2F'), 'UTF8'), 'escape'))::text end);
+  return id;
+end $_$;
+
+
+--
 -- Name: announce(bigint, bigint); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
@@ -510,6 +591,19 @@ end $$;
 
 
 --
+-- Name: escaped(text, text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.escaped(given text, sign text) RETURNS text
+    LANGUAGE plpgsql STABLE STRICT
+    AS $$ begin
+  return (select coalesce(string_agg(case when chr(least(code, 127)) collate "C" ~ '[-A-Za-z0-9_.!~*''()]'
+      then chr(code) else sign || lpad(upper(to_hex(code)), 2, '0') end, '' order by n), '')
+    from convert_to(given, 'UTF8') raw, generate_series(0, length(raw) - 1) n, get_byte(raw, n) code);
+end $$;
+
+
+--
 -- Name: evict_stuck(); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
@@ -735,13 +829,21 @@ declare up_to bigint := coalesce((step->>'upTo')::bigint, 9223372036854775807);
 begin
   if not step ? 'object' then return (select id from staged where id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by id desc limit 1); end if;
   if step ? 'onlyFirst' then
-    return (select max(id) from (select id from staged
-    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to) and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object, id limit (step->>'onlyFirst')::bigint) oldest);
+    return (select max(id) from ((select id from staged
+    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to) and lane is null and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object, id limit (step->>'onlyFirst')::bigint) union all (select id from staged
+    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to) and lane is not null and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object, id limit (step->>'onlyFirst')::bigint) order by id limit (step->>'onlyFirst')::bigint) oldest);
   end if;
   if (step->>'onlyUrgent')::boolean then return (select id from staged
     where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to) and is_urgent and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object desc, id desc limit 1); end if;
-  return (select id from staged
-    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to) and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object desc, id desc limit 1);
+  if not step ? 'marks' then return greatest((select id from staged
+    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to) and lane is null and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object desc, id desc limit 1), (select id from staged
+    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to) and lane is not null and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object desc, id desc limit 1)); end if;
+  return greatest((select id from staged
+    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to) and lane is null and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object desc, id desc limit 1), (select max(greatest((select id from staged where lane <> '' and lane >= hash
+    and (lane, id) <= (hash, up_to) and (error is null or (step->>'release')::bigint <> all (refused_by)) order by lane desc, id desc limit 1),(select id from staged where id_mark <> '' and id_mark >= hash
+    and (id_mark, id) <= (hash, up_to) and (error is null or (step->>'release')::bigint <> all (refused_by)) order by id_mark desc, id desc limit 1),(select id from staged where key_mark <> '' and key_mark >= hash
+    and (key_mark, id) <= (hash, up_to) and (error is null or (step->>'release')::bigint <> all (refused_by)) order by key_mark desc, id desc limit 1)))
+    from json_array_elements_text((step->>'marks')::json) mark, left(encode(sha256(convert_to((step->>'object') || ' ', 'UTF8') || decode(mark, 'escape')), 'hex'), 16) hash));
 end $$;
 
 
@@ -1427,10 +1529,10 @@ end $$;
 
 
 --
--- Name: stage(text, text, text, text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
+-- Name: stage(text, text, text, text, text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
-CREATE FUNCTION quorate.stage(store text, owner text, name text, body text, key text, urgent text) RETURNS text
+CREATE FUNCTION quorate.stage(store text, owner text, name text, body text, key text, urgent text, marks text) RETURNS text
     LANGUAGE plpgsql
     AS $$ begin
   if store is distinct from (select id || current_database() from quorate.meta) then
@@ -1438,8 +1540,9 @@ CREATE FUNCTION quorate.stage(store text, owner text, name text, body text, key 
   end if;
   perform quorate.hold_serving();
   set constraints quorate.staged_order deferred;
-  insert into quorate.staged (object, procedure, call, pending, is_open, is_urgent)
-    select owner, name, unnest(string_to_array(body, chr(10))), key, true, urgent::boolean;
+  insert into quorate.staged (object, procedure, call, pending, is_open, is_urgent, lane,id_mark,key_mark)
+    select owner, name, line, key, true, urgent::boolean, left(encode(sha256(convert_to(owner || ' ', 'UTF8') || decode(own::json->>0, 'escape')), 'hex'), 16),left(encode(sha256(convert_to(owner || ' ', 'UTF8') || decode(own::json->>1, 'escape')), 'hex'), 16),left(encode(sha256(convert_to(owner || ' ', 'UTF8') || decode(own::json->>2, 'escape')), 'hex'), 16)
+    from (select unnest(string_to_array(body, chr(10))) line, unnest(string_to_array(marks, chr(10), '')) own) lines;
   return pg_current_xact_id();
 end $$;
 
@@ -1857,7 +1960,10 @@ CREATE TABLE quorate.staged (
     refused_by bigint[],
     object text DEFAULT ''::text NOT NULL,
     is_open boolean DEFAULT false NOT NULL,
-    is_urgent boolean DEFAULT false NOT NULL
+    is_urgent boolean DEFAULT false NOT NULL,
+    lane text COLLATE pg_catalog."C",
+    id_mark text COLLATE pg_catalog."C",
+    key_mark text COLLATE pg_catalog."C"
 );
 
 
@@ -1898,12 +2004,12 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798559614797	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798559614811	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798559614811	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383535393631343830357d",3,3,1,0)
-3	3	1798559614811	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798559614811	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798559614811	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+2	1	1798589811118	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798589811144	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798589811144	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383538393831313133337d",3,3,1,0)
+3	3	1798589811144	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798589811144	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3120313030303030302031203020302030203020302030",3,3,1,0)
+3	5	1798589811144	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
 \.
 
 
@@ -1915,10 +2021,10 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383535393631343830357d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383538393831313133337d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
+\\x712f656d61696c732f67	\\x3120313030303030302031203020302030203020302030	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
-\\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
 \.
 
 
@@ -1935,7 +2041,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	b3da3b03-a5f4-4d6b-b6af-b744a6cdec2b	1798559614769387	1	2026-12-29 15:53:33.449716+00	16784/00000001/7724551163142306186	[]	0	0	0	none		
+1	1	1980b44c-1214-4187-8ec9-c026dcde24a4	1798589811080654	1	2026-12-30 00:16:49.256355+00	16798/00000001/7724551163142306186	[]	0	0	0	none		
 \.
 
 
@@ -1944,7 +2050,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1346eyiyo1ysl4tgtudpgo6xa","salt":"1fe950b436cfaa204dc54e8010a950a7","attempt":1,"until":1798559614832,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1wm41du3wfgvdwb1bc62vwxgp","salt":"c12b11973df473e4f85311612896e57d","attempt":1,"until":1798589811177,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -1961,9 +2067,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-3452896092406772882	1	1798559614786	[]
-3452896092406772882	2	1798559614797	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-402538132328516268	1	1798559614811	"2"
+6757856524623079619	1	1798589811104	[]
+6757856524623079619	2	1798589811118	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+5596164754236493830	1	1798589811144	"2"
 \.
 
 
@@ -1971,9 +2077,9 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 -- Data for Name: staged; Type: TABLE DATA; Schema: quorate; Owner: -
 --
 
-COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent) FROM stdin;
-1	1798559614833	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1346eyiyo1ysl4tgtudpgo6xa","state":{"print":"","claim":"1346eyiyo1ysl4tgtudpgo6xa","salt":"1fe950b436cfaa204dc54e8010a950a7","attempt":1,"until":1798559614832,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
-3	1798559614837	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"1c6vnfh7jmwyx1w9lhszv3q875","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
+COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent, lane, id_mark, key_mark) FROM stdin;
+1	1798589811178	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1wm41du3wfgvdwb1bc62vwxgp","state":{"print":"","claim":"1wm41du3wfgvdwb1bc62vwxgp","salt":"c12b11973df473e4f85311612896e57d","attempt":1,"until":1798589811177,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f	\N	\N	\N
+3	1798589811185	assignment/queue/steps@5	{"procedure":"assignment/queue/steps@5","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"171xzofam5olr311s1xn9inyz"},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f	\N	\N	\N
 \.
 
 
@@ -2100,10 +2206,38 @@ CREATE INDEX replies_at ON quorate.replies USING btree (at);
 
 
 --
+-- Name: staged_id_mark; Type: INDEX; Schema: quorate; Owner: -
+--
+
+CREATE INDEX staged_id_mark ON quorate.staged USING btree (id_mark, id) WHERE (id_mark <> ''::text);
+
+
+--
+-- Name: staged_key_mark; Type: INDEX; Schema: quorate; Owner: -
+--
+
+CREATE INDEX staged_key_mark ON quorate.staged USING btree (key_mark, id) WHERE (key_mark <> ''::text);
+
+
+--
+-- Name: staged_lane; Type: INDEX; Schema: quorate; Owner: -
+--
+
+CREATE INDEX staged_lane ON quorate.staged USING btree (lane, id) WHERE (lane <> ''::text);
+
+
+--
 -- Name: staged_object; Type: INDEX; Schema: quorate; Owner: -
 --
 
-CREATE INDEX staged_object ON quorate.staged USING btree (object, id);
+CREATE INDEX staged_object ON quorate.staged USING btree (object, id) WHERE (lane IS NULL);
+
+
+--
+-- Name: staged_object_lanes; Type: INDEX; Schema: quorate; Owner: -
+--
+
+CREATE INDEX staged_object_lanes ON quorate.staged USING btree (object, id) WHERE (lane IS NOT NULL);
 
 
 --
