@@ -2,7 +2,7 @@
  * A worker process for the test to kill. Each job sends a message to the test as its effect, and
  * waits for the reply.
  */
-import { connect, define } from "quorate";
+import { connect } from "quorate";
 
 export interface Entry {
   readonly key: string;
@@ -20,7 +20,7 @@ process.on("message", () => waiting.shift()?.());
 process.once("disconnect", () => process.exit());
 
 const q = await connect();
-await q.queue(define.queue<Entry>("entries")).work(
+await q.queue<Entry>("entries").work(
   ({ id, token, payload }) =>
     new Promise<void>((resolve) => {
       waiting.push(resolve);
