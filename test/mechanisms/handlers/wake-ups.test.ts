@@ -170,14 +170,14 @@ for (const strict of [{ concurrency: 1 }, { rate: "1/min" }] as const)
     const started: string[] = [];
     for (const [name, options] of Object.entries({ old: strict, new: { claimMs: 10_000 } })) {
       const handler = (): Promise<void> => world.clock.sleep(60_000 * started.push(name));
-      queue(world.q, "j", options).work(handler, { concurrency: 5, drainMs: 0 });
+      queue(world.q, "j", options).work(handler, { concurrency: 2, drainMs: 0 });
       await world.clock.advance(SOON_MS);
       if (name === "old") await addJobs(world, 1);
       await world.clock.advance(SOON_MS);
     }
-    await addJobs(world, 1);
+    await addJobs(world, 3);
     await world.clock.advance(SOON_MS);
-    assert.deepEqual(started, ["old", "old"]);
+    assert.deepEqual(started.toSorted(), ["new", "new", "old", "old"]);
   });
 
 test("[WRK-11] a worker that is stopping passes its wake-up on", async () => {
