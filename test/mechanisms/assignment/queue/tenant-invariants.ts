@@ -12,7 +12,10 @@ export function checkTenants(all: ReadonlyMap<string, Bytes>, isReviewed: boolea
     under(start)
       .map(([key]) => key.replace(start, ""))
       .sort();
-  const { policy = {} } = JSON.parse(all.get("P") ?? "{}") as { policy?: DefinedPolicy };
+  const { policy = {}, override } = JSON.parse(all.get("P") ?? "{}") as Record<
+    string,
+    DefinedPolicy
+  >;
   const index = new Map<string, string>();
   const letters = new Map(namesUnder(/^g/).map((name) => [name, ""]));
   for (const [key, value] of under(/^[rpcdefh]/)) {
@@ -32,7 +35,7 @@ export function checkTenants(all: ReadonlyMap<string, Bytes>, isReviewed: boolea
     const counts = [Number(own.includes("r")), count(/[rpdDh]/g), count(/c/g), count(/D/g)];
     assert.deepEqual([hasReady, waiting, running, reserved], counts, `the counts of ${name}`);
     assert.equal(all.has(`g${name}`), hasReady + waiting + running + isPaused + checkAt > 0);
-    const { concurrency = Infinity, rate } = policy.perTenant ?? {};
+    const { concurrency = Infinity, rate } = { ...policy.perTenant, ...override?.perTenant };
     const mustHold = isPaused > 0 || running + reserved >= concurrency;
     const mayHold = mustHold || (rate !== undefined && checkAt + reserved > 0);
     if (hasReady && isReviewed) assert.ok(isHeld ? mayHold : !mustHold, `whether ${name} is held`);
