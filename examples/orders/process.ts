@@ -72,4 +72,4 @@ app.post("/retry", async (_, response) => {
     () => response.status(503).json("try again"),
   );
 });
-app.listen(Number(PORT), "127.0.0.1", () => console.log("ready"));
+app.listen(Number(PORT), "127.0.0.1").on("listening", () => console.log("ready"));

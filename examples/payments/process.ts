@@ -49,4 +49,4 @@ app.post("/payments", async (request, response: Response<unknown, { once?: OnceA
   else if (!reply.ok) response.sendStatus(503);
   else response.status(201).json(await reply.json());
 });
-app.listen(Number(PORT), "127.0.0.1", () => console.log("ready"));
+app.listen(Number(PORT), "127.0.0.1").on("listening", () => console.log("ready"));

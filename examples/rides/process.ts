@@ -56,4 +56,4 @@ const unavailable: express.ErrorRequestHandler = (error, _request, response, nex
   else next(error);
 };
 app.use(unavailable);
-app.listen(Number(PORT), "127.0.0.1", () => console.log("ready"));
+app.listen(Number(PORT), "127.0.0.1").on("listening", () => console.log("ready"));

@@ -83,4 +83,4 @@ app.use(((error, _request, response, next) => {
   if (!QuorateError.is(error) || error.code === "BUG" || response.headersSent) next(error);
   else response.sendStatus(503);
 }) satisfies express.ErrorRequestHandler);
-app.listen(Number(PORT), "127.0.0.1", () => console.log("ready"));
+app.listen(Number(PORT), "127.0.0.1").on("listening", () => console.log("ready"));
