@@ -89,7 +89,7 @@ export type {
   TxnRequest,
   TxnResponse,
 } from "../contract/requests.ts";
-export type { Steps } from "../mechanisms/agreement/saga/steps.ts";
+export type { Steps } from "../mechanisms/agreement/saga/step-types.ts";
 export type { SagaRunResult } from "../mechanisms/agreement/saga/run-info.ts";
 export type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
 export type { MeshOptions } from "../sdk/start-mesh.ts";

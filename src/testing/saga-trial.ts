@@ -9,7 +9,8 @@
 import { QuorateError } from "../base/errors.ts";
 import type { SagaRunResult } from "../mechanisms/agreement/saga/run-info.ts";
 import type { SagaHandle } from "../mechanisms/agreement/saga/saga.ts";
-import { type StepCode, StepList, type Steps } from "../mechanisms/agreement/saga/steps.ts";
+import type { Steps } from "../mechanisms/agreement/saga/step-types.ts";
+import { type StepCode, StepList } from "../mechanisms/agreement/saga/steps.ts";
 import { errorText } from "../mechanisms/kit/error-text.ts";
 import { JobError } from "../mechanisms/kit/outcome.ts";
 import { type Fault, type Reached, type Site, siteText } from "./saga-faults.ts";

@@ -43,6 +43,11 @@ export interface SagaOptions<T = never> extends Pick<QueueOptions<T>, "weight" |
   readonly retry?: RetryOptions | undefined;
   /** The timeout of one attempt, for the steps that have none of their own. Default: 30,000. */
   readonly timeoutMs?: number | undefined;
+  /**
+   * The time limit of a whole run, from its start. The run is then compensated. After the pivot it
+   * goes on, and `explain` reports trouble. Default: no limit.
+   */
+  readonly runTimeoutMs?: number | undefined;
   /** How long a worker may be unresponsive before others take its steps. Default: 10,000. */
   readonly claimMs?: number | undefined;
   /** How long a finished run is kept, and its id stays taken. At least 1,000. Default: 24 hours. */
@@ -111,12 +116,15 @@ export function defineSaga(given: Name, options: SagaOptions = {}): SagaDefiniti
     weight: 0,
     perTenant: 0,
     maxWaiting: 0,
+    runTimeoutMs: 0,
   });
-  const { keepMs } = options;
+  const { keepMs, runTimeoutMs } = options;
   const invalid = (what: string, value: unknown, remedy: string): Error =>
     fail("INVALID", { object, what: `${what} is ${formatValue(value)}`, remedy });
   if (keepMs !== undefined && !(isDuration(keepMs) && keepMs >= 1_000))
     throw invalid("keepMs", keepMs, "Give milliseconds, from 1,000 up to 100 years.");
+  if (runTimeoutMs !== undefined && !(isDuration(runTimeoutMs) && runTimeoutMs >= 1))
+    throw invalid("runTimeoutMs", runTimeoutMs, "Give milliseconds, from 1 up to 100 years.");
   const definition = { ...options, kind: "saga", name } as SagaDefinition;
   requireSchemas(object, { input: definition.input });
   for (const option of ["signals", "results"] as const) {

@@ -29,10 +29,12 @@ export const sagaDescriptor: Descriptor = {
     "a run that needs attention keeps its locks, and stays until an operator resolves it",
     "a step that no worker has waits for an hour, and then fails",
     "the input, results and signals of a run are limited to 256 KiB together",
+    "a child that is done is compensated if its parent turns back",
   ],
   layout: [
     "saga/<name>/R<id>: JSON record of a run",
     "saga/<name>/S<state>…<id>: index by state; keys with a lowercase letter hold jobs, as in a queue",
+    "saga/<name>/E<nonce>/<step>/…: the list and the items of an each or child step",
     "saga-lock/<lock>/<ticket>: a run that holds a semantic lock or waits for it",
   ],
   examples: [

@@ -10,7 +10,7 @@ import {
 } from "../../assignment/queue/tenant-views.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { STATE_PARTS } from "./layout.ts";
+import { itemRefSchema, STATE_PARTS } from "./layout.ts";
 import { survey, type Survey } from "./procedures.ts";
 import type { WorkerVersion } from "./versions.ts";
 import type { PolicyInfo } from "../../assignment/queue/policy-calls.ts";
@@ -46,12 +46,12 @@ export async function explainSaga(
   };
   const counts = await on.countEach({ ...STATE_PARTS, ...jobs }, call);
   const surveyed = await on.step(survey, { prefix: on.prefix }, call);
-  const { versions, refused: job, stuck, policy, override } = surveyed;
+  const { versions, refused: job, stuck, overdue, policy, override } = surveyed;
   const { "needs-attention": needsAttention, refused: steps, ready, delayed, ...runs } = counts;
   const workers = versions.reduce((sum, each) => sum + each.workers, 0);
   const refused = job && {
     steps,
-    id: text(String(job.job.payload) as Bytes),
+    id: text(String(itemRefSchema.read(job.job.payload)?.id ?? job.job.payload) as Bytes),
     why: job.tries.error ?? "a worker has just claimed it again",
   };
   const attention =
@@ -62,12 +62,14 @@ export async function explainSaga(
     workers === 0 ? "no worker" : plural(workers, "worker"),
     override && "limits overridden",
   );
-  const active = runs.running + runs.compensating;
+  // A run that waits for children needs a worker to start them, and to fetch their results.
+  const active = runs.running + runs.compensating || Math.min(runs.waiting, ready);
   const largest = await largestTenants(on, surveyed.largest, call);
   const trouble = joinFacts(
     stuck && describeStuck(stuck, needsAttention - 1),
     workers === 0 && active > 0 && `${plural(active, "run has", "runs have")} no worker`,
     refused && `workers refuse a step of run ${refused.id}: ${refused.why}`,
+    overdue && `run ${text(overdue as Bytes)} is past its pivot and its time limit`,
     describeFull(ready + delayed, largest.tenants, policy),
   );
   const shared = {

@@ -7,11 +7,14 @@
  * - `S<state><instant><id>`: a finished run, which is kept until the instant.
  * - `U<tenant>/<id>`: the index of a tenant's runs. The value is the run's state.
  * - `L<id>`: the semantic locks of a run. See `locks.ts`.
+ * - `O<id>`: a run that is open after its time limit.
+ * - `E<nonce>/`: the items of a run. See `item-layout.ts`.
  * - `V`: the versions of the workers' code. See `versions.ts`.
  */
-import { utf8 } from "../../../base/bytes.ts";
+import { type Bytes, text as textOf, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import { encodeInstant, tenantFields } from "../../assignment/queue/layout.ts";
+import { encodeInstant, queueOf, tenantFields } from "../../assignment/queue/layout.ts";
+import { policySchema } from "../../assignment/queue/policy.ts";
 import { attemptFields } from "../../kit/attempt-history.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
@@ -27,7 +30,9 @@ export const STATE_PARTS = {
   compensated: "Sx",
 } as const;
 
-/** A run is "waiting" while it sleeps, or waits for a signal or a lock. */
+export const OVERDUE = "O";
+
+/** A run is "waiting" while it sleeps, or waits for a signal, a lock or its children. */
 export type RunState = keyof typeof STATE_PARTS;
 export const RUN_STATES = Object.keys(STATE_PARTS) as readonly RunState[];
 
@@ -46,11 +51,13 @@ export const STEP_STATES = [
 ] as const;
 export type StepState = (typeof STEP_STATES)[number];
 
-export type StepKind = "step" | "pivot" | "sleep" | "signal" | "lock";
+const OTHER_KINDS = ["pivot", "sleep", "signal", "lock", "repeat", "each", "child"] as const;
+export const STEP_KINDS = ["step", ...OTHER_KINDS] as const;
+export type StepKind = (typeof STEP_KINDS)[number];
 
 export const STEP_ACTIONS = ["prepare", "run", "compensate", "skip"] as const;
 /**
- * "prepare" evaluates a step's condition, or the arguments of a sleep, a signal or a lock. "skip"
+ * "prepare" evaluates a step's condition, its list, a child's input or the arguments of a wait. "skip"
  * checks the result that an operator has given for a step against its schema.
  */
 export type StepAction = (typeof STEP_ACTIONS)[number];
@@ -62,8 +69,14 @@ export const LOCKS_MAX = 4;
 /** The limit for the input, the results and the signals of a run together, as JSON. */
 export const DATA_BYTES_MAX = 262_144;
 export const HISTORY_MAX = 32;
+export const ITEMS_MAX = 100_000;
+export const CONCURRENCY_MAX = 1_000;
+/** The number of levels of a family of runs, including its root. */
+export const DEPTH_MAX = 8;
 /** The limit for each error and stack in a run, as JSON. The whole record then fits in 512 KiB. */
 const TEXT_BYTES_MAX = 1_024;
+
+export type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
 export interface Step extends PlannedStep {
   state: StepState;
@@ -77,6 +90,12 @@ export interface Step extends PlannedStep {
   /** How often a worker was given the step to run. Above 0, the step may have had an effect. */
   claims?: number | undefined;
   result?: unknown;
+  /** The rounds of a `repeat` step that are done. `claims` then counts for the next round. */
+  rounds?: number | undefined;
+  /** The progress of the step's fan-out when the run last looked. */
+  items?: Progress | undefined;
+  /** Set once no item is left to run. */
+  hasAllItems?: true | undefined;
   /** Set while a worker checks the result with which an operator skips the step. */
   skip?: { readonly result?: unknown } | undefined;
   error?: string | undefined;
@@ -108,7 +127,14 @@ export interface Run {
   readonly traceparent?: string | undefined;
   readonly startedAt: number;
   endedAt?: number | undefined;
-  readonly keepMs: number;
+  /** It grows while the run is kept for an open ancestor. */
+  keepMs: number;
+  /** When the time limit of an open run ends. */
+  dueAt?: number | undefined;
+  isOverdue?: true | undefined;
+  readonly parent?: Mutable<is.Read<typeof parentSchema>> | undefined;
+  /** Set if an operator has asked for the compensation, which then ignores the pivots of children. */
+  isForced?: boolean | undefined;
   /** The size that counts against `DATA_BYTES_MAX`. */
   bytes: number;
   /** Until a worker has claimed this job, the run has no steps. */
@@ -117,6 +143,8 @@ export interface Run {
   /** The signals that no step has taken yet. */
   signals?: readonly Signal[] | undefined;
   locks?: readonly Lock[] | undefined;
+  /** The locks that a finished child must take again before it is compensated. */
+  formerLocks?: readonly Lock[] | undefined;
   /** Why the run is being compensated. */
   cause?: { readonly step?: string | undefined; readonly error: string } | undefined;
   history?: readonly StepAttempt[] | undefined;
@@ -137,17 +165,79 @@ export const runId: is.Schema<string> = is.where(
 const lockName = is.where(runId, "1 to 512 bytes without /", (name) => !name.includes("/"));
 const isSet = is.optional(is.oneOf(true));
 
+export const runRefFields = { prefix: is.prefix, id: runId };
+const fanOutRefFields = { ...runRefFields, nonce: is.shortText, step: stepName };
+const itemRefFields = { ...fanOutRefFields, index: is.count };
+export const runRefSchema = is.shape(runRefFields);
+export const itemRefSchema = is.shape(itemRefFields);
+/** These name a run of any saga, one of its fan-outs, and one item of that. */
+export type RunRef = is.Shape<typeof runRefFields>;
+export type FanOutRef = is.Shape<typeof fanOutRefFields>;
+export type ItemRef = is.Shape<typeof itemRefFields>;
+
+/** What a fan-out passes on to its children. */
+export const familyFields = {
+  /** The number of ancestors, and the semantic locks that they hold. */
+  depth: is.count,
+  heldLocks: is.list(lockName, DEPTH_MAX * LOCKS_MAX),
+  /** Set for a `child` step. */
+  isSingle: is.optional(is.flag),
+};
+/** `commands` is the number of the item's latest command that the child has taken. */
+const parentSchema = is.shape({
+  ...itemRefFields,
+  ...familyFields,
+  commands: is.optional(is.count),
+});
+
+const listFields = { collects: is.optional(is.flag), hasChildren: is.optional(is.flag) };
+export const progressFields = {
+  ...listFields,
+  count: is.integerBetween(0, ITEMS_MAX),
+  /** The number of items in each state. */
+  counts: is.numbersByName,
+  hasFailures: is.optional(is.flag),
+  resultBytes: is.count,
+  /** The size of the largest record of an item. */
+  largestBytes: is.count,
+};
+export const progressSchema = is.shape(progressFields);
+export type Progress = is.Read<typeof progressSchema>;
+
+const listSchema = is.shape({
+  ...listFields,
+  values: is.list(is.json, ITEMS_MAX),
+  concurrency: is.integerBetween(1, CONCURRENCY_MAX),
+});
+export type List = is.Read<typeof listSchema>;
+
+/** The result of the action "prepare" of a child item. The id is random, and is also the nonce. */
+export const childStartSchema = is.shape({
+  ...runRefFields,
+  ...tenantFields,
+  input: is.optional(is.json),
+  policy: is.optional(policySchema),
+});
+
+/** The result of the action "run" of a `repeat` step. Without `delayMs`, the round is the last. */
+export const roundSchema = is.shape({
+  result: is.optional(is.json),
+  delayMs: is.optional(is.between(0, 1e13)),
+});
+
 /** What a run remembers of a step's code. Its functions and policies stay with the workers. */
 const plannedFields = {
   name: stepName,
   /** Default: "step". */
-  kind: is.optional(is.oneOf("pivot", "sleep", "signal", "lock")),
+  kind: is.optional(is.oneOf(...OTHER_KINDS)),
   hasCondition: isSet,
   hasCompensation: isSet,
   /** Set if the definition has a schema for the step's result or signal. */
   hasSchema: isSet,
   /** Set if the step runs beside the one before it. */
   isParallel: isSet,
+  /** Only in the list of a worker. New runs leave the step out. */
+  isRetired: isSet,
 };
 export type PlannedStep = is.Shape<typeof plannedFields>;
 
@@ -164,8 +254,8 @@ function stepsSchema<S extends PlannedStep>(step: is.Schema<S>): is.Schema<reado
 
 export const planSchema: is.Schema<readonly PlannedStep[]> = is.where(
   stepsSchema(is.shape(plannedFields)),
-  "at least one step",
-  ({ length }) => length > 0,
+  "at least one step that is not retired",
+  (steps) => steps.some(({ isRetired }) => !isRetired),
 );
 
 export const locksSchema: is.Schema<readonly Lock[]> = is.list(
@@ -180,6 +270,7 @@ export const preparationSchema = is.shape({
   delayMs: is.optional(is.between(0, 1e13)),
   isOptional: is.optional(is.flag),
   locks: is.optional(is.list(lockName, LOCKS_MAX)),
+  list: is.optional(listSchema),
 });
 export type Preparation = is.Read<typeof preparationSchema>;
 
@@ -191,6 +282,9 @@ const stepSchema = is.struct<Step>({
   isPrepared: isSet,
   claims: is.optional(is.count),
   result: is.optional(is.json),
+  rounds: is.optional(is.count),
+  items: is.optional(progressSchema),
+  hasAllItems: isSet,
   skip: is.optional(is.shape({ result: is.optional(is.json) })),
   error: is.optional(is.text),
   until: is.optional(is.instantMs),
@@ -222,11 +316,16 @@ export const runRecord: StoredRecord<Run> = record(
     startedAt: is.instantMs,
     endedAt: is.optional(is.instantMs),
     keepMs: is.durationMs,
+    dueAt: is.optional(is.instantMs),
+    isOverdue: isSet,
+    parent: is.optional(parentSchema),
+    isForced: is.optional(is.flag),
     bytes: is.count,
     firstJob: is.optional(is.key),
     steps: stepsSchema(stepSchema),
     signals: is.optional(is.list(signalSchema, STEPS_MAX)),
     locks: is.optional(locksSchema),
+    formerLocks: is.optional(locksSchema),
     cause: is.optional(is.shape({ step: is.optional(stepName), error: is.text })),
     history: is.optional(is.list(attemptSchema, HISTORY_MAX)),
   }),
@@ -242,9 +341,18 @@ export function tenantPart(tenant: string): string {
   return `U${tenant}/`;
 }
 
-/** Names an action in messages, such as `step charge`. */
-export function actionText(action: string, step: string): string {
-  return `${action === "compensate" ? "the compensation of" : "step"} ${step}`;
+/** Names an action in messages, such as `step charge` or `item 7 of step invite`. */
+export function actionText(
+  action: string,
+  step: string,
+  {
+    index,
+    round,
+  }: { readonly index?: number | undefined; readonly round?: number | undefined } = {},
+): string {
+  const item = index === undefined ? "" : `item ${index} of `;
+  if (action === "compensate") return `the compensation of ${item}${step}`;
+  return `${round === undefined || action !== "run" ? item : `round ${round} of `}step ${step}`;
 }
 
 /** Returns the start of the error with which a worker refuses a stored value. */
@@ -258,14 +366,52 @@ export function entryOf(id: string, { state, endedAt, keepMs }: Run): string {
 }
 
 export function isWait({ kind }: Pick<PlannedStep, "kind">): boolean {
-  return kind !== undefined && kind !== "pivot";
+  return kind === "sleep" || kind === "signal" || kind === "lock";
+}
+
+/** Reports whether a step or an item goes on by itself. */
+export function isActive({ state }: { readonly state: string }): boolean {
+  return state === "running" || state === "waiting" || state === "compensating";
+}
+
+export function isFanOut({ kind }: Pick<PlannedStep, "kind">): boolean {
+  return kind === "each" || kind === "child";
+}
+
+/** Reports whether the state of a step is that of its fan-out. */
+export function followsItems({ items, hasAllItems }: Step, { cause }: Run): boolean {
+  return items !== undefined && (cause !== undefined || !hasAllItems);
+}
+
+/** The result of a step. With `items`, it is stored in those. */
+export type Earlier = Pick<Step, "name" | "kind" | "result" | "items">;
+
+export function earlierOf(steps: readonly Step[]): readonly Earlier[] {
+  return steps.flatMap(({ name, kind, result, items, hasAllItems, state }): Earlier[] => {
+    if (result !== undefined) return [{ name, kind, result }];
+    return hasAllItems && state !== "skipped" ? [{ name, kind, items }] : [];
+  });
+}
+
+/** Returns the semantic locks of a run and of its ancestors. */
+export function heldLocksOf({ parent, locks = [] }: Run): readonly string[] {
+  return [...(parent?.heldLocks ?? []), ...locks.map(({ name }) => name)];
+}
+
+/** Names a run in messages. */
+export function runText(run: RunRef): string {
+  return `run ${textOf(run.id as Bytes)} of saga ${queueOf(run)}`;
+}
+
+export function turnedBackText({ cause }: Run): string {
+  return `turned back ${cause?.step === undefined ? "" : `at ${cause.step}: `}${cause?.error}`;
 }
 
 /** Returns what the step's job does. */
 export function actionOf(step: Step): StepAction {
   if (step.state === "compensating") return "compensate";
   if (step.skip !== undefined) return "skip";
-  const needsPreparing = isWait(step) || step.hasCondition === true;
+  const needsPreparing = isWait(step) || isFanOut(step) || step.hasCondition === true;
   return needsPreparing && step.isPrepared === undefined ? "prepare" : "run";
 }
 

@@ -7,28 +7,24 @@
  *
  * Invariants:
  * - I1 The run with the lowest ticket holds the lock. A new ticket is higher than all others.
- * - I2 When a holder leaves, the same transaction schedules the wake-up of the next run.
+ * - I2 When a holder leaves, the same transaction wakes the next run.
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
-import type { ProcedureName, Tx } from "../../../contract/procedure.ts";
+import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { jobName, jobNumber } from "../../assignment/queue/layout.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { readJson } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
-import { type Lock, locksSchema, runId, runPart } from "./layout.ts";
-
-/** Names a run of any saga. */
-export const runRefSchema = is.shape({ prefix: is.prefix, id: runId });
-export type RunRef = is.Read<typeof runRefSchema>;
+import { type Lock, locksSchema, runPart, type RunRef, runRefSchema } from "./layout.ts";
 
 /** The locks of one run. */
 export class Locks {
   readonly #tx: Tx;
   readonly #run: RunRef;
-  readonly #wake: ProcedureName<RunRef>;
+  readonly #wake: (run: RunRef) => void;
 
-  constructor(tx: Tx, run: RunRef, wake: ProcedureName<RunRef>) {
+  constructor(tx: Tx, run: RunRef, wake: (run: RunRef) => void) {
     [this.#tx, this.#run, this.#wake] = [tx, run, wake];
   }
 
@@ -86,9 +82,7 @@ export class Locks {
     this.#tx.delete(key);
     const next = this.#end(lock, false);
     if (next === undefined || next.key < key) return;
-    const run = readJson(next.value, runRefSchema) ?? this.#run;
-    // Continuing that run here could end it and wake a third, without a bound.
-    this.#tx.setDeadline(this.#tx.now, next.key, this.#wake, run);
+    this.#wake(readJson(next.value, runRefSchema) ?? this.#run);
   }
 
   #end(lock: Lock, reverse: boolean): KeyValue | undefined {

@@ -7,15 +7,24 @@
  * - I2 The transaction that gives a step to a worker also records that it needs compensation.
  * - I3 Compensation starts when no step is running. It goes in reverse order, one step at a time.
  * - I4 Once the pivot may have happened, only an operator can make the run compensate.
- * - I5 An open run has a job, waits for a deadline, a signal or a lock, or needs attention.
+ * - I5 An open run has a job, waits for a deadline, a signal, a lock or its items, or needs attention.
  *
  * Source: Garcia-Molina and Salem, Sagas (SIGMOD 1987); Richardson, Microservices Patterns (2018),
  * §4.3, for the pivot and semantic locks.
  */
 import type { End } from "../../assignment/queue/jobs.ts";
-import type { Tries } from "../../assignment/queue/layout.ts";
+import { partText, type Tries } from "../../assignment/queue/layout.ts";
+import { definitionId } from "../../kit/stored-policy.ts";
+import type { FanOut } from "./fan-out.ts";
 import {
   actionOf,
+  followsItems,
+  isFanOut,
+  type List,
+  progressSchema,
+  roundSchema,
+  stuckSteps,
+  type StepState,
   HISTORY_MAX,
   isWait,
   jsonBytes,
@@ -34,26 +43,39 @@ import {
 export interface Effects {
   readonly now: number;
   /** Returns the name of the new job. */
-  addJob(): string;
+  addJob(round: number): string;
   /** Returns the job's attempts, or undefined if a worker has claimed it. Its end is then reported later. */
   cancelJob(name: string, reason: string): Tries | undefined;
-  /** Stores the failure of a wait for a worker's listener. */
-  reportTimeout(run: Run, step: Step): void;
+  /** Stores a timeout for a worker's listener. */
+  reportTimeout(step: Step, error: string): void;
   setDeadline(atMs: number): void;
   cancelDeadline(atMs: number): void;
   /** Takes the locks, or queues for the first that is held. Returns true if it has all. */
   acquire(locks: readonly Lock[]): boolean;
   release(): void;
+  startFanOut(step: Step, list: List): void;
+  /** Returns undefined if it is unreadable. */
+  fanOut(step: Step): FanOut | undefined;
 }
+
+export type FanOutStatus = Exclude<StepState, "pending" | "skipped" | "cancelled"> | "damaged";
+
+/**
+ * A family takes its locks in no fixed order, so two families can wait for each other. This default
+ * time limit ends such a deadlock.
+ */
+const NESTED_LOCK_MS = 60_000;
 
 /** Functions that tests replace to inject bugs. */
 export interface SagaRules {
-  readonly mayHaveRun: (step: Step) => boolean;
+  readonly mayHaveRun: (
+    work: Pick<Step, "kind" | "claims" | "rounds" | "result"> & { state: string },
+  ) => boolean;
 }
 
 export const RULES: SagaRules = {
   // An operator who skips a step with a result has done it by hand.
-  mayHaveRun: ({ claims = 0, result }) => claims > 0 || result !== undefined,
+  mayHaveRun: ({ claims = 0, rounds = 0, result }) => claims + rounds > 0 || result !== undefined,
 };
 
 export class Machine {
@@ -64,26 +86,39 @@ export class Machine {
     [this.run, this.#effects] = [run, effects];
   }
 
-  /** A skipped pivot counts too, because the steps after it need not have compensations. */
-  get isPastPivot(): boolean {
-    return this.run.steps.some(isPassedPivot);
-  }
-
   advance(): void {
     const { run } = this;
     if (run.endedAt !== undefined) return;
+    this.checkTimeLimit();
     run.state = run.cause === undefined ? this.#forward() : this.#backward(run.cause.error);
     for (const step of run.steps) recordTimes(step, Math.floor(this.#effects.now));
     if (run.state !== "done" && run.state !== "compensated") return;
     run.endedAt = this.#effects.now;
+    run.formerLocks = run.parent && run.state === "done" ? run.locks : undefined;
     this.#releaseLocks();
+  }
+
+  checkTimeLimit(): void {
+    const { run } = this;
+    if (run.dueAt === undefined || run.dueAt > this.#effects.now || run.cause) return;
+    const step = this.#current();
+    if (isPastPivot(run)) run.isOverdue = true;
+    else if (step !== undefined || run.firstJob !== undefined) {
+      const error = `the run took longer than ${Math.floor(run.dueAt - run.startedAt)} ms`;
+      this.#effects.reportTimeout(step ?? { name: "start", state: "pending" }, error);
+      this.turnBack(error);
+    }
   }
 
   /** Gives the run its steps. Its first job serves the first step. */
   bind(plan: readonly PlannedStep[]): void {
     const job = this.run.firstJob;
     this.run.firstJob = undefined;
-    this.run.steps = plan.map((step, at) =>
+    const kept = plan.flatMap((step, at) => {
+      const isFirst = plan.slice(stageAt(plan, at)[0], at).every(({ isRetired }) => isRetired);
+      return step.isRetired ? [] : isFirst ? { ...step, isParallel: undefined } : step;
+    });
+    this.run.steps = kept.map((step, at) =>
       at === 0 ? { ...step, state: "running", job } : { ...step, state: "pending" },
     );
   }
@@ -96,7 +131,10 @@ export class Machine {
   jobEnded(step: Step, tries: Tries, end: End): void {
     const [{ run }, action] = [this, actionOf(step)];
     const error = shortened(tries.error ?? "its job has ended");
-    const attempts = (tries.history ?? []).map((each) => ({
+    const isRound = step.kind === "repeat" && action === "run";
+    const round = isRound ? roundSchema.read(end.result) : undefined;
+    const noted = (tries.history ?? []).filter((each) => !isRound || each.error !== undefined);
+    const attempts = noted.map((each) => ({
       ...each,
       by: shortened(each.by),
       error: each.error && shortened(each.error),
@@ -116,21 +154,25 @@ export class Machine {
       if (action === "run" && end.isRejected === true) this.#rejected(step, error);
       this.#fail(step, error);
     } else if (end.is === "cancelled") {
-      if (action === "run") this.setResult(step, end.result);
+      if (action === "run") this.setResult(step, (round ?? end).result);
       if (run.cause === undefined) this.#fail(step, error);
       else step.state = "cancelled";
     } else if (action === "prepare") this.#prepared(step, end.result);
     else {
-      const problem = this.setResult(step, (skip ?? end).result);
-      if (problem === undefined) step.state = skip === undefined ? "done" : "skipped";
-      else this.#fail(step, `the handler succeeded, but its result cannot be stored: ${problem}`);
+      const { result } = skip ?? round ?? end;
+      if (isRound && result === undefined) this.clearResult(step);
+      const problem = this.setResult(step, result);
+      if (problem !== undefined)
+        this.#fail(step, `the handler succeeded, but its result cannot be stored: ${problem}`);
+      else if (isRound) this.#endRound(step, round?.delayMs);
+      else step.state = skip === undefined ? "done" : "skipped";
     }
   }
 
-  /** Stores a step's result, or returns why it does not fit. */
+  /** Stores or replaces a step's result, or returns why it does not fit. */
   setResult(step: Step, result: unknown): string | undefined {
     if (result === undefined) return undefined;
-    const problem = this.addData(`the result of ${step.name}`, result);
+    const problem = this.addData(`the result of ${step.name}`, result, step.result);
     if (problem === undefined) step.result = result;
     return problem;
   }
@@ -141,30 +183,49 @@ export class Machine {
   }
 
   /** Counts data against the run's limit, or returns why it does not fit. */
-  addData(what: string, value: unknown): string | undefined {
-    const bytes = jsonBytes(value);
-    const problem = sizeProblem(what, bytes, this.run.bytes);
-    if (problem === undefined) this.run.bytes += bytes;
+  addData(what: string, value: unknown, replaced: unknown): string | undefined {
+    const [bytes, used] = [jsonBytes(value), Math.max(0, this.run.bytes - jsonBytes(replaced))];
+    const problem = sizeProblem(what, bytes, used);
+    if (problem === undefined) this.run.bytes = used + bytes;
     return problem;
   }
 
-  /** Makes the run compensate, unless it does already. */
+  /** Makes the run compensate, unless it does already. A child that is done opens again. */
   turnBack(error: string, step: Step | undefined = this.#current()): void {
-    this.run.cause ??= { step: step?.name, error };
+    if (this.run.cause === undefined)
+      [this.run.cause, this.run.endedAt] = [{ step: step?.name, error }, undefined];
+  }
+
+  /** Applies the decision that an operator has made for the run's parent. */
+  resolve(action: "retry" | "skip"): void {
+    if (this.run.state === "needs-attention")
+      for (const step of stuckSteps(this.run)) this[action](step, undefined);
+  }
+
+  /** Returns the fan-out that decides the state of a step, unless it is damaged. */
+  fanOutOf(step: Step): FanOut | undefined {
+    const fanOut = followsItems(step, this.run) ? this.#effects.fanOut(step) : undefined;
+    return fanOut?.record.isDamaged ? undefined : fanOut;
   }
 
   retry(step: Step): void {
-    if (step.state === "compensation-failed") return this.#startJob(step, "compensating");
+    if (followsItems(step, this.run)) return this.fanOutOf(step)?.retry();
+    if (step.state === "compensation-failed" && step.kind !== "lock")
+      return this.#startJob(step, "compensating");
     [step.state, step.error] = ["pending", undefined];
     if (isWait(step) && step.result === undefined) step.isPrepared = undefined;
   }
 
   /** Only workers have the schemas. So a step with a schema is skipped once one accepts `result`. */
   skip(step: Step, result: unknown): void {
+    const fanOut = this.fanOutOf(step);
+    if (fanOut !== undefined) return fanOut.skip("failed");
+    if (step.items !== undefined) step.hasAllItems = true;
     if (this.run.cause !== undefined) step.state = "compensation-skipped";
     else if (step.hasSchema) {
-      this.clearResult(step);
-      step.skip = { result };
+      step.skip = { result: step.kind === "repeat" ? (result ?? step.result) : result };
+      // If the result is refused, a retry of a round still needs the previous one.
+      if (step.kind !== "repeat") this.clearResult(step);
       this.#startJob(step, "running");
     } else {
       this.setResult(step, result);
@@ -182,9 +243,12 @@ export class Machine {
     for (let [from, to] = [0, 0]; from < steps.length; from = to) {
       [, to] = stageAt(steps, from);
       const stage = steps.slice(from, to);
-      for (const step of stage) if (step.state === "waiting") this.#checkWait(step);
+      for (const step of stage)
+        if (followsItems(step, this.run)) this.#followItems(step);
+        else if (step.state === "waiting") this.#checkWait(step);
+      if (this.run.cause !== undefined) return this.#backward(this.run.cause.error);
       const failed = stage.find(({ state }) => state === "failed");
-      if (failed !== undefined && !this.isPastPivot) {
+      if (failed !== undefined && !isPastPivot(this.run) && !followsItems(failed, this.run)) {
         this.turnBack(failed.error ?? "", failed);
         return this.#backward(`step ${failed.name} has failed`);
       }
@@ -201,26 +265,87 @@ export class Machine {
     if (run.firstJob !== undefined) this.#effects.cancelJob(run.firstJob, reason);
     run.firstJob = undefined;
     for (const step of run.steps) {
-      if (step.state === "waiting") this.#endWait(step, "cancelled");
+      if (step.state === "waiting" || (step.state === "running" && step.items && !step.job))
+        this.#endWait(step, "cancelled");
       const tries = step.state === "running" && this.#effects.cancelJob(step.job ?? "", reason);
       if (tries) this.jobEnded(step, tries, { is: "cancelled" });
     }
     if (run.steps.some(({ state }) => state === "running")) return "compensating";
-    const last = run.steps.findLast(
-      (step) =>
-        (step.kind === undefined || (step.kind === "pivot" && step.hasCompensation)) &&
-        RULES.mayHaveRun(step) &&
-        step.state !== "compensated" &&
-        step.state !== "compensation-skipped",
-    );
-    if (last === undefined) return "compensated";
-    if (last.state === "compensation-failed") return "needs-attention";
-    if (last.state !== "compensating") this.#startJob(last, "compensating");
-    return "compensating";
+    const lock = run.formerLocks && run.steps.find(({ kind }) => kind === "lock");
+    if (lock !== undefined && !this.#lockAgain(lock))
+      return lock.state === "compensating" ? "compensating" : "needs-attention";
+    for (const step of run.steps.filter(needsCompensation).toReversed()) {
+      if (step.items !== undefined) {
+        this.fanOutOf(step)?.undo(reason, run);
+        this.#followItems(step);
+      } else if (!step.state.startsWith("compensat")) this.#startJob(step, "compensating");
+      if (step.state === "compensation-failed") return "needs-attention";
+      if (step.state === "compensating") return "compensating";
+    }
+    return "compensated";
+  }
+
+  #followItems(step: Step): void {
+    const [{ run }, fanOut] = [this, this.#effects.fanOut(step)];
+    const status = fanOut?.status;
+    if (fanOut === undefined || status === undefined || status === "damaged") {
+      step.state = run.cause === undefined ? "failed" : "compensation-failed";
+      step.error = "a record of its items is missing or unreadable";
+      return;
+    }
+    const { cause } = fanOut.record;
+    if (cause !== undefined) this.turnBack(cause, step);
+    step.items = progressSchema.read(fanOut.record);
+    step.error = status.endsWith("failed") ? fanOut.error : undefined;
+    if (status === "done") step.hasAllItems = true;
+    // Only a worker can check the results against the step's schema.
+    step.state = status === "done" && step.hasSchema ? "pending" : status;
+  }
+
+  /** Takes the locks that a child released when it was done. Returns true once it may go on. */
+  #lockAgain(step: Step): boolean {
+    const [{ run }, held] = [this, this.run.parent?.heldLocks ?? []];
+    if (step.state === "compensation-skipped") return true;
+    if (step.state === "compensation-failed") return false;
+    if (step.state !== "compensating") {
+      // If an ancestor now holds the lock, its descendants need only exclude each other.
+      const nameOf = (name: string): string =>
+        held.includes(name) ? `shared-${definitionId([name, held])}` : name;
+      this.#setLocks(
+        step,
+        (run.formerLocks ?? []).map(({ name }) => nameOf(name)),
+        undefined,
+      );
+      step.state = "compensating";
+    }
+    if (this.#effects.acquire(run.locks ?? [])) {
+      this.#endWait(step, "done");
+      run.formerLocks = undefined;
+    } else if ((step.until ?? Infinity) <= this.#effects.now)
+      this.#timeOut(step, "compensation-failed");
+    return run.formerLocks === undefined;
+  }
+
+  #setLocks(step: Step, names: readonly string[], timeoutMs: number | undefined): void {
+    const { run } = this;
+    // All runs take their locks in one order, so they cannot deadlock.
+    run.locks = [...new Set(names)].toSorted().map((name) => ({ name }));
+    const limitMs = timeoutMs ?? (run.parent?.heldLocks.length ? NESTED_LOCK_MS : undefined);
+    if (limitMs !== undefined) this.#waitUntil(step, this.#effects.now + limitMs);
+  }
+
+  #waitUntil(step: Step, atMs: number): void {
+    this.#effects.setDeadline((step.until = Math.ceil(atMs)));
+  }
+
+  #endRound(step: Step, delayMs: number | undefined): void {
+    [step.rounds, step.claims] = [(step.rounds ?? 0) + 1, undefined];
+    step.state = delayMs === undefined ? "done" : delayMs > 0 ? "waiting" : "pending";
+    if (delayMs) this.#waitUntil(step, this.#effects.now + delayMs);
   }
 
   #startJob(step: Step, state: "running" | "compensating"): void {
-    [step.state, step.job] = [state, this.#effects.addJob()];
+    [step.state, step.job] = [state, this.#effects.addJob(step.rounds ?? 0)];
   }
 
   #fail(step: Step, error: string): void {
@@ -240,17 +365,24 @@ export class Machine {
   #prepared(step: Step, given: unknown): void {
     const preparation = preparationSchema.read(given);
     if (preparation === undefined) return this.#fail(step, "its worker sent invalid arguments");
-    const { isSkipped, atMs, delayMs, isOptional, locks = [] } = preparation;
+    const { isSkipped, atMs, delayMs, isOptional, locks = [], list } = preparation;
+    const held = locks.find((name) => this.run.parent?.heldLocks.includes(name));
+    if (held !== undefined)
+      return this.#fail(
+        step,
+        `INVALID: an ancestor of this run holds the lock ${partText(held)}, and waits for it. Take the lock in only one of them.`,
+      );
     step.isPrepared = true;
     step.state = isSkipped === true ? "skipped" : isWait(step) ? "waiting" : "pending";
-    if (step.state !== "waiting") return;
-    // All runs take their locks in one order, so they cannot deadlock.
-    if (step.kind === "lock")
-      this.run.locks = [...new Set(locks)].toSorted().map((name) => ({ name }));
-    const until = atMs ?? (delayMs === undefined ? undefined : this.#effects.now + delayMs);
-    if (until === undefined) return;
-    [step.until, step.isOptional] = [Math.ceil(until), isOptional];
-    this.#effects.setDeadline(Math.ceil(until));
+    if (step.state === "pending" && isFanOut(step)) {
+      this.#effects.startFanOut(step, list ?? { values: [], concurrency: 1 });
+      this.#followItems(step);
+    } else if (step.state !== "waiting") return;
+    else if (step.kind === "lock") this.#setLocks(step, locks, delayMs);
+    else if ((atMs ?? delayMs) !== undefined) {
+      step.isOptional = isOptional;
+      this.#waitUntil(step, atMs ?? this.#effects.now + (delayMs ?? 0));
+    }
   }
 
   #checkWait(step: Step): void {
@@ -266,9 +398,14 @@ export class Machine {
     if (step.until === undefined || step.until > this.#effects.now) return;
     if (step.kind === "sleep") return this.#endWait(step, "done");
     if (step.isOptional === true) return this.#endWait(step, "skipped");
-    this.#endWait(step, "failed");
+    if (step.kind === "repeat") return this.#endWait(step, "pending");
+    this.#timeOut(step, "failed");
+  }
+
+  #timeOut(step: Step, state: "failed" | "compensation-failed"): void {
+    this.#endWait(step, state);
     step.error = `timed out while waiting for the ${step.kind} ${step.name}`;
-    this.#effects.reportTimeout(run, step);
+    this.#effects.reportTimeout(step, step.error);
   }
 
   #endWait(step: Step, state: Step["state"]): void {
@@ -281,6 +418,18 @@ export class Machine {
     if (this.run.locks !== undefined) this.#effects.release();
     this.run.locks = undefined;
   }
+}
+
+/** A skipped pivot counts too, because the steps after it need not have compensations. */
+export function isPastPivot({ steps }: Run): boolean {
+  return steps.some(isPassedPivot);
+}
+
+function needsCompensation(step: Step): boolean {
+  const { kind, state } = step;
+  if (state === "compensated" || state === "compensation-skipped" || isWait(step)) return false;
+  if (isFanOut(step)) return step.items !== undefined;
+  return (kind !== "pivot" || step.hasCompensation === true) && RULES.mayHaveRun(step);
 }
 
 function isPassedPivot(step: Step): boolean {

@@ -16,7 +16,8 @@ import {
 import { notFound } from "../../kit/results.ts";
 import { sagaDescriptor } from "./descriptor.ts";
 import type { SagaExplanation } from "./explanation.ts";
-import { RUN_STATES, type RunState, STEP_ACTIONS, STEP_STATES } from "./layout.ts";
+import { ITEM_STATES } from "./item-layout.ts";
+import { RUN_STATES, type RunState, STEP_ACTIONS, STEP_KINDS, STEP_STATES } from "./layout.ts";
 import type { RunInfo } from "./run-info.ts";
 import { saga, type SagaHandle } from "./saga.ts";
 import {
@@ -28,9 +29,30 @@ import {
   tenants,
 } from "../../assignment/queue/policy-methods.ts";
 
+const link = { saga: z.string(), id: z.string() };
+const work = {
+  error: z.string().optional().describe("the latest error of the work or its compensation"),
+  by: z.string().optional().describe("the process that is running it"),
+  attempt: is.count.optional().describe("the number of the running attempt"),
+  attemptStartedAt: is.instant.optional(),
+  dueAt: is.instant.optional().describe("when a wait ends, or the next attempt starts"),
+  child: is.object(link).optional().describe("the run that it has started"),
+};
+const item = {
+  index: is.count,
+  state: z.enum(ITEM_STATES),
+  item: is.userValue.optional(),
+  result: is.userValue.optional(),
+  ...work,
+  stack: z.string().optional(),
+};
+const isProvisional = z
+  .boolean()
+  .optional()
+  .describe("it is done, but an ancestor can still turn back");
 const step = is.object({
   name: z.string(),
-  kind: z.enum(["step", "pivot", "sleep", "signal", "lock"]),
+  kind: z.enum(STEP_KINDS),
   state: z.enum(STEP_STATES),
   isParallel: z.boolean().optional().describe("it runs beside the step before it"),
   hasCompensation: z.boolean().optional(),
@@ -39,11 +61,17 @@ const step = is.object({
   compensationStartedAt: is.instant.optional(),
   compensationEndedAt: is.instant.optional(),
   result: is.userValue.optional(),
-  error: z.string().optional().describe("the latest error of the step or its compensation"),
-  by: z.string().optional().describe("the process that is running it"),
-  attempt: is.count.optional().describe("the number of the running attempt"),
-  attemptStartedAt: is.instant.optional(),
-  dueAt: is.instant.optional().describe("when a wait ends, or the next attempt starts"),
+  rounds: is.count.optional().describe("how many rounds are done"),
+  items: is
+    .object({
+      count: is.count,
+      states: z.partialRecord(item.state, is.count).describe("the number of items in each state"),
+      notable: z
+        .array(is.object(item))
+        .describe("some items in progress, and the first that have failed"),
+    })
+    .optional(),
+  ...work,
 });
 const stepAttempt = is.object({
   ...is.attempt,
@@ -59,6 +87,9 @@ const runOutline = {
   input: is.userValue.optional(),
   startedAt: is.instant,
   endedAt: is.instant.optional(),
+  dueAt: is.instant.optional().describe("when its time limit ends"),
+  parent: is.object({ ...link, step: z.string(), index: is.count.optional() }).optional(),
+  isProvisional,
   cause: is.object(stepError).optional().describe("why the run has turned back"),
   signals: z.array(z.string()).optional().describe("the signals that no step has taken yet"),
 };
@@ -68,7 +99,10 @@ const run = {
   history: z.array(stepAttempt).describe("the attempts that have ended: the first and the latest"),
 };
 const runResult = z.union([
-  is.ok({ results: z.record(z.string(), is.userValue).describe("the result of each step") }),
+  is.ok({
+    results: z.record(z.string(), is.userValue).describe("the result of each step"),
+    isProvisional,
+  }),
   is.refused(["compensated", "needs-attention"], stepError),
   is.refused(["not-found", "timeout"]),
 ]);
@@ -76,6 +110,7 @@ const policy = is.object({
   ...handlerPolicy,
   ...tenantPolicy,
   keepMs: is.durationMs.min(1_000).optional().describe("how long a finished run is kept"),
+  runTimeoutMs: is.durationMs.min(1).optional().describe("the time limit of a whole run"),
 });
 const explanation = is.object({
   ...is.explanation,
@@ -99,6 +134,10 @@ const explanation = is.object({
 });
 
 const id = is.word.max(512).describe("the run's id");
+const stepName = z
+  .string()
+  .max(64)
+  .regex(/^[a-zA-Z][\w-]{0,63}$/);
 const reason = is.text.optional().describe("the reason, for the run's record");
 const resolved = z.union([is.accepted, is.refused(["not-found", "not-stuck"])]);
 const one = { positional: ["id"] } as const;
@@ -141,6 +180,7 @@ export const sagaApi: Api = {
       cost: "2 round trips for 32 runs",
       input: {
         state: runOutline.state.optional().describe("list only runs in this state"),
+        step: stepName.optional().describe("list only runs that may still need this step"),
         ...tenantFilter,
         ...paging,
       },
@@ -157,6 +197,20 @@ export const sagaApi: Api = {
         return found === undefined ? notFound(`run ${id}`) : { ok: true, ...found };
       },
     }),
+    listItems: read({
+      summary: "list the items of a step that have begun, with their results",
+      cost: "2 round trips",
+      positional: ["id", "step"],
+      input: {
+        id,
+        step: stepName.describe("the name of an each or child step"),
+        state: item.state.optional().describe("list only items in this state"),
+        ...paging,
+      },
+      result: pageOf(item),
+      call: (at, { id, step, limit, ...options }) =>
+        page(handle(at).listItems(id, step, { ...options, ...at.options }), limit),
+    }),
     result: read({
       ...one,
       summary: "wait until a run has finished or needs attention",
@@ -172,11 +226,7 @@ export const sagaApi: Api = {
       positional: ["id", "signal", "value"],
       input: {
         id,
-        signal: z
-          .string()
-          .max(64)
-          .regex(/^[a-zA-Z][\w-]{0,63}$/)
-          .describe("the name of the step that waits for it"),
+        signal: stepName.describe("the name of the step that waits for it"),
         value: is.userValue,
       },
       result: z.union([is.accepted, is.refused(["not-found", "conflict", "late", "no-step"])]),
@@ -216,10 +266,14 @@ export const sagaApi: Api = {
       input: {
         id,
         step: is.key.describe("the name of the step that has failed"),
+        item: is.count
+          .optional()
+          .describe("skip only this item; default: each item that has failed or will fail"),
         result: is.userValue.optional().describe("the result that later steps see"),
       },
       result: resolved,
-      call: (at, { id, step, result }) => handle(at).skip(id, step, { result, ...at.options }),
+      call: (at, { id, step, ...options }) =>
+        handle(at).skip(id, step, { ...options, ...at.options }),
     }),
     compensate: write({
       ...decisive,

@@ -8,11 +8,22 @@ export type {
   SchemasOf,
 } from "./definition.ts";
 export type { SagaExplanation } from "./explanation.ts";
+export type { ItemState } from "./item-layout.ts";
 export type { RunState, StepAction, StepKind, StepState } from "./layout.ts";
-export type { RunInfo, SagaRunResult, StepAttemptInfo, StepInfo, StepResults } from "./run-info.ts";
+export type {
+  ItemInfo,
+  ItemsInfo,
+  RunInfo,
+  RunLink,
+  SagaRunResult,
+  StepAttemptInfo,
+  StepInfo,
+  StepResults,
+} from "./run-info.ts";
 export type {
   ReasonOptions,
   RunCancelled,
+  RunListOptions,
   RunResolved,
   SagaHandle,
   Signalled,
@@ -28,5 +39,12 @@ export type {
   StepContext,
   StepOptions,
   Steps,
-} from "./steps.ts";
+  ChildRunOptions,
+  EachChildOptions,
+  EachOptions,
+  ItemContext,
+  ItemOutcome,
+  RepeatOptions,
+  RoundContext,
+} from "./step-types.ts";
 export type { WorkerVersion } from "./versions.ts";

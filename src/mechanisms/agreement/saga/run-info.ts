@@ -1,10 +1,10 @@
 /** The public view of runs. */
 import { type Bytes, text } from "../../../base/bytes.ts";
+import { plural } from "../../../base/plural.ts";
 import type { FoundJob } from "../../assignment/queue/jobs.ts";
-import { partText } from "../../assignment/queue/layout.ts";
+import { partText, queueOf } from "../../assignment/queue/layout.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
 import { dateOf, optionalDate } from "../../kit/date-of.ts";
-import { decodeKeyPart } from "../../kit/name.ts";
 import type { Refused } from "../../kit/object.ts";
 import { withoutUndefined } from "../../kit/results.ts";
 import type { OutputOf } from "../../kit/standard-schema.ts";
@@ -13,6 +13,7 @@ import {
   actionOf,
   actionText,
   failuresOf,
+  isActive,
   type Run,
   type RunState,
   type Step,
@@ -20,11 +21,36 @@ import {
   type StepKind,
   type StepState,
   stuckSteps,
+  type RunRef,
+  runText,
+  turnedBackText,
 } from "./layout.ts";
 import type { NamedSchemas } from "./definition.ts";
-import type { FoundRun } from "./procedures.ts";
+import { type Item, itemActionOf, type ItemState } from "./item-layout.ts";
+import type { FoundRun } from "./look.ts";
 
-export interface StepInfo {
+/** Names a run of any saga in the namespace. */
+export interface RunLink {
+  readonly saga: string;
+  readonly id: string;
+}
+
+/** What steps and items have in common. */
+interface WorkInfo {
+  /** The latest error of the work or of its compensation. */
+  readonly error?: string | undefined;
+  /** The process that is running it, such as `billing@pod-7`. */
+  readonly by?: string | undefined;
+  /** The number of the attempt that `by` is running, starting at 1. */
+  readonly attempt?: number | undefined;
+  readonly attemptStartedAt?: Date | undefined;
+  /** When a wait ends, or when the next attempt starts. */
+  readonly dueAt?: Date | undefined;
+  /** The child run that it has started. */
+  readonly child?: RunLink | undefined;
+}
+
+export interface StepInfo extends WorkInfo {
   readonly name: string;
   readonly kind: StepKind;
   readonly state: StepState;
@@ -38,15 +64,29 @@ export interface StepInfo {
   readonly compensationStartedAt?: Date | undefined;
   readonly compensationEndedAt?: Date | undefined;
   readonly result?: unknown;
-  /** The latest error of the step or of its compensation. */
-  readonly error?: string | undefined;
-  /** The process that is running the step, such as `billing@pod-7`. */
-  readonly by?: string | undefined;
-  /** The number of the attempt that `by` is running, starting at 1. */
-  readonly attempt?: number | undefined;
-  readonly attemptStartedAt?: Date | undefined;
-  /** When a wait ends, or when the next attempt starts. */
-  readonly dueAt?: Date | undefined;
+  /** How many rounds of a `repeat` step are done. */
+  readonly rounds?: number | undefined;
+  /** The progress of an `each` step, once it has its list. `listItems` gives the results. */
+  readonly items?: ItemsInfo | undefined;
+}
+
+export interface ItemsInfo {
+  readonly count: number;
+  /** The number of items in each state. A state without items is absent. */
+  readonly states: Readonly<Partial<Record<ItemState, number>>>;
+  /** Up to 3 items that are in progress or need attention, and the first 10 that have failed. */
+  readonly notable: readonly ItemInfo[];
+}
+
+/** An item of an `each` step that has begun. */
+export interface ItemInfo extends WorkInfo {
+  /** Its position in the list, from 0. */
+  readonly index: number;
+  readonly state: ItemState;
+  readonly item?: unknown;
+  readonly result?: unknown;
+  /** The stack of its final error. */
+  readonly stack?: string | undefined;
 }
 
 /** The current state of a run. */
@@ -62,6 +102,14 @@ export interface RunInfo<T = unknown> {
   readonly mismatch?: { readonly input?: Mismatch } | undefined;
   readonly startedAt: Date;
   readonly endedAt?: Date | undefined;
+  /** When `runTimeoutMs` ends. Absent once the run has finished. */
+  readonly dueAt?: Date | undefined;
+  /** The run that has started this one. `index` is set for an item of an `each` step. */
+  readonly parent?:
+    | (RunLink & { readonly step: string; readonly index?: number | undefined })
+    | undefined;
+  /** True if this child is done, but is compensated if an ancestor turns back. */
+  readonly isProvisional?: boolean | undefined;
   /** Why the run has turned back. `step` is absent if no worker had begun the run. */
   readonly cause?: { readonly step?: string | undefined; readonly error: string } | undefined;
   /** Empty until a worker has begun the run. */
@@ -87,8 +135,8 @@ export type StepResults<S extends NamedSchemas, Results extends NamedSchemas> = 
 
 /** How a run ended, or why it cannot go on. */
 export type SagaRunResult<Results = Readonly<Record<string, unknown>>> =
-  /** `results` has the result of each step, by name. A step that never ran has none. */
-  | { readonly ok: true; readonly results: Results }
+  /** `results` has the result of each step, by name. A step that never ran has none. See `RunInfo` for `isProvisional`. */
+  | { readonly ok: true; readonly results: Results; readonly isProvisional?: true }
   /** `step` is absent if the run was cancelled before a worker began it. */
   | (Refused<"compensated" | "needs-attention"> & {
       readonly step?: string;
@@ -99,7 +147,7 @@ export type SagaRunResult<Results = Readonly<Record<string, unknown>>> =
 
 export function infoOf(id: string, found: FoundRun): RunInfo {
   const { run, jobs = [] } = found;
-  const { state, input, startedAt, endedAt, cause, signals = [] } = run;
+  const { state, input, startedAt, endedAt, cause, parent, signals = [] } = run;
   const inProgress = run.steps.flatMap((step) =>
     (jobOf(step, jobs)?.tries.history ?? []).map((each) => ({
       ...each,
@@ -116,33 +164,67 @@ export function infoOf(id: string, found: FoundRun): RunInfo {
     input,
     startedAt: dateOf(startedAt),
     endedAt: optionalDate(endedAt),
+    dueAt: optionalDate(run.dueAt),
+    parent: parent && {
+      ...linkOf(parent),
+      step: parent.step,
+      ...(!parent.isSingle && { index: parent.index }),
+    },
+    isProvisional: isProvisional(found) || undefined,
     cause,
-    steps: run.steps.map((step) => stepInfoOf(step, jobOf(step, jobs))),
+    steps: run.steps.map((step) => stepInfoOf(step, found)),
     signals: signals.length === 0 ? undefined : signals.map(({ name }) => name),
     history: history.map((each) => ({ ...each, ...attemptInfoOf(each) })),
   });
 }
 
-/** Returns undefined while the run goes on by itself. `results` has a field for each step that ran. */
-export function resultOf(run: Run): SagaRunResult | undefined {
-  const { state, steps, cause } = run;
-  if (state === "done") {
-    const results = steps.filter((step) => step.state === "done" || step.result !== undefined);
-    return { ok: true, results: Object.fromEntries(results.map((s) => [s.name, s.result])) };
-  }
+export function isProvisional({ run, ancestry }: FoundRun): boolean {
+  return run.state === "done" && ancestry?.mayUndo === true;
+}
+
+/** Returns undefined unless the run is compensated or needs attention. */
+export function refusalOf(run: Run): SagaRunResult | undefined {
+  const { state, cause } = run;
   if (state !== "compensated" && state !== "needs-attention") return undefined;
   const [stuck] = state === "compensated" ? [] : stuckSteps(run);
   const { step, error = "" } = stuck ? { step: stuck.name, error: stuck.error } : (cause ?? {});
   return { ok: false, reason: state, why: whyOf({ run }), ...(step && { step }), error };
 }
 
-function jobOf({ job }: Step, jobs: readonly FoundJob[]): FoundJob | undefined {
+function jobOf({ job }: Pick<Step, "job">, jobs: readonly FoundJob[] = []): FoundJob | undefined {
   return jobs.find(({ name }) => name === job);
 }
 
-function stepInfoOf(step: Step, job: FoundJob | undefined): StepInfo {
-  const { name, kind = "step", state, isParallel, hasCompensation, result } = step;
+function linkOf(run: RunRef): RunLink {
+  return { saga: queueOf(run), id: text(run.id as Bytes) };
+}
+
+function workInfoOf(
+  work: Pick<Step, "job" | "error" | "until"> & Pick<Item, "child">,
+  jobs?: readonly FoundJob[],
+): WorkInfo {
+  const job = jobOf(work, jobs);
   const running = job?.state === "running" ? job.tries : undefined;
+  return {
+    error: job?.tries.error ?? work.error,
+    by: job?.by,
+    attempt: running?.count,
+    attemptStartedAt: optionalDate(running?.startedAt),
+    dueAt: optionalDate(job?.runAt ?? work.until),
+    child: work.child && linkOf(work.child),
+  };
+}
+
+export function itemInfoOf(item: Item, jobs?: readonly FoundJob[]): ItemInfo {
+  const { index, state, value, result, stack } = item;
+  return withoutUndefined({ index, state, item: value, result, ...workInfoOf(item, jobs), stack });
+}
+
+function stepInfoOf(step: Step, { jobs, items = [] }: FoundRun): StepInfo {
+  const { name, kind = "step", state, isParallel, hasCompensation, result, rounds = 0 } = step;
+  const own = items.filter((each) => each.step === name);
+  const [only, progress] = kind === "child" ? [own[0]] : [undefined, step.items];
+  const notable = own.map((item) => itemInfoOf(item, jobs));
   return withoutUndefined({
     ...{ name, kind, state, isParallel, hasCompensation },
     startedAt: optionalDate(step.startedAt),
@@ -150,30 +232,47 @@ function stepInfoOf(step: Step, job: FoundJob | undefined): StepInfo {
     compensationStartedAt: optionalDate(step.compensationStartedAt),
     compensationEndedAt: optionalDate(step.compensationEndedAt),
     result,
-    error: job?.tries.error ?? step.error,
-    by: job?.by,
-    attempt: running?.count,
-    attemptStartedAt: optionalDate(running?.startedAt),
-    dueAt: optionalDate(job?.runAt ?? step.until),
+    rounds: kind === "repeat" ? rounds : undefined,
+    items: progress && { count: progress.count, states: progress.counts, notable },
+    ...workInfoOf({ ...only, ...step }, jobs),
   });
 }
 
 function whyOf(found: FoundRun): string {
-  const { run, jobs = [] } = found;
-  const { state, steps, cause } = run;
-  if (state === "done") return "all steps are done";
-  const turnedBack = `${cause?.step === undefined ? "" : `at ${cause.step}: `}${cause?.error}`;
-  if (state === "compensated") return `turned back ${turnedBack}`;
+  const { run, jobs } = found;
+  const { state, steps } = run;
+  if (state === "done")
+    return `all steps are done${isProvisional(found) ? ", but its parent can still turn back" : ""}`;
+  if (state === "compensated") return turnedBackText(run);
   if (state === "needs-attention") return failuresOf(run);
   const doing = steps.flatMap((step) => {
-    if (step.state === "waiting") return describeWait(step, found.lock);
-    return step.job === undefined ? [] : describeJob(step, jobOf(step, jobs));
+    const round = step.kind === "repeat" ? (step.rounds ?? 0) + 1 : undefined;
+    if (step.job !== undefined)
+      return describeJob(actionText(actionOf(step), step.name, { round }), jobOf(step, jobs));
+    if (!isActive(step)) return [];
+    return step.items === undefined ? describeWait(step, found.lock) : describeItems(step, found);
   });
+  if (run.isOverdue) doing.push("its time limit has passed");
   return doing.join("; ") || "waits for a worker to begin it";
 }
 
-function describeJob(step: Step, job: FoundJob | undefined): string {
-  const what = actionText(actionOf(step), step.name);
+function describeItems(step: Step, { jobs, items = [] }: FoundRun): readonly string[] {
+  const [{ name, kind }, { count = 0, counts = {}, hasChildren } = {}] = [step, step.items];
+  const what = actionText(actionOf(step), name);
+  const states = Object.entries(counts).map(([state, number]) => `${number} ${state}`);
+  const progress =
+    kind === "each" ? [`${what} has ${plural(count, "item")}: ${states.join(", ")}`] : [];
+  const item = items.find((each) => each.step === name && isActive(each));
+  if (item === undefined) return kind === "each" ? progress : [`${what} waits for its child`];
+  const own = actionText(itemActionOf(item, hasChildren), name, kind === "each" ? item : {});
+  const child = item.job === undefined ? item.child : undefined;
+  return [
+    ...progress,
+    child ? `${own} waits for ${runText(child)}` : describeJob(own, jobOf(item, jobs)),
+  ];
+}
+
+function describeJob(what: string, job: FoundJob | undefined): string {
   if (job === undefined) return `${what} is in progress`;
   const { state, by, tries } = job;
   if (state === "running") return `${what} is running on ${by}, attempt ${tries.count}`;
@@ -182,13 +281,10 @@ function describeJob(step: Step, job: FoundJob | undefined): string {
   return `${what} ${state === "delayed" ? "will be retried" : "cannot run"}: ${tries.error}`;
 }
 
-function describeWait({ kind, name, until }: Step, lock: FoundRun["lock"]): string {
+function describeWait({ kind, name, until, rounds }: Step, lock: FoundRun["lock"]): string {
   const end = until === undefined ? "" : ` until ${dateOf(until).toISOString()}`;
   if (kind === "sleep") return `sleeps in ${name}${end}`;
-  if (kind !== "lock" || lock === undefined) return `waits for the ${kind} ${name}${end}`;
-  const { prefix = "", id = "" } = lock.holder ?? {};
-  const [saga, wanted] = [prefix.split("/").at(-2) ?? "", lock.name].map((part) =>
-    decodeKeyPart(text(part as Bytes)),
-  );
-  return `waits for the lock ${wanted}${end}, held by run ${text(id as Bytes)} of saga ${saga}`;
+  if (kind === "repeat") return `pauses after round ${rounds} of ${name}${end}`;
+  if (kind !== "lock" || lock?.holder === undefined) return `waits for the ${kind} ${name}${end}`;
+  return `waits for the lock ${partText(lock.name)}${end}, held by ${runText(lock.holder)}`;
 }

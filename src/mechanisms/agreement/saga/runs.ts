@@ -1,73 +1,87 @@
 /**
  * The runs of one saga within a transaction. Each action of a step is a job whose payload is the
- * run's id. The queue retries it, fences its claims and reports its end here.
+ * run's id, or an `ItemRef`. The queue retries it, fences its claims and reports its end here.
  *
  * Invariants:
  * - I1 A run has a record and exactly one index entry.
  * - I2 The end of a job and the jobs that follow from it commit together.
  * - I3 An unreadable record is never rewritten. Only `delete` removes it.
+ * - I4 A worker that claims forward work after an ancestor has turned back gets it as cancelled.
  */
-import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import {
-  Jobs,
-  retentionDeadlineAt,
-  type Deadlines,
-  type End,
-  type JobOwner,
-  type QueueArgs,
-} from "../../assignment/queue/jobs.ts";
-import type { Job, Tries } from "../../assignment/queue/layout.ts";
+import { Jobs, retentionDeadlineAt, type End, type JobOwner } from "../../assignment/queue/jobs.ts";
+import type { Job, JobRequest, Tries } from "../../assignment/queue/layout.ts";
 import { addNotice } from "../../assignment/queue/notices.ts";
 import { cancel } from "../../assignment/queue/procedures.ts";
+import type { FanOut } from "./fan-out.ts";
+import { FanOuts } from "./fan-outs.ts";
+import { fanOutPart, fanOutsPart, type Item } from "./item-layout.ts";
 import {
   actionOf,
+  type Earlier,
+  earlierOf,
   entryOf,
+  failuresOf,
+  type ItemRef,
+  itemRefSchema,
   isWait,
+  jsonBytes,
+  OVERDUE,
   type PlannedStep,
   type Run,
   runId,
   runRecord,
   runPart,
+  runText,
+  shortened,
   stageAt,
   tenantPart,
   type Step,
   type StepAction,
 } from "./layout.ts";
-import { Locks, type RunRef } from "./locks.ts";
-import { type Effects, Machine } from "./machine.ts";
-
-export interface SagaDeadlines extends Deadlines {
-  readonly wake: Procedure<RunRef, void>;
-  readonly purge: Procedure<QueueArgs, void>;
-}
+import { Locks } from "./locks.ts";
+import { type Effects, isPastPivot, Machine } from "./machine.ts";
+import type { Sagas, Target } from "./sagas.ts";
+import { Versions } from "./versions.ts";
 
 /** Runs that have begun go before new ones, whose first job has no priority. */
 export const BEGUN_PRIORITY = 1;
+/** Later rounds and items take turns with new runs, which a long step would otherwise keep out. */
+const PREFERRED_MAX = 32;
 /** A step fails when it has lost this many claims. Its attempts are up to the worker's policy. */
 const LOST_CLAIMS_MAX = 5;
 
-/** What a worker needs for one action. */
+/** What a worker needs for one action. That of an item has neither `input` nor `earlier`. */
 export interface Assignment extends Pick<Run, "input" | "nonce" | "traceparent"> {
   readonly id: string;
   readonly action: StepAction;
   readonly step: Pick<Step, "name" | "kind" | "hasCompensation" | "result">;
-  /** The steps of earlier stages that have a result, and a last signal that is being checked. */
-  readonly earlier: readonly Pick<Step, "name" | "kind" | "result">[];
+  /** The steps of earlier stages that have a result, and a step whose own result is being checked. */
+  readonly earlier: readonly Earlier[];
+  /** The number of the round that runs. For a compensation, of the last that may have begun. */
+  readonly round?: number | undefined;
+  readonly item?: Pick<Item, "index" | "value" | "child"> & { hasChildren?: boolean | undefined };
+  /** Why the worker must not begin the action. */
+  readonly cancelled?: string | undefined;
 }
 
-export class Runs implements JobOwner {
-  readonly jobs: Jobs;
-  readonly #deadlines: SagaDeadlines;
-  /** True while a run is being changed. The jobs that it cancels then need no report. */
-  #isChanging = false;
-  /** The attempts of the jobs that have ended, by job name. */
-  readonly #attempts = new Map<string, Tries>();
-  /** A turn ends one step of a run and claims the next. This saves decoding the run twice. */
-  readonly #stored = new Map<string, Run>();
+type Tenant = Pick<Run, "tenant" | "weight">;
 
-  constructor(tx: Tx, prefix: string, deadlines: SagaDeadlines) {
-    this.jobs = new Jobs(tx, prefix, deadlines, this);
-    this.#deadlines = deadlines;
+export class Runs implements JobOwner {
+  readonly sagas: Sagas;
+  readonly jobs: Jobs;
+  readonly fanOuts: FanOuts = new FanOuts(this);
+  /** Set while `cancelJob` runs, whose caller records the end itself. */
+  #cancelling: { tries?: Tries } | undefined;
+  /** A turn ends one step of a run and claims the next. This saves decoding the run twice. */
+  readonly #known = new Map<string, Run | undefined>();
+  #hasOneVersion: boolean | undefined;
+
+  constructor(sagas: Sagas, prefix: string) {
+    [this.sagas, this.jobs] = [sagas, new Jobs(sagas.tx, prefix, sagas.deadlines, this)];
+  }
+
+  has(id: string): boolean {
+    return this.jobs.get(runPart(id)) !== undefined;
   }
 
   /** Throws LAYOUT if the run is unreadable. */
@@ -78,46 +92,85 @@ export class Runs implements JobOwner {
 
   /** Returns undefined if the run is unreadable. */
   read(id: string): Run | undefined {
-    if (this.#stored.has(id)) return this.#stored.get(id);
+    if (this.#known.has(id)) return this.#known.get(id);
     const kv = this.jobs.get(runPart(id));
-    return kv && runRecord.read(kv);
+    return this.#known.set(id, kv && runRecord.read(kv)).get(id);
   }
 
   create(
     id: string,
-    given: Pick<Run, "input" | "nonce" | "keepMs" | "bytes" | "traceparent" | "tenant" | "weight">,
+    given: Tenant & Pick<Run, "input" | "nonce" | "traceparent" | "parent">,
+    { policy, mayRefuse }: Pick<JobRequest, "policy" | "mayRefuse">,
   ): void {
-    const [firstJob, startedAt] = [this.#addJob(id, given, undefined), this.jobs.tx.now];
-    this.#store(id, { state: "running", ...given, startedAt, firstJob, steps: [] }, undefined);
+    const [{ jobs }, { tx, prefix }] = [this, this.jobs];
+    jobs.withPolicy({ policy, tenant: given.tenant, mayRefuse });
+    const { keepRunMs: keepMs, runTimeoutMs } = jobs.policyFor(policy);
+    const dueAt = runTimeoutMs === undefined ? undefined : Math.ceil(tx.now + runTimeoutMs);
+    if (dueAt !== undefined)
+      tx.setDeadline(dueAt, prefix + OVERDUE + id, this.sagas.deadlines.wake, { prefix, id });
+    const [firstJob, bytes] = [this.addJob(id, given, "first"), jsonBytes(given.input)];
+    const times = { startedAt: tx.now, keepMs, dueAt };
+    this.#store(
+      id,
+      { state: "running", ...given, ...times, bytes, firstJob, steps: [] },
+      undefined,
+    );
   }
 
   /** Records an event with `change`, advances the run and stores it. */
   change<R>(id: string, run: Run, change: (machine: Machine) => R): R {
     const [entry, machine] = [entryOf(id, run), new Machine(run, this.#effectsOf(id, run))];
-    this.#isChanging = true;
+    const [news, { isOverdue }] = [run.parent && newsOf(run), run];
     const result = change(machine);
     machine.advance();
-    this.#isChanging = false;
+    if (run.isOverdue && !isOverdue) this.jobs.put(OVERDUE + id, "");
+    if (run.endedAt !== undefined) this.#endTimeLimit(id, run);
     this.#store(id, run, entry);
+    if (run.parent !== undefined && newsOf(run) !== news) this.sagas.wake(run.parent);
     return result;
   }
 
+  /** Continues a run, a fan-out or an item that was woken. */
+  resume({ prefix, id, nonce, step, index }: Target): void {
+    if (nonce !== undefined && step !== undefined)
+      return this.fanOuts.resume({ prefix, id, nonce, step }, index);
+    const run = this.read(id);
+    if (run !== undefined) this.change(id, run, (machine) => this.#takeCommand(id, machine));
+  }
+
   ended(name: string, job: Job, tries: Tries, end: End): void {
-    this.#attempts.set(name, tries);
-    this.#changeStep(name, job, (machine, step) => {
-      const payload = assignmentOf(String(job.payload), machine.run, step);
-      machine.jobEnded(step, tries, end);
-      if (step.state === "failed" || step.state === "compensation-failed")
-        addNotice(this.jobs, name, { ...job, payload }, { ...tries, error: step.error });
-    });
+    const item = itemRefSchema.read(job.payload);
+    if (this.#cancelling !== undefined) this.#cancelling.tries = tries;
+    else if (item !== undefined) this.fanOuts.ended(item, name, job, tries, end);
+    else
+      this.#changeStep(name, job, (machine, step) => {
+        const payload = assignmentOf(String(job.payload), machine.run, step);
+        machine.jobEnded(step, tries, end);
+        if (step.state === "failed" || step.state === "compensation-failed")
+          addNotice(this.jobs, name, { ...job, payload }, { ...tries, error: step.error });
+      });
   }
 
   returned(name: string, job: Job): void {
-    this.#changeStep(name, job, (machine, step) => machine.countClaim(step, -1));
+    const item = itemRefSchema.read(job.payload);
+    if (item !== undefined) this.fanOuts.returned(item, name);
+    else this.#changeStep(name, job, (machine, step) => machine.countClaim(step, -1));
+  }
+
+  beforeClaims(): void {
+    this.sagas.drain();
   }
 
   /** Records a claim. A run that has not begun takes the steps of the worker, `plan`. */
   claim(name: string, payload: unknown, plan: readonly PlannedStep[]): Assignment | undefined {
+    const plannedAs = (step: string): PlannedStep | undefined => {
+      const planned = plan.find((each) => each.name === step);
+      // Only older workers may have the step, and they take no job without this priority.
+      if (planned === undefined) this.jobs.setPriority(name, BEGUN_PRIORITY);
+      return planned;
+    };
+    const item = itemRefSchema.read(payload);
+    if (item !== undefined) return this.fanOuts.claim(item, name, plannedAs(item.step));
     const { id, run } = this.#runOf(payload);
     if (run === undefined) return undefined;
     return this.change(id, run, (machine) => {
@@ -128,10 +181,12 @@ export class Runs implements JobOwner {
       }
       const step = run.steps.find(({ job }) => job === name);
       if (step === undefined) return undefined;
+      machine.checkTimeLimit();
+      this.#followAncestors(machine);
       if (step.claims === 0) step.isFinal = undefined;
       machine.countClaim(step, 1);
       // This worker's code may have an effect that the code of the run's first worker had not.
-      const planned = plan.find((each) => each.name === step.name);
+      const planned = plannedAs(step.name);
       step.hasCompensation ??= planned?.hasCompensation;
       if (!isWait(step) && planned?.kind === "pivot" && actionOf(step) === "run")
         step.isFinal = true;
@@ -141,20 +196,98 @@ export class Runs implements JobOwner {
 
   /** Returns the assignment of a job that is claimed already. */
   assignment(name: string, payload: unknown): Assignment | undefined {
+    const item = itemRefSchema.read(payload);
+    if (item !== undefined) return this.fanOuts.assignment(item);
     const { id, run } = this.#runOf(payload);
     const step = run?.steps.find(({ job }) => job === name);
     return run && step && assignmentOf(id, run, step);
   }
 
-  /** Deletes a run's record, and its entry in the index of its tenant. */
+  /** Deletes a run's record, its items, and its entry in the index of its tenant. */
   forget(id: string, run: Run | undefined): void {
     this.jobs.delete(runPart(id));
-    if (run?.tenant) this.jobs.delete(tenantPart(run.tenant) + id);
+    this.#known.set(id, undefined);
+    if (run === undefined) return this.jobs.delete(OVERDUE + id);
+    if (run.tenant) this.jobs.delete(tenantPart(run.tenant) + id);
+    this.#endTimeLimit(id, run);
+    const last = run.steps.findLast(({ items, state }) => items && state.endsWith("failed"));
+    // A child that goes on must not start the next item.
+    if (last !== undefined) this.jobs.delete(fanOutPart({ nonce: run.nonce, step: last.name }));
+    if (run.steps.some(({ items }) => items)) this.purgeItems(run.nonce);
+  }
+
+  purgeItems(nonce: string): void {
+    const { tx, prefix } = this.jobs;
+    tx.setDeadline(tx.now, prefix + fanOutsPart(nonce), this.sagas.deadlines.purge, {
+      prefix,
+      nonce,
+    });
   }
 
   locksOf(id: string): Locks {
     const { tx, prefix } = this.jobs;
-    return new Locks(tx, { prefix, id }, this.#deadlines.wake);
+    return new Locks(tx, { prefix, id }, (next) => this.sagas.wake(next));
+  }
+
+  fanOutOf(id: string, { nonce }: Run, { name }: Step): FanOut | undefined {
+    return this.fanOuts.get({ prefix: this.jobs.prefix, id, nonce, step: name });
+  }
+
+  /** Adds the first job of a run, or one of the round or item with this number. */
+  addJob(payload: string | ItemRef, { tenant, weight }: Tenant, number: number | "first"): string {
+    const takesTurns =
+      number === "first" ||
+      (number >= PREFERRED_MAX &&
+        (this.#hasOneVersion ??= new Versions(this.jobs).live.length < 2));
+    const priority = takesTurns ? undefined : BEGUN_PRIORITY;
+    const job = { payload, priority, tenant, weight, retry: [LOST_CLAIMS_MAX], keep: [] };
+    return this.jobs.create(job, { delayMs: 0 });
+  }
+
+  /** See `Effects`. */
+  cancelJob(name: string, reason: string): Tries | undefined {
+    const [{ jobs }, ended] = [this, (this.#cancelling = { tries: { count: 0 } })];
+    if (!jobs.isCancelled(name)) cancel(jobs, name, reason);
+    this.#cancelling = undefined;
+    return jobs.isCancelled(name) ? undefined : ended.tries;
+  }
+
+  /** Stores a failure that has no job, for a worker's listener. */
+  reportFailure(payload: Assignment, error: string | undefined): void {
+    const [{ id, step, item }, addedAt] = [payload, this.jobs.tx.now];
+    const name = `${step.name}${item ? `.${item.index}` : ""}/${id}`;
+    addNotice(this.jobs, name, { payload, addedAt, retry: [1], keep: [] }, { count: 1, error });
+  }
+
+  #followAncestors(machine: Machine): void {
+    const { parent, cause } = machine.run;
+    if (parent === undefined || cause !== undefined || isPastPivot(machine.run)) return;
+    const above = this.sagas.causeAbove(parent);
+    if (above !== undefined) machine.turnBack(parentText(parent, above));
+  }
+
+  /** Lets a child do what the item of its parent asks for. */
+  #takeCommand(id: string, machine: Machine): void {
+    const [{ run }, { parent }] = [machine, machine.run];
+    const fanOut = parent && this.sagas.ifAllowed("read", parent)?.fanOuts.get(parent);
+    const item = parent && fanOut?.items.get(parent.index);
+    if (!parent || !fanOut || item?.child?.id !== id || item.commands === parent.commands) return;
+    parent.commands = item.commands;
+    const { cause, isForced } = fanOut.record;
+    run.isForced ||= isForced;
+    // An ancestor may have taken locks since the child began.
+    parent.heldLocks = fanOut.record.heldLocks;
+    if (cause !== undefined && run.cause === undefined && (isForced || !isPastPivot(run)))
+      machine.turnBack(parentText(parent, cause));
+    else if (item.command === "skip") machine.resolve("skip");
+    else if (item.command === "retry" || isForced) machine.resolve("retry");
+  }
+
+  #endTimeLimit(id: string, run: Run): void {
+    const { tx, prefix } = this.jobs;
+    if (run.dueAt !== undefined) tx.cancelDeadline(run.dueAt, prefix + OVERDUE + id);
+    if (run.isOverdue) this.jobs.delete(OVERDUE + id);
+    run.dueAt = run.isOverdue = undefined;
   }
 
   #runOf(payload: unknown): { readonly id: string; readonly run: Run | undefined } {
@@ -167,7 +300,6 @@ export class Runs implements JobOwner {
     { payload }: Job,
     change: (machine: Machine, step: Step) => void,
   ): void {
-    if (this.#isChanging) return;
     const { id, run } = this.#runOf(payload);
     const step = run?.steps.find(({ job }) => job === name);
     if (run !== undefined && step !== undefined) this.change(id, run, (m) => change(m, step));
@@ -176,7 +308,7 @@ export class Runs implements JobOwner {
   #store(id: string, run: Run, oldEntry: string | undefined): void {
     const [{ jobs }, entry] = [this, entryOf(id, run)];
     jobs.put(runPart(id), runRecord.encode(run));
-    this.#stored.set(id, run);
+    this.#known.set(id, run);
     if (entry === oldEntry) return;
     if (oldEntry !== undefined) jobs.delete(oldEntry);
     jobs.put(entry, "");
@@ -184,50 +316,50 @@ export class Runs implements JobOwner {
     if (run.endedAt === undefined) return;
     const { tx, prefix } = jobs;
     const purgeAt = retentionDeadlineAt(tx.now, run.endedAt + run.keepMs);
-    tx.setDeadline(purgeAt, `${prefix}S`, this.#deadlines.purge, { prefix });
+    tx.setDeadline(purgeAt, `${prefix}S`, this.sagas.deadlines.purge, { prefix });
   }
 
-  #addJob(
-    id: string,
-    { tenant, weight }: Pick<Run, "tenant" | "weight">,
-    priority: number | undefined,
-  ): string {
-    const job = { payload: id, priority, tenant, weight, retry: [LOST_CLAIMS_MAX], keep: [] };
-    return this.jobs.create(job, { delayMs: 0 });
-  }
-
-  #effectsOf(id: string, own: Run): Effects {
-    const [{ jobs }, { tx, prefix }] = [this, this.jobs];
+  #effectsOf(id: string, run: Run): Effects {
+    const { tx, prefix } = this.jobs;
     return {
       now: tx.now,
-      addJob: () => this.#addJob(id, own, BEGUN_PRIORITY),
-      cancelJob: (name, reason) => {
-        if (!jobs.isCancelled(name)) cancel(jobs, name, reason);
-        return jobs.isCancelled(name) ? undefined : (this.#attempts.get(name) ?? { count: 0 });
-      },
-      reportTimeout: (run, step) => {
-        const job = { payload: assignmentOf(id, run, step), addedAt: tx.now, retry: [1], keep: [] };
-        addNotice(jobs, `${step.name}/${id}`, job, { count: 1, error: step.error });
-      },
+      addJob: (round) => this.addJob(id, run, round),
+      cancelJob: (name, reason) => this.cancelJob(name, reason),
+      reportTimeout: (step, error) => this.reportFailure(assignmentOf(id, run, step), error),
       setDeadline: (atMs) =>
-        tx.setDeadline(atMs, prefix + runPart(id), this.#deadlines.wake, { prefix, id }),
+        tx.setDeadline(atMs, prefix + runPart(id), this.sagas.deadlines.wake, { prefix, id }),
       cancelDeadline: (atMs) => tx.cancelDeadline(atMs, prefix + runPart(id)),
       acquire: (locks) => this.locksOf(id).acquire(locks),
       release: () => this.locksOf(id).release(),
+      startFanOut: (step, list) =>
+        this.fanOuts.create({ prefix, id, nonce: run.nonce, step: step.name }, run, step, list),
+      fanOut: (step) => this.fanOutOf(id, run, step),
     };
   }
 }
 
+function parentText(parent: ItemRef, cause: string): string {
+  return shortened(`its parent, ${runText(parent)}, has turned back: ${cause}`);
+}
+
+/** Returns a text that changes whenever the parent of a run has something to learn. */
+function newsOf(run: Run): string {
+  const { state, parent } = run;
+  const news =
+    state === "needs-attention" ? failuresOf(run) : state === "waiting" ? "running" : state;
+  return `${parent?.commands} ${news}`;
+}
+
 function assignmentOf(id: string, run: Run, found: Step): Assignment {
   const { input, nonce, traceparent, steps } = run;
-  const { name, kind, hasCompensation } = found;
+  const { name, kind, hasCompensation, rounds = 0, claims = 0 } = found;
   const action = actionOf(found);
   const result = action === "skip" ? found.skip?.result : found.result;
   const [from, to] = stageAt(steps, steps.indexOf(found));
-  const earlier = steps
-    .slice(0, kind === "signal" && action === "run" ? to : from)
-    .filter((each) => each.result !== undefined)
-    .map((each) => ({ name: each.name, kind: each.kind, result: each.result }));
+  const isCheck = action === "run" && (kind === "signal" || found.items !== undefined);
+  const earlier = earlierOf(steps.slice(0, isCheck ? to : from));
   const step = { name, kind, hasCompensation, result };
-  return { id, input, nonce, traceparent, action, step, earlier };
+  const last = Math.max(1, action === "compensate" && claims === 0 ? rounds : rounds + 1);
+  const round = kind === "repeat" ? last : undefined;
+  return { id, input, nonce, traceparent, action, step, earlier, round };
 }

@@ -19,6 +19,7 @@ import { afterInstant } from "../../assignment/queue/layout.ts";
 import { splitTenant, type TenantOptions } from "../../assignment/queue/tenant-views.ts";
 import type { Selection } from "../../kit/pages.ts";
 import { partOf, tenantFor } from "../../assignment/queue/producer.ts";
+import { exceedsLimit } from "../../kit/batch.ts";
 import { type BulkOptions, changeAll } from "../../kit/bulk.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { currentTraceparent, traceSend } from "../../kit/diagnostics.ts";
@@ -26,7 +27,13 @@ import { errorText } from "../../kit/error-text.ts";
 import { warn } from "../../kit/warn.ts";
 import { canonicalJson } from "../../kit/fingerprint.ts";
 import { waitForKey, type WaitOptions, watchKey } from "../../kit/follow.ts";
-import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
+import {
+  isReadable,
+  type Listed,
+  listItems,
+  type ListOptions,
+  requireListOptions,
+} from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { type Accepted, notFound, withoutUndefined } from "../../kit/results.ts";
@@ -61,17 +68,26 @@ import {
   STATE_PARTS,
   stepName,
   tenantPart,
+  isFanOut,
   isWait,
 } from "./layout.ts";
-import { requireSameInput, type RunReply, type RunRequest, sagaRequests } from "./procedures.ts";
+import { ITEM_STATES, itemRecord, type ItemState } from "./item-layout.ts";
+import type { FoundRun } from "./look.ts";
+import { sagaRequests } from "./procedures.ts";
+import { requireSameInput, type RunReply, type RunRequest } from "./requests.ts";
 import {
   infoOf,
-  resultOf,
+  isProvisional,
+  type ItemInfo,
+  itemInfoOf,
+  refusalOf,
   type RunInfo,
   type StepResults,
   type SagaRunResult,
 } from "./run-info.ts";
-import type { RequiredResults, StepContext, StepList, Steps } from "./steps.ts";
+import type { RequiredResults, StepContext, Steps } from "./step-types.ts";
+import type { StepList } from "./steps.ts";
+import { itemRange, readResults } from "./stored-results.ts";
 import { startSagaWorker } from "./worker.ts";
 import { fromName, policyOf } from "../../assignment/queue/policy.ts";
 import { PolicyCalls, type PolicyMethods } from "../../assignment/queue/policy-calls.ts";
@@ -109,6 +125,19 @@ type DeclaredInput<S extends NamedSchemas, N> = N extends keyof S ? InputOf<S[N]
 export interface SkipStepOptions<Result = unknown> extends CallOptions {
   /** What later steps see as the step's result or signal. Default: `undefined`. */
   readonly result?: Result | undefined;
+  /**
+   * The index of one failed item of an `each` step. `result` is then that item's. Default: each item of
+   * the step that has failed or will fail.
+   */
+  readonly item?: number | undefined;
+}
+
+export interface RunListOptions extends ListOptions<RunState>, TenantOptions {
+  /**
+   * Lists only the runs that may still need the code of this step: those that have it, and are open
+   * or have an open ancestor. Default: all runs.
+   */
+  readonly step?: string | undefined;
 }
 
 export type ReasonOptions = CallOptions & {
@@ -140,7 +169,7 @@ export interface SagaHandle<
   ): Work;
   /**
    * Waits until a run has finished or needs attention. Throws INVALID if a schema refuses a stored
-   * result. Cost: one round trip and one watch.
+   * result. Cost: one round trip and one watch, and one more round trip per 1,000 items with results.
    */
   result(id: string, options?: WaitOptions): Promise<SagaRunResult<StepResults<S, Results>>>;
   /**
@@ -170,26 +199,38 @@ export interface SagaHandle<
    * Continues without the failed step or compensation named `step`. `duplicate` is true if it was
    * skipped before. Throws INVALID (definite) if another step needs attention, or for a result that
    * the step's schema refuses. A worker checks that schema again, for callers without the definition.
-   * If it refuses the result, the step has failed again.
+   * If it refuses the result, the step has failed again. If a child needs attention, this skips what
+   * has failed in the child.
    */
   skip<N extends string>(
     id: string,
     step: N,
-    options?: SkipStepOptions<DeclaredInput<S, N> & DeclaredInput<Results, N>>,
+    options?:
+      | SkipStepOptions<DeclaredInput<S, N> & DeclaredInput<Results, N>>
+      | (SkipStepOptions & { readonly item: number }),
   ): Promise<RunResolved>;
-  /** Compensates a run that needs attention, even after its pivot. The pivot itself stays. */
+  /** Compensates a run that needs attention, even after its pivot. The pivots of it and its children stay. */
   compensate(id: string, options?: ReasonOptions): Promise<RunResolved>;
-  /** Deletes a run that has finished, needs attention or is unreadable. It compensates nothing. */
+  /** Deletes a run that has finished, needs attention or is unreadable. It compensates nothing. A child stays while an ancestor is open. */
   delete(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
   /** Deletes the runs that are done or compensated, and returns their count. It is not atomic. */
   deleteAll(options?: BulkOptions): Promise<number>;
   /** Throws LAYOUT (definite) if this version cannot read the run. */
   get(id: string, options?: CallOptions): Promise<RunInfo<Out> | undefined>;
   /** Lists runs. One that changes state meanwhile may be missed. Cost: two round trips per 32. */
-  list(options?: ListOptions<RunState> & TenantOptions): AsyncGenerator<Listed<RunInfo<Out>>, void>;
+  list(options?: RunListOptions): AsyncGenerator<Listed<RunInfo<Out>>, void>;
+  /**
+   * Lists the items of an `each` or `child` step that have begun, in order. Throws INVALID if the run has no
+   * such step. Cost: one round trip, and one for up to 1,000 items.
+   */
+  listItems(
+    id: string,
+    step: string,
+    options?: ListOptions<ItemState>,
+  ): AsyncGenerator<Listed<ItemInfo>, void>;
   /**
    * Yields a run now, and whenever a step begins or ends, until the run has finished. Only `get`
-   * shows the attempts of a step that is still in progress. Cost: one round trip and one watch.
+   * shows the attempts, items and child of a step that is still in progress. Cost: one round trip and one watch.
    */
   follow(id: string, options?: CallOptions): AsyncGenerator<RunInfo<Out>, void>;
   /** Counts the runs in each state, and the workers. Cost: two round trips, or three with tenants. */
@@ -265,9 +306,12 @@ class Saga extends PolicyCalls implements SagaHandle {
 
   work(given: object, options: WorkOptions<StepContext> = {}): Work {
     const steps = given as StepList | undefined;
-    if (steps?.definition?.name !== this.name || steps.list.length === 0)
+    if (
+      steps?.definition?.name !== this.name ||
+      steps.list.every(({ planned }) => planned.isRetired)
+    )
       throw this.#on.invalid(
-        "work needs a list of steps of this saga, with at least one step",
+        "work needs a list of steps of this saga, with at least one step that is not retired",
         "Give steps(definition).step(name, { run }), with the definition of this saga.",
       );
     for (const name of Object.keys(steps.definition.results ?? {}))
@@ -290,20 +334,26 @@ class Saga extends PolicyCalls implements SagaHandle {
     options: WaitOptions = {},
     started?: Pick<Run, "input">,
   ): Promise<SagaRunResult> {
-    const wait = async (): Promise<SagaRunResult> =>
-      (await waitForKey(this.#on, this.#keyOf(id), options, (kv) => {
-        if (kv === undefined) return notFound(`run ${id}`);
-        const run = runRecord.decode(kv);
-        if (started !== undefined) requireSameInput(this.#on.object, id, run, started);
-        return resultOf(run);
-      })) ?? { ok: false, reason: "timeout", why: `run ${id} has not ended` };
-    const ended = await wait();
-    if (!ended.ok) return ended;
+    const ended = await waitForKey(this.#on, this.#keyOf(id), options, (kv) => {
+      if (kv === undefined) return notFound(`run ${id}`);
+      const run = runRecord.decode(kv);
+      if (started !== undefined) requireSameInput(this.#on.object, id, run, started);
+      return run.state === "done" ? { run } : refusalOf(run);
+    });
+    if (ended === undefined)
+      return { ok: false, reason: "timeout", why: `run ${id} has not ended` };
+    if (!("run" in ended)) return ended;
+    const call = { signal: options.signal, timeoutMs: options.timeoutMs };
+    const results = await readResults(this.#on.unordered, ended.run, call);
+    const found = ended.run.parent === undefined ? ended : await this.#look(id, call);
+    if (results === undefined || found === undefined) return notFound(`run ${id}`);
+    // Its parent has turned back meanwhile.
+    if (found.run.state !== "done") return await this.#result(id, options, started);
     const { signals = {}, results: declared = {} } = this.#definition;
-    const results = { ...ended.results };
     for (const [name, schema] of Object.entries({ ...signals, ...declared })) {
       const what = { item: `run ${id}`, name: `results.${name}` };
-      if (Object.hasOwn(results, name))
+      const isDone = found.run.steps.some((step) => step.name === name && step.state === "done");
+      if (isDone || Object.hasOwn(results, name))
         results[name] = await readResult(this.#on, what, schema, results[name]);
       else if (Object.hasOwn(declared, name)) {
         // The step never ran, so there is nothing to refuse. The schema may have a default.
@@ -311,7 +361,11 @@ class Saga extends PolicyCalls implements SagaHandle {
         if ("value" in parsed) results[name] = parsed.value;
       }
     }
-    return { ok: true, results: withoutUndefined(results) };
+    return {
+      ok: true,
+      results: withoutUndefined(results),
+      ...(isProvisional(found) && { isProvisional: true }),
+    };
   }
 
   async signal(id: string, name: string, given: unknown, call?: CallOptions): Promise<Signalled> {
@@ -384,13 +438,18 @@ class Saga extends PolicyCalls implements SagaHandle {
   async skip(id: string, step: string, options: SkipStepOptions = {}): Promise<RunResolved> {
     if (stepName.read(step) === undefined)
       throw this.#on.invalidValue("step", step, "Give the name of the step that has failed.");
-    requireCallOptions(this.#on.object, options, { result: true });
-    const { result: given, ...call } = options;
+    requireCallOptions(this.#on.object, options, { result: true, item: true });
+    const { result: given, item, ...call } = options;
+    if (item !== undefined && !(Number.isSafeInteger(item) && item >= 0))
+      throw this.#on.invalidValue("item", item, "Give the index of an item, from 0.");
     const { signals, results } = this.#definition;
     // A skipped compensation has no result, so only a worker can tell that one is missing.
-    const schema = given === undefined ? undefined : schemaOf({ ...signals, ...results }, step);
+    const schema =
+      given === undefined || item !== undefined
+        ? undefined
+        : schemaOf({ ...signals, ...results }, step);
     const { stored: result } = await this.#storable(`result of ${step}`, given, schema);
-    return toResult(id, await this.#send(id, { do: "skip", step, result }, call));
+    return toResult(id, await this.#send(id, { do: "skip", step, item, result }, call));
   }
 
   async delete(id: string, options?: CallOptions): ReturnType<SagaHandle["delete"]> {
@@ -398,23 +457,26 @@ class Saga extends PolicyCalls implements SagaHandle {
   }
 
   async get(id: string, options?: CallOptions): Promise<RunInfo | undefined> {
-    const reply = await this.#send(id, { do: "look" }, options);
-    return reply.is === "found" ? await this.#typed(infoOf(id, reply)) : undefined;
+    const found = await this.#look(id, options);
+    return found && (await this.#typed(infoOf(id, found)));
   }
 
-  async *list(
-    given: ListOptions<RunState> & TenantOptions = {},
-  ): AsyncGenerator<Listed<RunInfo>, void> {
+  async *list(given: RunListOptions = {}): AsyncGenerator<Listed<RunInfo>, void> {
     const on = this.#on;
-    const [tenant, options] = splitTenant(on, given);
+    const [tenant, { step, ...options }] = splitTenant(on, given);
+    if (step !== undefined && stepName.read(step) === undefined)
+      throw on.invalidValue("step", step, `Give ${stepName.accepts}.`);
     requireListOptions(on, options, RUN_STATES);
     const { part, where } = select(options.state, tenant);
     const read = async (key: string, call: CallOptions): Promise<RunInfo | undefined> => {
       const rest = key.slice(on.withNamespace(on.key(part)).length);
-      const run = await this.get(idIn(part, rest), call).catch((error: unknown) =>
+      const id = idIn(part, rest);
+      const found = await this.#look(id, call).catch((error: unknown) =>
         this.#passOver(key, error),
       );
-      return tenant === undefined || run?.tenant === given.tenant ? run : undefined;
+      if (found === undefined || (step !== undefined && !mayNeed(found, step))) return undefined;
+      const run = await this.#typed(infoOf(id, found));
+      return tenant === undefined || run.tenant === given.tenant ? run : undefined;
     };
     yield* listItems(on, options, {
       states: RUN_STATES,
@@ -425,12 +487,37 @@ class Saga extends PolicyCalls implements SagaHandle {
     });
   }
 
+  async *listItems(
+    id: string,
+    name: string,
+    options: ListOptions<ItemState> = {},
+  ): AsyncGenerator<Listed<ItemInfo>, void> {
+    const on = this.#on;
+    requireListOptions(on, options, ITEM_STATES);
+    const { run } =
+      (await this.#look(id, { signal: options.signal, timeoutMs: options.timeoutMs })) ?? {};
+    const step = run?.steps.find((each) => each.name === name && isFanOut(each));
+    if (run?.steps.length && step === undefined)
+      throw on.invalidValue("step", name, "Give the name of an each or child step of the run.");
+    if (run === undefined || step?.items === undefined) return;
+    yield* listItems(on.unordered, options, {
+      states: ITEM_STATES,
+      ...itemRange(run.nonce, name, step.items),
+      read: (kvs) =>
+        kvs.map((kv) =>
+          isReadable(on, itemRecord, kv) ? itemInfoOf(itemRecord.decode(kv)) : undefined,
+        ),
+    });
+  }
+
   async *follow(id: string, options: CallOptions = {}): AsyncGenerator<RunInfo, void> {
     requireCallOptions(this.#on.object, options, {});
     let last: string | undefined;
     for await (const kv of watchKey(this.#on, this.#keyOf(id), options, (change) => change.kv)) {
       if (kv === undefined) return;
-      const info = infoOf(id, { run: runRecord.decode(kv) });
+      const run = runRecord.decode(kv);
+      const found = run.parent && run.state === "done" ? await this.#look(id, options) : undefined;
+      const info = infoOf(id, found ?? { run });
       const current = JSON.stringify(info);
       if (current !== last) yield await this.#typed(info);
       last = current;
@@ -445,6 +532,11 @@ class Saga extends PolicyCalls implements SagaHandle {
 
   watch(options: CallOptions = {}): AsyncGenerator<SagaExplanation, void> {
     return watchExplanation(this.#on, options, () => this.explain(options));
+  }
+
+  async #look(id: string, options: CallOptions | undefined): Promise<FoundRun | undefined> {
+    const reply = await this.#send(id, { do: "look" }, options);
+    return reply.is === "found" ? reply : undefined;
   }
 
   #typed(run: RunInfo): Promise<RunInfo> {
@@ -492,8 +584,17 @@ class Saga extends PolicyCalls implements SagaHandle {
 
   #send(id: string, request: RunRequest, options: CallOptions | undefined): Promise<RunReply> {
     const step = { ...request, prefix: this.#on.prefix, id: this.#idOf(id) };
-    return this.#on.step(sagaRequests, step, options, step.do === "look" ? undefined : [step]);
+    const items = step.do === "look" ? undefined : [step];
+    return this.#on.step(sagaRequests, step, options, items).catch((error: unknown) => {
+      if (!exceedsLimit(error)) throw error;
+      return this.#on.step(sagaRequests, { ...step, defers: true }, options, items);
+    });
   }
+}
+
+function mayNeed({ run, ancestry }: FoundRun, step: string): boolean {
+  const isOpen = run.endedAt === undefined || (run.state === "done" && ancestry?.isOpen === true);
+  return isOpen && run.steps.some(({ name }) => name === step);
 }
 
 /** Returns the entries of the runs with this state and tenant. */

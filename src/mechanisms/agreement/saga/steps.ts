@@ -1,7 +1,7 @@
 /** Lists the steps of a saga. The list is an immutable value, which `work` passes to a worker. */
 import { fail } from "../../../base/errors.ts";
-import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
-import type { JsonOf } from "../../../contract/json-data.ts";
+import { formatValue, invalidValue, requireKnownOptions } from "../../../contract/call-options.ts";
+import { toJsonData } from "../../../contract/json-data.ts";
 import {
   isDuration,
   parseRetry,
@@ -11,181 +11,35 @@ import {
 import { RETRY } from "../../assignment/queue/policy.ts";
 import { partOf } from "../../assignment/queue/producer.ts";
 import { type Name, nameText } from "../../kit/name.ts";
-import type { InputOf, OutputOf } from "../../kit/standard-schema.ts";
-import type { FencingToken } from "../../kit/token.ts";
+import { JobError } from "../../kit/outcome.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
 import { type NamedSchemas, type SagaDefinition, stepSchemaOf } from "./definition.ts";
+import { ITEM_BYTES_MAX, LIST_BYTES_MAX } from "./item-layout.ts";
 import {
+  CONCURRENCY_MAX,
+  ITEMS_MAX,
+  jsonBytes,
   LOCKS_MAX,
   PARALLEL_MAX,
   type PlannedStep,
   type Preparation,
-  type StepAction,
   stepName,
   STEPS_MAX,
 } from "./layout.ts";
+import type {
+  ChildRunOptions,
+  Conditional,
+  EachOptions,
+  RepeatOptions,
+  SagaLockOptions,
+  SignalOptions,
+  SleepOptions,
+  StepContext,
+  StepOptions,
+  Steps,
+} from "./step-types.ts";
 
-/** The argument of a step's functions. `R` has the results of the earlier steps, by name. */
-export interface StepContext<I = unknown, R = Readonly<Record<string, unknown>>> {
-  /** The id of the run. */
-  readonly id: string;
-  readonly step: string;
-  readonly action: StepAction;
-  readonly input: I;
-  readonly results: R;
-  /**
-   * The idempotency key of this step in this run. It is the same for all attempts and for the
-   * compensation. Pass it to the receiver.
-   */
-  readonly key: string;
-  /** The run's tenant, if it has one. */
-  readonly tenant?: string | undefined;
-  /** The attempt number, starting at 1. It also increases after a lost claim. */
-  readonly attempt: number;
-  /** A fencing token. It grows with each attempt, and from a step to its compensation. */
-  readonly token: FencingToken;
-  /**
-   * Aborts if the run turns back (CANCELLED), the attempt times out (TIMEOUT), its claim is lost
-   * (LOST) or the worker shuts down (SHUTDOWN). Cancelling a run never aborts a compensation.
-   */
-  readonly signal: AbortSignal;
-}
-
-type Given<I, R, T> = (context: StepContext<I, R>) => T | PromiseLike<T>;
-
-interface Conditional<I, R> {
-  /** The step is skipped unless this returns true. The decision is stored, in one round trip. */
-  readonly when?: Given<I, R, boolean> | undefined;
-}
-
-export interface PivotOptions<I, R, T> extends Conditional<I, R> {
-  /** Runs at least once. Its result is stored as JSON. If it throws, it is retried. */
-  readonly run: Given<I, R, T>;
-  /** The retry policy of `run`. Default: for each field, that of the saga's definition. */
-  readonly retry?: RetryOptions | undefined;
-  /** The timeout of one attempt, also of the compensation. Default: that of the definition. */
-  readonly timeoutMs?: number | undefined;
-}
-
-export interface StepOptions<I, R, T> extends PivotOptions<I, R, T> {
-  /**
-   * Undoes the step. It runs at least once if `run` may have begun, even if `run` threw or timed
-   * out. `result` is then undefined, and the step may have had no effect, so undo by `key`.
-   */
-  readonly compensate?:
-    | ((
-        context: StepContext<I, R> & { readonly result: NoInfer<JsonOf<T>> | undefined },
-      ) => unknown)
-    | undefined;
-}
-
-export interface SignalOptions<I, R> extends Conditional<I, R> {
-  /**
-   * After this many ms without the signal, the run continues, and the result is undefined. Default:
-   * no limit.
-   */
-  readonly waitMs?: number | undefined;
-  /** After this many ms without the signal, the step fails. Default: no limit. */
-  readonly timeoutMs?: number | undefined;
-}
-
-export interface SagaLockOptions<I, R> extends Conditional<I, R> {
-  /** Returns the names of up to 4 locks, such as `[["accounts", input.from]]`. */
-  readonly names: Given<I, R, readonly Name[]>;
-  /** After this many ms without all locks, the step fails. Default: no limit. */
-  readonly timeoutMs?: number | undefined;
-}
-
-export interface SleepOptions<I, R> extends Conditional<I, R> {
-  /**
-   * When the pause ends. Give one of `at` and `delayMs`, as a value or as a function of the run.
-   */
-  readonly at?: Date | Given<I, R, Date> | undefined;
-  /** How long to pause, in ms. Give one of `at` and `delayMs`. */
-  readonly delayMs?: number | Given<I, R, number> | undefined;
-}
-
-type With<R, N extends string, T> = R & { readonly [K in N]: T };
-type Always = { readonly when?: undefined };
-/**
- * What the definition requires the step `N` to return. The last branch accepts every value. With
- * `unknown` there, the compiler would widen a returned `"a"` to `string` before it knows `N`.
- */
-type Returns<Results, N> = [N] extends [keyof Results]
-  ? { [K in keyof Results]: InputOf<Results[K]> }[N]
-  : {} | null | undefined | void;
-type Declared<I, R, Results> = {
-  readonly [N in keyof Results as string extends N ? never : N]?: {
-    readonly run: Given<I, R, InputOf<Results[N]>>;
-  };
-};
-type Stage<I, R, T, More = unknown> = { readonly [N in keyof T]: StepOptions<I, R, T[N]> & More };
-
-/** The results that a list of steps must have, so that it fits the definition. */
-export type RequiredResults<Results> = string extends keyof Results
-  ? unknown
-  : { readonly [N in keyof Results]: JsonOf<InputOf<Results[N]>> };
-
-/**
- * The steps of a saga, in order. Each method returns a longer list, and throws INVALID for invalid
- * arguments. A saga has up to 64 steps with different names. A run keeps the names that it began
- * with, and calls the functions that its worker has for them.
- */
-export interface Steps<
-  I,
-  R = object,
-  S extends NamedSchemas = NamedSchemas,
-  Results extends NamedSchemas = NamedSchemas,
-> {
-  /** @internal Never set. It lets the compiler find a declared result that no step gives. */
-  readonly "~results"?: R;
-  /** Adds a step. If it fails for good before the pivot, the run is compensated. */
-  step<N extends string, T extends Returns<Results, N>>(
-    name: N,
-    options: StepOptions<I, R, T> & Always,
-  ): Steps<I, With<R, N, JsonOf<T>>, S, Results>;
-  step<N extends string, T extends Returns<Results, N>>(
-    name: N,
-    options: StepOptions<I, R, T>,
-  ): Steps<I, With<R, N, JsonOf<T> | undefined>, S, Results>;
-  /**
-   * Adds the step that cannot be undone. If its first attempt throws a `JobError` with
-   * `retry: false`, the run is compensated. After any other failure it may have happened, so the
-   * run needs attention. The same holds for any failure of a later step.
-   */
-  pivot<N extends string, T extends Returns<Results, N>>(
-    name: N,
-    options: PivotOptions<I, R, T> & Always,
-  ): Steps<I, With<R, N, JsonOf<T>>, S, Results>;
-  pivot<N extends string, T extends Returns<Results, N>>(
-    name: N,
-    options: PivotOptions<I, R, T>,
-  ): Steps<I, With<R, N, JsonOf<T> | undefined>, S, Results>;
-  /** Adds up to 8 steps that run side by side. If one makes the run turn back, the others abort. */
-  parallel<T>(
-    steps: Stage<I, R, T, Always> & Declared<I, R, Results>,
-  ): Steps<I, R & { [N in keyof T]: JsonOf<T[N]> }, S, Results>;
-  parallel<T>(
-    steps: Stage<I, R, T> & Declared<I, R, Results>,
-  ): Steps<I, R & { [N in keyof T]: JsonOf<T[N]> | undefined }, S, Results>;
-  /** Adds a pause, by the backend's clock. It holds no worker. */
-  sleep(name: string, options: SleepOptions<I, R>): Steps<I, R, S, Results>;
-  /** Waits for the signal with this name, without holding a worker. Its value is the result. */
-  signal<N extends keyof S & string>(
-    name: N,
-    options?: SignalOptions<I, R> & Always & { readonly waitMs?: undefined },
-  ): Steps<I, With<R, N, OutputOf<S[N]>>, S, Results>;
-  signal<N extends keyof S & string>(
-    name: N,
-    options: SignalOptions<I, R>,
-  ): Steps<I, With<R, N, OutputOf<S[N]> | undefined>, S, Results>;
-  /**
-   * Takes semantic locks, and holds them until the run is done or compensated. Runs of all sagas
-   * share them, and get them in the order of asking. A saga has one such step, so runs cannot
-   * deadlock.
-   */
-  lock(name: string, options: SagaLockOptions<I, R>): Steps<I, R, S, Results>;
-}
+const ITEMS_AT_ONCE = 16;
 
 /** Returns an empty list of steps for a saga. Does no I/O. */
 export function steps<In, Out, S extends NamedSchemas, Results extends NamedSchemas>(
@@ -197,7 +51,10 @@ export function steps<In, Out, S extends NamedSchemas, Results extends NamedSche
   throw fail("INVALID", { object: "steps", what, remedy: "Give the result of define.saga." });
 }
 
-type Call<T> = Given<unknown, object, T>;
+type Call<T> = (context: StepContext<unknown, object>) => T | PromiseLike<T>;
+type AnyChild = ChildRunOptions<unknown, object, unknown, NamedSchemas>;
+type AnyList = Omit<EachOptions<unknown, object, unknown, unknown>, keyof AnyStep>;
+type AnyLoop = Omit<RepeatOptions<unknown, object, unknown>, keyof AnyStep>;
 type AnyStep = StepOptions<unknown, object, unknown>;
 
 /** A step as a worker runs it. */
@@ -206,7 +63,14 @@ export interface StepCode extends Pick<AnyStep, "compensate" | "timeoutMs"> {
   readonly prepare: Call<Preparation>;
   readonly run?: Call<unknown> | undefined;
   readonly retry?: RetryOptions | undefined;
+  /** Returns the pause before the next round, or undefined after the last. */
+  readonly pauseAfter?:
+    | ((round: Parameters<AnyLoop["until"]>[0]) => Promise<number | undefined>)
+    | undefined;
+  readonly child?: Pick<AnyChild, "saga" | "input"> | undefined;
 }
+
+type Code = Omit<StepCode, "planned" | "prepare">;
 
 export class StepList {
   readonly definition: SagaDefinition;
@@ -239,6 +103,50 @@ export class StepList {
     );
   }
 
+  repeat(name: string, options: AnyStep & AnyLoop): StepList {
+    const code = this.#runnable(name, options, { compensate: 0, until: 0, delayMs: 0 });
+    const [object, { until, delayMs = 0 }] = [this.#objectOf(name), options];
+    if (typeof delayMs !== "function") requireDurations(object, { delayMs });
+    const pauseAfter: Code["pauseAfter"] = async (round) => {
+      if (await until(round)) return undefined;
+      const pauseMs = (typeof delayMs === "function" ? await delayMs(round) : delayMs) ?? null;
+      requireDurations(object, { delayMs: pauseMs });
+      return pauseMs;
+    };
+    return this.#add({ name, kind: "repeat" }, options, () => ({}), { ...code, pauseAfter });
+  }
+
+  each(name: string, options: AnyList & AnyStep & AnyChild): StepList {
+    const names = { items: 0, concurrency: 0, onFailure: 0 };
+    const hasChildren = (options?.saga ?? options?.input) !== undefined || undefined;
+    const code = hasChildren
+      ? this.#starting(name, options, names)
+      : this.#runnable(name, options, { ...names, compensate: 0 });
+    const [object, { items, concurrency = ITEMS_AT_ONCE, onFailure = "fail-step" }] = [
+      this.#objectOf(name),
+      options,
+    ];
+    if (!(Number.isInteger(concurrency) && concurrency >= 1 && concurrency <= CONCURRENCY_MAX))
+      throw invalidValue(object, "concurrency", concurrency, `Give 1 to ${CONCURRENCY_MAX}.`);
+    if (onFailure !== "fail-step" && onFailure !== "collect")
+      throw invalidValue(object, "onFailure", onFailure, 'Give "fail-step" or "collect".');
+    const settings = { concurrency, hasChildren, collects: onFailure === "collect" || undefined };
+    const prepare: Call<Preparation> = async (context) => ({
+      list: { ...settings, values: storableList(await items(context)) },
+    });
+    return this.#add({ name, kind: "each" }, options, prepare, code);
+  }
+
+  child(name: string, options: AnyChild): StepList {
+    const list = { values: [null], concurrency: 1, hasChildren: true };
+    return this.#add(
+      { name, kind: "child" },
+      options,
+      () => ({ list }),
+      this.#starting(name, options, {}),
+    );
+  }
+
   sleep(name: string, options: SleepOptions<unknown, object>): StepList {
     const object = this.#check(name, options, { at: 0, delayMs: 0 });
     const { at, delayMs } = options;
@@ -265,7 +173,7 @@ export class StepList {
   }
 
   lock(name: string, options: SagaLockOptions<unknown, object>): StepList {
-    const object = this.#check(name, options, { names: 0, timeoutMs: 0 }, "names");
+    const object = this.#check(name, options, { names: 0, timeoutMs: 0 });
     const { names, timeoutMs } = options;
     requireDurations(object, { timeoutMs });
     const on = { invalid: (what: string, remedy: string) => invalid(object, what, remedy) };
@@ -282,25 +190,42 @@ export class StepList {
   }
 
   #addRunnable(planned: PlannedStep, options: AnyStep): StepList {
-    const names = { run: 0, retry: 0, timeoutMs: 0, ...(!planned.kind && { compensate: 0 }) };
-    const object = this.#check(planned.name, options, names, "run");
+    const code = this.#runnable(planned.name, options, planned.kind ? {} : { compensate: 0 });
+    return this.#add(planned, options, () => ({}), code);
+  }
+
+  /** Checks a step that has a `run` function, and the further options `names`. */
+  #runnable(name: string, options: AnyStep, names: object): Code {
+    const object = this.#check(name, options, { run: 0, retry: 0, timeoutMs: 0, ...names });
     const { run, compensate, retry, timeoutMs } = options;
     requireHandlerTimeout(object, timeoutMs);
     parseRetry(object, RETRY, retry);
-    const full = { ...planned, hasCompensation: compensate && (true as const) };
-    return this.#add(full, options, () => ({}), { run, compensate, retry, timeoutMs });
+    return { run, compensate, retry, timeoutMs };
+  }
+
+  /** Checks a step that starts child runs. */
+  #starting(name: string, options: AnyChild, names: object): Code {
+    const object = this.#check(name, options, { saga: 0, input: 0, ...names });
+    const { saga, input } = options;
+    if (saga?.kind === "saga") return { child: { saga, input } };
+    throw invalidValue(object, "saga", saga, "Give the result of define.saga.");
+  }
+
+  #objectOf(step: string): string {
+    return `saga ${this.definition.name}, step ${step}`;
   }
 
   /** Checks what all kinds of steps have in common. Returns the step's name for errors. */
-  #check(name: string, options: object, names: object, required?: string): string {
+  #check(name: string, options: object, names: object): string {
     const saga = `saga ${this.definition.name}`;
     if (stepName.read(name) === undefined)
       throw invalid(saga, `a step's name is ${formatValue(name)}`, `Give ${stepName.accepts}.`);
-    const object = `${saga}, step ${name}`;
-    requireKnownOptions(object, options, { ...names, when: 0 });
-    for (const field of ["run", "compensate", "when", "names"]) {
+    const object = this.#objectOf(name);
+    requireKnownOptions(object, options, { ...names, when: 0, retired: 0 });
+    for (const field of ["run", "compensate", "when", "names", "until", "items", "input"]) {
+      const isRequired = field in names && field !== "compensate";
       const given = (options as Readonly<Record<string, unknown>> | undefined)?.[field];
-      if (typeof given !== "function" && (given !== undefined || field === required))
+      if (typeof given !== "function" && (given !== undefined || isRequired))
         throw invalid(object, `${field} is ${formatValue(given)}`, "Give a function.");
     }
     return object;
@@ -308,26 +233,55 @@ export class StepList {
 
   #add(
     step: PlannedStep,
-    { when }: Conditional<unknown, object>,
+    { when, retired = false }: Conditional<unknown, object>,
     prepareWait: Call<Preparation>,
-    code?: Omit<StepCode, "planned" | "prepare">,
+    code?: Code,
   ): StepList {
-    const object = `saga ${this.definition.name}, step ${step.name}`;
+    const object = this.#objectOf(step.name);
+    if (typeof retired !== "boolean") throw invalidValue(object, "retired", retired, "Give true.");
     const others = this.list.map((each) => each.planned);
     if (others.some(({ name }) => name === step.name))
       throw invalid(object, "is listed twice", "Give each step its own name.");
-    if ((step.kind === "pivot" || step.kind === "lock") && others.some((o) => o.kind === step.kind))
+    const isUnique = !retired && (step.kind === "pivot" || step.kind === "lock");
+    if (isUnique && others.some(({ kind, isRetired }) => kind === step.kind && !isRetired))
       throw invalid(object, `is a second ${step.kind} step`, "A saga can have only one.");
     if (others.length === STEPS_MAX)
-      throw invalid(object, `is more than ${STEPS_MAX} steps`, "Start a second saga from a step.");
+      throw invalid(object, `is more than ${STEPS_MAX} steps`, "Move some steps to a child saga.");
     const prepare: Call<Preparation> = async (context) =>
       when === undefined || (await when(context))
         ? await prepareWait(context)
         : { isSkipped: true };
     const hasSchema = stepSchemaOf(this.definition, step) && (true as const);
-    const planned = { ...step, hasCondition: when && (true as const), hasSchema };
+    const planned: PlannedStep = {
+      ...step,
+      hasCondition: when && true,
+      hasCompensation: code?.compensate && true,
+      hasSchema,
+      isRetired: retired || undefined,
+    };
     return new StepList(this.definition, [...this.list, { planned, prepare, ...code }]);
   }
+}
+
+/** Returns the JSON form of a list. Throws a final error if it cannot be stored. */
+function storableList(given: unknown): readonly unknown[] {
+  const refused = (what: string): Error =>
+    new JobError(`no item has begun: ${what}`, { retry: false });
+  const tooLarge = (what: string, limit: number): Error =>
+    refused(
+      `${what}, and the limit is ${limit}. List ids, or list chunks and give each to a child run.`,
+    );
+  if (!Array.isArray(given))
+    throw refused(`items returned ${formatValue(given)}, and not an array`);
+  if (given.length > ITEMS_MAX) throw tooLarge(`the list has ${given.length} items`, ITEMS_MAX);
+  const copy = toJsonData(given, "items");
+  if ("problem" in copy) throw refused(copy.problem);
+  const [values, bytes] = [copy.value as readonly unknown[], jsonBytes(copy.value)];
+  if (bytes > LIST_BYTES_MAX) throw tooLarge(`the list has ${bytes} bytes`, LIST_BYTES_MAX);
+  const at =
+    bytes > ITEM_BYTES_MAX ? values.findIndex((each) => jsonBytes(each) > ITEM_BYTES_MAX) : -1;
+  if (at >= 0) throw tooLarge(`item ${at} has ${jsonBytes(values[at])} bytes`, ITEM_BYTES_MAX);
+  return values;
 }
 
 function invalid(object: string, what: string, remedy: string): ReturnType<typeof fail> {

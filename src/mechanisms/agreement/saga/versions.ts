@@ -71,7 +71,7 @@ export class Versions {
 
   /** Registers a worker that is about to take a turn. Returns the id of its version. */
   arrive(plan: readonly PlannedStep[]): string {
-    const steps = plan.map(({ name }) => name).join(" ");
+    const steps = plan.flatMap(({ name, isRetired }) => (isRetired ? [] : name)).join(" ");
     const own = this.#versions.arrive({
       id: definitionId([steps, plan.map(traitsOf).join()]),
       steps,
@@ -119,5 +119,7 @@ export class Versions {
 
 function traitsOf(step: PlannedStep): string {
   const flags = [step.isParallel, step.hasCondition, step.hasCompensation, step.hasSchema];
-  return (step.kind ?? "") + flags.map((flag) => (flag ? 1 : 0)).join("");
+  return (
+    (step.isRetired ? step.name : (step.kind ?? "")) + flags.map((flag) => (flag ? 1 : 0)).join("")
+  );
 }

@@ -148,6 +148,8 @@ export interface JobOwner {
   ended(name: string, job: Job, tries: Tries, end: End): void;
   /** A worker has claimed the job, and returned it without starting its handler. */
   returned(name: string, job: Job): void;
+  /** A turn has applied its reports. It can still claim the jobs that are created now. */
+  beforeClaims(): void;
 }
 
 /** The procedures that `Jobs` schedules to run later. */
@@ -171,8 +173,8 @@ export class Jobs {
   reporter: { worker: string; failures: FailedJob[]; claims: number } | undefined;
   readonly deadlines: Deadlines;
   readonly owner: JobOwner | undefined;
-  /** Shared with the queues that `other` returns. */
-  #used = { bytes: 0, reads: 0, writes: 0 };
+  /** Shared by all queues of a step. */
+  used = { bytes: 0, reads: 0, writes: 0 };
   #queues: Map<string, Jobs> | undefined;
   /** Whether any running job is cancelled. One read of this replaces a read for each job. */
   #hasCancelled: boolean | undefined;
@@ -194,7 +196,7 @@ export class Jobs {
     // Each instance remembers counts, so a queue must have only one.
     const queues = (this.#queues ??= new Map<string, Jobs>([[this.prefix, this]]));
     const other = queues.get(prefix) ?? new Jobs(this.tx, prefix, this.deadlines);
-    [other.#used, other.#queues] = [this.#used, queues.set(prefix, other)];
+    [other.used, other.#queues] = [this.used, queues.set(prefix, other)];
     return other;
   }
 
@@ -229,7 +231,7 @@ export class Jobs {
 
   /** True once a deadline has done so much that it must leave other jobs to its next run. */
   get isPageFull(): boolean {
-    const { bytes, reads, writes } = this.#used;
+    const { bytes, reads, writes } = this.used;
     return bytes >= PAGE_BYTES || Math.max(reads, writes) >= PAGE_KEYS;
   }
 
@@ -248,24 +250,24 @@ export class Jobs {
   }
   get(part: string): KeyValue | undefined {
     const kv = this.tx.get((this.prefix + part) as Bytes);
-    this.#used.reads++;
-    this.#used.bytes += kv?.value.length ?? 0;
+    this.used.reads++;
+    this.used.bytes += kv?.value.length ?? 0;
     return kv;
   }
   put(part: string, value: string): void {
     this.tx.put((this.prefix + part) as Bytes, value as Bytes);
-    this.#used.writes++;
+    this.used.writes++;
     this.backlog.note(part, 1);
   }
   delete(part: string): void {
     this.tx.delete((this.prefix + part) as Bytes);
-    this.#used.writes++;
+    this.used.writes++;
     this.backlog.note(part, -1);
   }
   /** Returns the first `limit` entries whose keys start with `part`, and whose rest is within the bounds. */
   scan(part: string, limit: number, before?: string, last?: string): readonly Entry[] {
     const from = (this.prefix + part) as Bytes;
-    this.#used.reads++;
+    this.used.reads++;
     const start = last === undefined ? from : after((from + last) as Bytes);
     return this.tx
       .range(start, before === undefined ? prefixEnd(from) : ((from + before) as Bytes), { limit })

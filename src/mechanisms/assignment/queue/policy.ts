@@ -12,8 +12,10 @@ export type PolicyOf<Options> = {
   readonly [N in keyof Options]?: N extends FunctionName ? true | undefined : Options[N];
 };
 
-/** The options of all three kinds. Only a saga has `keepMs`. */
-export type DefinedPolicy = PolicyOf<QueueOptions<never> & { keepMs?: number | undefined }>;
+/** The options of all three kinds. Only a saga has the last two. */
+export type DefinedPolicy = PolicyOf<
+  QueueOptions<never> & { keepMs?: number | undefined; runTimeoutMs?: number | undefined }
+>;
 
 export const CLAIM_MS_MIN = 100;
 const DAY_MS = 86_400_000;
@@ -46,6 +48,7 @@ export const policyFields: is.FieldsOf<DefinedPolicy> = {
   keepResultMs: duration,
   keepFailedMs: duration,
   keepMs: is.optional(is.between(0, 1e13)),
+  runTimeoutMs: is.optional(is.between(1, 1e13)),
 };
 export const policySchema: is.Schema<DefinedPolicy> = is.struct(policyFields);
 
@@ -83,6 +86,7 @@ export interface QueuePolicy {
   readonly retry: readonly [attempts: number, minMs: number, maxMs: number];
   readonly keep: readonly [resultMs: number, failedMs: number];
   readonly keepRunMs: number;
+  readonly runTimeoutMs?: number | undefined;
   readonly slots: number;
   readonly keyRate?: QueuePolicy["rate"];
   readonly concurrency?: number | undefined;
@@ -113,6 +117,7 @@ export function applyDefaults(
     retry: withRetry([attempts, RETRY.minMs, RETRY.maxMs], policy.retry),
     keep: [policy.keepResultMs ?? 0, policy.keepFailedMs ?? 14 * DAY_MS],
     keepRunMs: policy.keepMs ?? DAY_MS,
+    runTimeoutMs: policy.runTimeoutMs,
     slots: policy.perKey?.concurrency ?? 1,
     keyRate: rateOf(policy.perKey?.rate),
     concurrency: policy.concurrency,

@@ -144,6 +144,7 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
     if (claim === undefined) applyLateReport(jobs, report);
     else if (applyReport(jobs, report, claim, by) && report.worker === undefined) claims--;
   }
+  jobs.owner?.beforeClaims();
   const result = claimForWorker(jobs, { ...step, want }, before?.awaits);
   const { taken, isCutShort, isAtLimit, awaits } = result;
   claims = Math.max(0, claims + taken.length);

@@ -13,11 +13,8 @@ import {
   type PlannedStep,
   type Run,
 } from "../../../../src/mechanisms/agreement/saga/layout.ts";
-import {
-  sagaRequests,
-  sagaTurns,
-  type RunRequest,
-} from "../../../../src/mechanisms/agreement/saga/procedures.ts";
+import { sagaRequests, sagaTurns } from "../../../../src/mechanisms/agreement/saga/procedures.ts";
+import type { RunRequest } from "../../../../src/mechanisms/agreement/saga/requests.ts";
 import type { Assignment } from "../../../../src/mechanisms/agreement/saga/runs.ts";
 import type { Report } from "../../../../src/mechanisms/assignment/queue/reports.ts";
 import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";

@@ -1,0 +1,252 @@
+/**
+ * Finds the code and the data for the actions that a worker has claimed.
+ *
+ * Invariants:
+ * - I1 A worker refuses an action for which it has no code or no data. The action then waits for another.
+ * - I2 A compensation that a run has recorded is never replaced by doing nothing.
+ */
+import { type Bytes, text } from "../../../base/bytes.ts";
+import { QuorateError } from "../../../base/errors.ts";
+import { randomId } from "../../../base/ports/entropy.ts";
+import { toJsonData } from "../../../contract/json-data.ts";
+import { queueOf } from "../../assignment/queue/layout.ts";
+import { policyOf } from "../../assignment/queue/policy.ts";
+import { tenantFor } from "../../assignment/queue/producer.ts";
+import type { JobData } from "../../assignment/queue/running-job.ts";
+import { errorText } from "../../kit/error-text.ts";
+import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
+import { JobError, unstorableResult } from "../../kit/outcome.ts";
+import { type StandardSchema, validateWithSchema } from "../../kit/standard-schema.ts";
+import { storedResult, tryValidate } from "../../kit/typed-values.ts";
+import { SAGA, type SagaDefinition, schemaOf, stepSchemaOf } from "./definition.ts";
+import {
+  type Earlier,
+  earlierOf,
+  isFanOut,
+  jsonBytes,
+  mismatchText,
+  type RunRef,
+  runText,
+  sizeProblem,
+} from "./layout.ts";
+import type { Assignment } from "./runs.ts";
+import type { StepContext } from "./step-types.ts";
+import type { StepCode, StepList } from "./steps.ts";
+import { readResults, readRun, readStepResult, SharedData } from "./stored-results.ts";
+
+export type WorkerSteps = Pick<StepList, "list" | "definition">;
+
+export interface Action {
+  readonly code: (context: never) => unknown;
+  /** Returns what is reported for the result of `code`. */
+  readonly dataOf?: ((result: unknown) => Promise<JobData>) | undefined;
+}
+
+type Data = Pick<StepContext, "input" | "results">;
+type Context = Omit<StepContext, "attempt" | "token" | "signal">;
+
+const NOTHING: Action = { code: () => {} };
+const AS_IS = (value: unknown): Promise<JobData> => Promise.resolve({ value });
+
+/** Says why this worker cannot run an action. */
+class Refusal extends Error {}
+
+export class Actions {
+  readonly steps: ReadonlyMap<string, StepCode>;
+  readonly #on: PrimitiveObject;
+  readonly #definition: SagaDefinition;
+  readonly #shared: SharedData;
+
+  constructor(on: PrimitiveObject, { list, definition }: WorkerSteps) {
+    [this.#on, this.#definition, this.#shared] = [on, definition, new SharedData(on)];
+    this.steps = new Map(list.map((code) => [code.planned.name, code]));
+  }
+
+  async prepare(
+    assignment: Assignment,
+    needsCode: boolean,
+  ): Promise<(Action & { readonly context: Context }) | { readonly problem: string }> {
+    const { id, nonce, step, item } = assignment;
+    try {
+      const action = needsCode ? await this.#actionOf(assignment) : NOTHING;
+      const data = await (item === undefined
+        ? this.#validate(assignment)
+        : this.#shared.get(`before ${nonce} ${step.name}`, () =>
+            this.#dataBefore(id, nonce, step.name),
+          ));
+      return { ...action, context: contextOf(assignment, data) };
+    } catch (error) {
+      if (error instanceof Refusal) return { problem: error.message };
+      if (QuorateError.is(error))
+        return { problem: `its data could not be read: ${errorText(error)}` };
+      throw error;
+    }
+  }
+
+  #actionOf({ action, step, item }: Assignment): Action | Promise<Action> {
+    const { name, kind, hasCompensation } = step;
+    const own = this.steps.get(name);
+    const code = own && isSameKind(own, step, item) ? own : undefined;
+    const schema = item ? undefined : stepSchemaOf(this.#definition, step);
+    if (action === "skip")
+      return { code: () => check("the result that skip has given", schema, step.result) };
+    if (action === "compensate") {
+      if (code?.compensate !== undefined) return { code: code.compensate };
+      if (hasCompensation) throw new Refusal(`the worker has no compensation for the step ${name}`);
+      return NOTHING;
+    }
+    // `#validate` checks the signal.
+    if (kind === "signal" && action === "run") return NOTHING;
+    if (isFanOut(step) && action === "run" && item === undefined)
+      return { code: ({ results }: Data) => check(`results.${name}`, schema, results[name]) };
+    if (code === undefined)
+      throw new Refusal(
+        `the worker has no ${isFanOut(step) || kind === "repeat" ? `${kind} step` : (kind ?? "step")} ${name}`,
+      );
+    const { prepare, run = () => {}, pauseAfter, child } = code;
+    if (item && child)
+      return item.child ? this.#fetching(item.child, child.saga) : this.#starting(child);
+    if (action === "prepare") return { code: prepare, dataOf: AS_IS };
+    const dataOf = (result: unknown): Promise<JobData> => storable(name, schema, result);
+    if (pauseAfter === undefined) return { code: run, dataOf };
+    let delayMs: number | undefined;
+    return {
+      code: async (context: StepContext & { readonly round: number }) => {
+        const result = await run(context);
+        delayMs = await pauseAfter({ ...context, result });
+        return result;
+      },
+      dataOf: async (result) => ({ value: { result: (await dataOf(result)).value, delayMs } }),
+    };
+  }
+
+  /** Computes the start of a child. The report of this action creates the run. */
+  #starting({ saga, input }: NonNullable<StepCode["child"]>): Action {
+    const code = async (context: StepContext): Promise<unknown> => {
+      const [on, copy] = [this.#sagaNamed(saga.name), toJsonData(await input(context), "input")];
+      if ("problem" in copy) throw new JobError(copy.problem, { retry: false });
+      const problem = sizeProblem("the child's input", jsonBytes(copy.value));
+      if (problem !== undefined) throw new JobError(problem, { retry: false });
+      const parsed = await check(`the input of ${on.object}`, saga.input, copy.value);
+      const start = { prefix: on.prefix, id: randomId(on.layer.entropy), policy: policyOf(saga) };
+      return { ...start, input: copy.value, ...tenantFor(on, saga, parsed as never, {}) };
+    };
+    return { code, dataOf: AS_IS };
+  }
+
+  /** Copies the results of a child, because it may be deleted before its parent. */
+  async #fetching(child: RunRef, { results: declared }: SagaDefinition): Promise<Action> {
+    const on = this.#sagaNamed(queueOf(child));
+    const run = await readRun(on, child.id);
+    const steps = run?.steps.filter(({ name }) => !declared || schemaOf(declared, name)) ?? [];
+    const value = run && (await readResults(on, { ...run, steps }));
+    if (value === undefined) throw new Refusal(`${runText(child)} is missing`);
+    const problem = sizeProblem(`the result of ${runText(child)}`, jsonBytes(value));
+    const code = (): unknown => {
+      if (problem === undefined) return value;
+      throw new JobError(`${problem}. Give that saga schemas for only the results that you need.`, {
+        retry: false,
+      });
+    };
+    return { code, dataOf: AS_IS };
+  }
+
+  #sagaNamed(name: string): PrimitiveObject {
+    return objectOf({ commitment: this.#on.layer }, SAGA, name).unordered;
+  }
+
+  async #dataBefore(id: string, nonce: string, step: string): Promise<Data> {
+    const run = await readRun(this.#on, id);
+    if (run?.nonce !== nonce) throw new Refusal("its run is missing");
+    const earlier = earlierOf(
+      run.steps.slice(
+        0,
+        run.steps.findIndex(({ name }) => name === step),
+      ),
+    );
+    return await this.#validate({ ...run, earlier });
+  }
+
+  async #validate({
+    input: stored,
+    nonce,
+    earlier,
+  }: Pick<Assignment, "input" | "nonce" | "earlier">): Promise<Data> {
+    const input = await accepted("the input", this.#definition.input, stored);
+    const results: Record<string, unknown> = {};
+    for (const step of earlier) {
+      const { name, kind, result, items } = step;
+      const schema = kind === "signal" ? schemaOf(this.#definition.signals, name) : undefined;
+      if (items !== undefined) results[name] = await this.#resultsOfItems(nonce, step);
+      else results[name] = schema ? await accepted(`the signal ${name}`, schema, result) : result;
+    }
+    return { input, results };
+  }
+
+  #resultsOfItems(nonce: string, step: Earlier): Promise<unknown> {
+    return this.#shared.get(`of ${nonce} ${step.name}`, async () => {
+      const found = await readStepResult(this.#on, nonce, step);
+      if (found === undefined) throw new Refusal(`items of step ${step.name} are missing`);
+      return found.value;
+    });
+  }
+}
+
+/** A deployment may turn a step into the pivot and back, because their functions are alike. */
+function isSameKind(
+  { planned, child }: StepCode,
+  { kind }: Assignment["step"],
+  item: Assignment["item"],
+): boolean {
+  return (planned.kind ?? "pivot") === (kind ?? "pivot") && (!item || !item.hasChildren === !child);
+}
+
+function contextOf({ id, nonce, action, step, item, round }: Assignment, data: Data): Context {
+  const [{ name, kind, result }, isUndoing] = [step, action === "compensate"];
+  const key = `${nonce}.${name}`;
+  function* keys(): Generator<string> {
+    for (let each = round ?? 0; each > 0; each--) yield `${key}.${each}`;
+  }
+  return {
+    ...{ id: text(id as Bytes), step: name, action, ...data, key },
+    ...(isUndoing && { result }),
+    ...(item &&
+      kind === "each" && { item: item.value, index: item.index, key: `${key}.${item.index}` }),
+    ...(round && { round, key: `${key}.${round}` }),
+    ...(round && (isUndoing ? { keys: { [Symbol.iterator]: keys } } : { previous: result })),
+  };
+}
+
+/** Returns the output of a schema for a stored value that another worker may accept. */
+async function accepted(
+  what: string,
+  schema: StandardSchema | undefined,
+  stored: unknown,
+): Promise<unknown> {
+  const parsed = await validateWithSchema(schema, stored);
+  if ("problem" in parsed) throw new Refusal(`${mismatchText(what)}: ${parsed.problem}`);
+  return parsed.value;
+}
+
+/** Returns the output of a schema, or fails the action for good. */
+async function check(
+  what: string,
+  schema: StandardSchema | undefined,
+  value: unknown,
+): Promise<unknown> {
+  const parsed = await tryValidate(schema, value);
+  if ("value" in parsed) return parsed.value;
+  throw new JobError(`${what} does not match the schema: ${parsed.problem}`, { retry: false });
+}
+
+async function storable(
+  step: string,
+  schema: StandardSchema | undefined,
+  result: unknown,
+): Promise<JobData> {
+  const stored = await storedResult(`results.${step}`, schema, result);
+  if ("problem" in stored) throw unstorableResult(stored.problem);
+  const problem = sizeProblem(`the result of ${step}`, jsonBytes(stored.value));
+  if (problem !== undefined) throw unstorableResult(problem);
+  return { value: stored.value };
+}

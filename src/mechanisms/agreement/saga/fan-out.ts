@@ -1,0 +1,288 @@
+/**
+ * The state machine of the items of an `each` or `child` step. An item is a job, or a child run.
+ *
+ * Invariants:
+ * - I1 At most `concurrency` items are in progress. One that needs attention keeps its place.
+ * - I2 After a final failure that is not collected, no worker begins a further item.
+ * - I3 Compensation starts when no item is running. It reaches each item that may have begun.
+ * - I4 One call changes a bounded number of items. If more are due, the fan-out wakes itself.
+ * - I5 An item reads the state of its child only after the child has taken its latest command.
+ */
+import type { End } from "../../assignment/queue/jobs.ts";
+import type { Tries } from "../../assignment/queue/layout.ts";
+import { PAGE_BYTES } from "../../kit/procedure.ts";
+import { type FanOutRecord, type Item, itemActionOf, RESULTS_BYTES_MAX } from "./item-layout.ts";
+import type { Items } from "./items.ts";
+import {
+  failuresOf,
+  heldLocksOf,
+  jsonBytes,
+  type Run,
+  type RunRef,
+  runText,
+  shortened,
+  sizeProblem,
+  turnedBackText,
+} from "./layout.ts";
+import { type Effects, type FanOutStatus, isPastPivot, RULES } from "./machine.ts";
+
+/** What a fan-out does outside its own keys. */
+export interface FanOutEffects extends Pick<Effects, "cancelJob"> {
+  addJob(index: number): string;
+  /** Returns the new run, or why it cannot start. */
+  startChild(index: number, start: unknown): RunRef | string;
+  readChild(child: RunRef): Run | undefined;
+  /** Stores the failure of a child for a worker's listener. */
+  reportFailure(item: Item): void;
+  wake(who: "fan-out" | "run" | RunRef): void;
+}
+
+/** A deadline has room to start or cancel the jobs of this many items. */
+const PAGE = 6;
+
+export class FanOut {
+  readonly items: Items;
+  readonly record: FanOutRecord;
+  readonly #effects: FanOutEffects;
+
+  constructor(items: Items, effects: FanOutEffects) {
+    [this.items, this.record, this.#effects] = [items, items.record, effects];
+  }
+
+  get status(): FanOutStatus {
+    const [{ items }, { cause, hasChildren, isDamaged }] = [this, this.record];
+    if (isDamaged) return "damaged";
+    if (this.#next() !== undefined || items.count("running", "waiting", "compensating") > 0)
+      return cause !== undefined ? "compensating" : hasChildren ? "waiting" : "running";
+    if (cause === undefined)
+      return this.#isHalted || items.count("needs-attention") > 0 ? "failed" : "done";
+    if (items.count("compensation-failed") > 0) return "compensation-failed";
+    return items.count("compensation-skipped") > 0 ? "compensation-skipped" : "compensated";
+  }
+
+  /** The error of the first item that needs attention. */
+  get error(): string {
+    const [first] = this.items.scan("o", 1);
+    const item = first && this.items.get(first.index);
+    return item === undefined ? "an item has failed" : this.#errorOf(item);
+  }
+
+  /** Records an event of one item with `change`, and starts the item that can follow it. */
+  change<R>(index: number, change: (item: Item) => R): R | undefined {
+    return this.advance(1, () => this.items.change(index, change));
+  }
+
+  /** Changes up to `most` items that are due. Wakes the run if it has something to learn. */
+  advance<R>(most: number = PAGE, change?: () => R): R | undefined {
+    const [before, bytesMax] = [this.status, this.items.readBytes + PAGE_BYTES];
+    const result = change?.();
+    for (let left = most; left > 0 && this.items.readBytes < bytesMax; left--) this.#next()?.();
+    if (this.#next() !== undefined) this.#effects.wake("fan-out");
+    if (this.status !== before || before.endsWith("failed")) this.#effects.wake("run");
+    return result;
+  }
+
+  /** Makes the items compensate. `run` tells their children what has changed since they began. */
+  undo(cause: string, run?: Run): void {
+    const { record } = this;
+    if (run !== undefined) [record.isForced, record.heldLocks] = [run.isForced, heldLocksOf(run)];
+    if (record.cause !== undefined) return;
+    [record.cause, record.skips] = [cause, undefined];
+    this.#startSweep("stop");
+  }
+
+  retry(): void {
+    this.#startSweep("retry");
+  }
+
+  /** Skips the items that have failed or will fail, or else all that have not ended. */
+  skip(which: "failed" | "all"): void {
+    this.record.skips = which;
+    this.#startSweep("skip");
+  }
+
+  /** Skips one item. Returns why its result does not fit, if so. */
+  skipItem(index: number, result: unknown): string | undefined {
+    this.#startSweep("resume");
+    return this.items.change(index, (item) => this.#setResult(item, result) ?? this.#skip(item));
+  }
+
+  /** Records a claim. `cause` is set if an ancestor has turned back. */
+  claimed(item: Item, cause: string | undefined): void {
+    const { record } = this;
+    if (cause !== undefined) this.undo(cause);
+    if (item.state !== "running") return;
+    // Such an item is pending again, until the sweep that follows an operator's decision.
+    const isHeld = this.#isHalted && record.sweep === undefined && !item.claims && !item.child;
+    if (isHeld || record.cause !== undefined)
+      this.#effects.cancelJob(item.job ?? "", record.cause ?? "another item has failed");
+    item.claims = (item.claims ?? 0) + 1;
+  }
+
+  jobEnded(item: Item, tries: Tries, end: End): void {
+    const [{ record }, action] = [this, itemActionOf(item, this.record.hasChildren)];
+    item.job = undefined;
+    if (end.is === "failed") {
+      const stack = tries.history?.at(-1)?.stack;
+      return this.#fail(item, tries.error ?? "its job has ended", stack && shortened(stack));
+    }
+    const problem = action === "run" ? this.#setResult(item, end.result) : undefined;
+    if (action === "compensate")
+      item.state = end.is === "done" ? "compensated" : "compensation-skipped";
+    else if (end.is === "cancelled" || (action === "prepare" && record.cause !== undefined)) {
+      const held = record.skips === "all" ? "skipped" : "pending";
+      item.state = record.cause === undefined ? held : "cancelled";
+      if (item.state === "pending" && !this.#isHalted) this.#start(item);
+    } else if (action === "prepare") {
+      const child = this.#effects.startChild(item.index, end.result);
+      if (typeof child === "string") this.#fail(item, child);
+      else [item.state, item.child] = ["waiting", child];
+    } else if (problem === undefined) item.state = "done";
+    else this.#fail(item, `the handler succeeded, but its result cannot be stored: ${problem}`);
+  }
+
+  /** Brings an item up to date with its child. */
+  followChild(item: Item): void {
+    const { child, state, commands = 0 } = item;
+    const isUndoing = state === "compensating" || state === "compensation-failed";
+    if (!child || !(isUndoing || state === "waiting" || state === "needs-attention")) return;
+    const [run, name] = [this.#effects.readChild(child), runText(child)];
+    if (run !== undefined && (run.parent?.commands ?? 0) < commands) return;
+    const failed = (error: string): void => {
+      this.#fail(item, `${name} ${error}`);
+      if (item.state !== state) this.#effects.reportFailure(item);
+    };
+    item.isSpent = run === undefined || run.state === "compensated" || undefined;
+    item.error = undefined;
+    if (run === undefined) failed("is missing or unreadable");
+    else if (run.state === "needs-attention") {
+      item.state = isUndoing ? "compensation-failed" : "needs-attention";
+      item.error = shortened(`${name} needs attention: ${failuresOf(run)}`);
+    } else if (!isUndoing) {
+      if (run.state === "compensated") failed(turnedBackText(run));
+      else if (this.record.cause !== undefined) this.#command(item, "undo");
+      else if (run.state === "done") this.#start(item);
+      else item.state = "waiting";
+    } else if (run.cause !== undefined) item.state = item.isSpent ? "compensated" : "compensating";
+    else if (!isPastPivot(run)) this.#command(item, "undo");
+    else if (item.isKept || this.record.skips)
+      item.state = run.state === "done" ? "compensation-skipped" : "compensating";
+    else failed("is past its pivot");
+  }
+
+  get #isHalted(): boolean {
+    return !this.record.collects && this.items.count("failed") > 0;
+  }
+
+  /** Returns the next change that is due, without making it. */
+  #next(): (() => void) | undefined {
+    const { items, record } = this;
+    const { sweep, begun, undone = 0, concurrency } = record;
+    if (record.isDamaged) return undefined;
+    if (sweep !== undefined) return () => this.#sweepOne(sweep);
+    if (record.cause === undefined) {
+      const hasRoom = items.count("running", "waiting", "needs-attention") < concurrency;
+      if (!hasRoom || this.#isHalted || begun >= record.count) return undefined;
+      return () => items.begin((item) => this.#start(item));
+    }
+    if (undone >= begun || !(record.hasCompensation || record.hasChildren)) return undefined;
+    const hasRoom = items.count("compensating", "compensation-failed") < concurrency;
+    if (!hasRoom || items.count("running") > 0) return undefined;
+    return () => items.change(begun - (record.undone = undone + 1), (item) => this.#undo(item));
+  }
+
+  #startSweep(action: NonNullable<FanOutRecord["sweep"]>["do"]): void {
+    this.record.sweep = { do: action, after: "" };
+    this.#effects.wake("fan-out");
+  }
+
+  #sweepOne(sweep: NonNullable<FanOutRecord["sweep"]>): void {
+    const [{ record }, [next]] = [this, this.items.scan("o", 1, sweep.after)];
+    record.sweep = next && { ...sweep, after: next.entry };
+    if (next === undefined) return;
+    this.items.change(next.index, (item) => {
+      const { state, job } = item;
+      if (job !== undefined && (sweep.do === "stop" || record.skips === "all")) {
+        const tries = this.#effects.cancelJob(job, record.cause ?? "skipped");
+        if (tries) this.jobEnded(item, tries, { is: "cancelled" });
+      } else if (sweep.do === "stop") {
+        if (state === "waiting" || state === "needs-attention") this.#command(item, "undo");
+      } else if (state === "pending") {
+        if (record.cause === undefined && !this.#isHalted) this.#start(item);
+      } else if (sweep.do === "skip" && this.isStuck(item)) this.#skip(item);
+      else if (sweep.do === "retry" && this.isStuck(item)) this.#retry(item);
+    });
+  }
+
+  /** Reports whether an item waits for an operator. */
+  isStuck({ state }: Item): boolean {
+    if (this.record.cause !== undefined) return state === "compensation-failed";
+    return state === "needs-attention" || (state === "failed" && !this.record.collects);
+  }
+
+  #start(item: Item): void {
+    const isUndoing = this.record.cause !== undefined;
+    if (this.record.skips === "all") item.state = isUndoing ? "compensation-skipped" : "skipped";
+    else {
+      item.state = isUndoing ? "compensating" : "running";
+      item.job = this.#effects.addJob(item.index);
+    }
+  }
+
+  #undo(item: Item): void {
+    if (item.state.startsWith("compensat")) return;
+    if (item.child !== undefined && !item.isSpent) this.#command(item, "undo");
+    else if (!this.record.hasChildren && RULES.mayHaveRun(item)) this.#start(item);
+  }
+
+  #retry(item: Item): void {
+    if (item.child !== undefined && item.state !== "failed") return this.#command(item, "retry");
+    if (item.isSpent) item.child = item.isSpent = item.command = item.commands = undefined;
+    item.error = item.stack = undefined;
+    this.#start(item);
+  }
+
+  #skip(item: Item): undefined {
+    if (item.state === "failed") item.state = "skipped";
+    else if (item.child === undefined || item.isSpent) item.state = "compensation-skipped";
+    else {
+      item.isKept = this.record.cause !== undefined || undefined;
+      this.#command(item, "skip");
+    }
+  }
+
+  #command(item: Item, command: Item["command"]): void {
+    [item.command, item.commands] = [command, (item.commands ?? 0) + 1];
+    item.state = this.record.cause === undefined ? "waiting" : "compensating";
+    if (item.child === undefined) return;
+    this.#effects.wake(item.child);
+    // A child that is gone cannot answer.
+    if (this.#effects.readChild(item.child) === undefined) this.followChild(item);
+  }
+
+  #fail(item: Item, error: string, stack?: string): void {
+    const { skips, collects, isPastPivot: goesOn } = this.record;
+    [item.error, item.stack] = [shortened(error), stack];
+    if (itemActionOf(item) === "compensate")
+      item.state = skips ? "compensation-skipped" : "compensation-failed";
+    // Before the pivot, a failure turns the run back, whatever was skipped inside a child.
+    else item.state = skips && goesOn && !collects ? "skipped" : "failed";
+    if (item.state === "failed" && !collects && !goesOn) this.undo(this.#errorOf(item));
+  }
+
+  #errorOf({ index, error = "" }: Item): string {
+    return this.record.isSingle ? error : shortened(`item ${index}: ${error}`);
+  }
+
+  /** Stores an item's result, or returns why it does not fit. */
+  #setResult(item: Item, result: unknown): string | undefined {
+    if (result === undefined || result === null) return undefined;
+    const [{ record }, bytes] = [this, jsonBytes(result)];
+    if (record.resultBytes + bytes > RESULTS_BYTES_MAX)
+      return `the results of all items are limited to ${RESULTS_BYTES_MAX} bytes`;
+    const problem = sizeProblem("the result", bytes);
+    if (problem === undefined)
+      [item.result, record.resultBytes] = [result, record.resultBytes + bytes];
+    return problem;
+  }
+}

@@ -1,0 +1,155 @@
+/** Connects the fan-outs of one saga with their jobs and child runs, within a transaction. */
+import type { End } from "../../assignment/queue/jobs.ts";
+import type { Job, Tries } from "../../assignment/queue/layout.ts";
+import { addNotice } from "../../assignment/queue/notices.ts";
+import { FanOut } from "./fan-out.ts";
+import { fanOutPart, type Item, itemActionOf } from "./item-layout.ts";
+import { Items } from "./items.ts";
+import {
+  childStartSchema,
+  DEPTH_MAX,
+  type FanOutRef,
+  heldLocksOf,
+  type ItemRef,
+  jsonBytes,
+  type List,
+  type PlannedStep,
+  type Run,
+  type RunRef,
+  runText,
+  sizeProblem,
+  type Step,
+} from "./layout.ts";
+import { isPastPivot } from "./machine.ts";
+import type { Assignment, Runs } from "./runs.ts";
+
+export class FanOuts {
+  readonly #runs: Runs;
+  readonly #known = new Map<string, FanOut | undefined>();
+
+  constructor(runs: Runs) {
+    this.#runs = runs;
+  }
+
+  /** Returns undefined if the fan-out is missing or unreadable. */
+  get(ref: FanOutRef): FanOut | undefined {
+    if (!this.#known.has(fanOutPart(ref))) this.#open(ref, Items.read(this.#runs.jobs, ref));
+    return this.#known.get(fanOutPart(ref));
+  }
+
+  create(ref: FanOutRef, run: Run, step: Step, { values, ...settings }: List): void {
+    const { tenant, weight, traceparent, parent } = run;
+    const items = new Items(this.#runs.jobs, ref, {
+      ...settings,
+      ...{ count: values.length, counts: { pending: values.length }, begun: 0 },
+      ...{ resultBytes: 0, largestBytes: 0, tenant, weight, traceparent, parent },
+      depth: (parent?.depth ?? 0) + 1,
+      heldLocks: heldLocksOf(run),
+      hasCompensation: step.hasCompensation,
+      isSingle: step.kind === "child" || undefined,
+      isPastPivot: isPastPivot(run) || undefined,
+    });
+    items.storeList(values);
+    this.#open(ref, items);
+    this.#runs.sagas.wake(ref);
+  }
+
+  store(): void {
+    for (const fanOut of this.#known.values()) fanOut?.items.store();
+  }
+
+  /** Continues a fan-out, or with `index` lets an item follow its child. */
+  resume(ref: FanOutRef, index: number | undefined): void {
+    const fanOut = this.get(ref);
+    if (fanOut === undefined) this.#wakeRun(ref);
+    else if (index === undefined) fanOut.advance();
+    else fanOut.change(index, (item) => fanOut.followChild(item));
+  }
+
+  ended(ref: ItemRef, name: string, job: Job, tries: Tries, end: End): void {
+    this.#change(ref, name, (fanOut, item) => {
+      const [payload, before] = [assignmentOf(ref, fanOut, item), item.error];
+      fanOut.jobEnded(item, tries, end);
+      if (end.is === "failed" || item.error !== before)
+        addNotice(this.#runs.jobs, name, { ...job, payload }, { ...tries, error: item.error });
+    });
+  }
+
+  returned(ref: ItemRef, name: string): void {
+    this.#change(ref, name, (_, item) => {
+      if (item.state === "running") item.claims = Math.max(0, (item.claims ?? 0) - 1);
+    });
+  }
+
+  /** Records a claim. `planned` is the step in the worker's own list. */
+  claim(ref: ItemRef, name: string, planned: PlannedStep | undefined): Assignment | undefined {
+    return this.#change(ref, name, (fanOut, item) => {
+      const { record } = fanOut;
+      record.hasCompensation ||= planned?.hasCompensation;
+      const parent = record.isPastPivot ? undefined : record.parent;
+      fanOut.claimed(item, this.#runs.sagas.causeAbove(parent));
+      return assignmentOf(ref, fanOut, item);
+    });
+  }
+
+  assignment(ref: ItemRef): Assignment | undefined {
+    const fanOut = this.get(ref);
+    const item = fanOut?.items.get(ref.index);
+    return fanOut && item && assignmentOf(ref, fanOut, item);
+  }
+
+  #change<R>(ref: ItemRef, job: string, change: (fanOut: FanOut, item: Item) => R): R | undefined {
+    const fanOut = this.get(ref);
+    if (fanOut === undefined) this.#wakeRun(ref);
+    return fanOut?.change(ref.index, (item) =>
+      item.job === job ? change(fanOut, item) : undefined,
+    );
+  }
+
+  #wakeRun({ prefix, id }: RunRef): void {
+    this.#runs.sagas.wake({ prefix, id });
+  }
+
+  #open({ id, nonce, step }: FanOutRef, items: Items | undefined): void {
+    const [runs, { sagas, jobs }] = [this.#runs, this.#runs];
+    const ref = { prefix: jobs.prefix, id, nonce, step };
+    if (items === undefined) return void this.#known.set(fanOutPart(ref), undefined);
+    const fanOut: FanOut = new FanOut(items, {
+      addJob: (index) => runs.addJob({ ...ref, index }, items.record, index),
+      cancelJob: (name, reason) => runs.cancelJob(name, reason),
+      startChild: (index, start) => this.#startChild({ ...ref, index }, items, start),
+      readChild: (child) => sagas.of(child.prefix).read(child.id),
+      reportFailure: (item) => runs.reportFailure(assignmentOf(ref, fanOut, item), item.error),
+      wake: (who) =>
+        who === "run" ? this.#wakeRun(ref) : sagas.wake(who === "fan-out" ? ref : who),
+    });
+    this.#known.set(fanOutPart(ref), fanOut);
+  }
+
+  #startChild(ref: ItemRef, { record }: Items, given: unknown): RunRef | string {
+    const start = childStartSchema.read(given);
+    if (start === undefined) return "its worker sent invalid arguments";
+    const [{ prefix, id, input, policy }, { depth, heldLocks, traceparent }] = [start, record];
+    const runs = this.#runs.sagas.ifAllowed("write", start);
+    if (depth >= DEPTH_MAX) return `runs cannot be nested deeper than ${DEPTH_MAX} levels`;
+    if (runs === undefined) return `its worker has no permission to start ${runText(start)}`;
+    if (runs.has(id)) return `${runText(start)} exists`;
+    const problem = sizeProblem("the child's input", jsonBytes(input));
+    if (problem !== undefined) return problem;
+    const { tenant, weight } = start.tenant === undefined ? record : start;
+    const parent = { ...ref, depth, heldLocks, isSingle: record.isSingle };
+    runs.create(id, { input, nonce: id, traceparent, tenant, weight, parent }, { policy });
+    return { prefix, id };
+  }
+}
+
+function assignmentOf({ id, nonce, step }: FanOutRef, { record }: FanOut, item: Item): Assignment {
+  const { hasChildren, hasCompensation, traceparent } = record;
+  const { index, value, child, result } = item;
+  const kind = record.isSingle ? "child" : "each";
+  return {
+    ...{ id, nonce, traceparent, action: itemActionOf(item, hasChildren), earlier: [] },
+    step: { name: step, kind, hasCompensation: hasCompensation || undefined, result },
+    item: { index, value, child, hasChildren },
+  };
+}

@@ -1,0 +1,52 @@
+/** Collects what `get` shows of a run. Writes nothing, and reads a bounded number of items. */
+import type { FoundJob } from "../../assignment/queue/jobs.ts";
+import { inspect } from "../../assignment/queue/procedures.ts";
+import { type Item, OPEN_RANKS } from "./item-layout.ts";
+import { isActive, progressSchema, type Run, type RunRef, type Step } from "./layout.ts";
+import type { Runs } from "./runs.ts";
+import type { Ancestry } from "./sagas.ts";
+
+/** A run with the jobs of its steps. */
+export interface FoundRun {
+  readonly run: Run;
+  readonly jobs?: readonly FoundJob[] | undefined;
+  /** The lock that the run waits for, and its holder. */
+  readonly lock?: { readonly name: string; readonly holder?: RunRef | undefined } | undefined;
+  /** Some failed items, some in progress, and the item of each `child` step. They have no results. */
+  readonly items?: readonly (Item & { readonly step: string })[] | undefined;
+  readonly ancestry?: Ancestry | undefined;
+}
+
+const [OPEN_SHOWN, FAILED_SHOWN] = [3, 10];
+/** The items of earlier steps are left out once this much is read. */
+const [READS_MAX, BYTES_MAX] = [64, 1_048_576];
+
+export function look(runs: Runs, id: string, run: Run): FoundRun {
+  const items = run.steps.toReversed().flatMap((step) => itemsOf(runs, id, run, step));
+  const jobs = [...run.steps, ...items].flatMap(({ job }) => {
+    const reply = job === undefined ? undefined : inspect(runs.jobs, job);
+    return reply?.is === "found" ? reply.found : [];
+  });
+  const isQueued = run.state === "waiting" || run.formerLocks !== undefined;
+  const wanted = isQueued ? run.locks?.findLast(({ ticket }) => ticket) : undefined;
+  const lock = wanted && { name: wanted.name, holder: runs.locksOf(id).holderOf(wanted) };
+  return { run, jobs, lock, items, ancestry: run.parent && runs.sagas.ancestryOf(run) };
+}
+
+/** Also brings the step's progress up to date. */
+function itemsOf(runs: Runs, id: string, run: Run, step: Step): NonNullable<FoundRun["items"]> {
+  const { used } = runs.jobs;
+  const isOpen = isActive(step) || step.state.endsWith("failed");
+  const isShown = (step.kind === "child" || step.items?.hasFailures) && used.reads < READS_MAX;
+  const items = step.items && (isOpen || isShown) && runs.fanOutOf(id, run, step)?.items;
+  if (!items) return [];
+  step.items = progressSchema.read(items.record);
+  const open = () =>
+    isOpen ? items.scan("o", OPEN_SHOWN, isActive(step) ? OPEN_RANKS.running : "") : [];
+  const entries =
+    step.kind === "child" ? [{ index: 0 }] : [...open(), ...items.scan("f", FAILED_SHOWN)];
+  return [...new Set(entries.map(({ index }) => index))].flatMap((index) => {
+    const item = used.bytes < BYTES_MAX ? items.get(index) : undefined;
+    return item === undefined ? [] : { ...item, result: undefined, step: step.name };
+  });
+}

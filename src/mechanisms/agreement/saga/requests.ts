@@ -1,0 +1,343 @@
+/** Applies the requests of clients and operators to one run. */
+import { type Bytes, text } from "../../../base/bytes.ts";
+import { fail } from "../../../base/errors.ts";
+import type { FoundJob } from "../../assignment/queue/jobs.ts";
+import { tenantFields } from "../../assignment/queue/layout.ts";
+import { type DefinedPolicy, policySchema } from "../../assignment/queue/policy.ts";
+import { traceparentField } from "../../kit/diagnostics.ts";
+import { canonicalJson } from "../../kit/fingerprint.ts";
+import * as is from "../../kit/schema.ts";
+import type { FanOut } from "./fan-out.ts";
+import { OPEN_RANKS } from "./item-layout.ts";
+import {
+  actionOf,
+  actionText,
+  entryOf,
+  isActive,
+  jsonBytes,
+  mismatchText,
+  requireFits,
+  type Run,
+  RUN_STATES,
+  runId,
+  type RunRef,
+  runText,
+  sizeProblem,
+  STATE_PARTS,
+  type Step,
+  stepName,
+  STEPS_MAX,
+  stuckSteps,
+} from "./layout.ts";
+import { type FoundRun, look } from "./look.ts";
+import { isPastPivot, type Machine } from "./machine.ts";
+import type { Runs } from "./runs.ts";
+
+const startFields = {
+  input: is.optional(is.json),
+  nonce: is.shortText,
+  policy: is.optional(policySchema),
+  mayRefuse: is.optional(is.flag),
+  traceparent: traceparentField,
+  ...tenantFields,
+};
+
+export type RunRequest =
+  | ({ readonly do: "start" } & is.Shape<typeof startFields>)
+  /** `replaces` is an earlier value that the sender's schema refuses. */
+  | {
+      readonly do: "signal";
+      readonly name: string;
+      readonly value?: unknown;
+      readonly replaces?: unknown;
+    }
+  | { readonly do: "cancel" | "compensate"; readonly reason: string }
+  | {
+      readonly do: "skip";
+      readonly step: string;
+      readonly item?: number | undefined;
+      readonly result?: unknown;
+    }
+  | { readonly do: "delete"; readonly ifFinished?: boolean | undefined }
+  | { readonly do: "retry"; readonly tenant?: string | undefined }
+  | { readonly do: "look" };
+
+/** Set when a request is sent again because it was too large. It then leaves wake-ups to deadlines. */
+export interface Deferring {
+  readonly defers?: boolean | undefined;
+}
+
+export const requestSchema = is.variants<
+  RunRef & Deferring & RunRequest,
+  "do",
+  "prefix" | "id" | "defers"
+>(
+  "do",
+  { prefix: is.prefix, id: runId, defers: is.optional(is.flag) },
+  {
+    start: startFields,
+    signal: { name: stepName, value: is.optional(is.json), replaces: is.optional(is.json) },
+    cancel: { reason: is.shortText },
+    compensate: { reason: is.shortText },
+    skip: { step: is.shortText, item: is.optional(is.count), result: is.optional(is.json) },
+    retry: { tenant: tenantFields.tenant },
+    delete: { ifFinished: is.optional(is.flag) },
+    look: {},
+  },
+);
+
+export type RunReply =
+  /** `policy` is the policy in force, if a start has brought another. */
+  | {
+      readonly is: "ok";
+      readonly duplicate?: boolean | undefined;
+      readonly policy?: DefinedPolicy | undefined;
+    }
+  | { readonly is: "none" }
+  /** The run exists, or the signal exists with this value. */
+  | { readonly is: "exists"; readonly value?: unknown }
+  | ({ readonly is: "found" } & FoundRun)
+  /** `why` continues a sentence that starts with the run's name. */
+  | { readonly is: "refused"; readonly reason: string; readonly why: string };
+
+export function applyRequest(runs: Runs, request: RunRef & RunRequest): RunReply {
+  const { id } = request;
+  if (request.do === "delete") return remove(runs, id, request.ifFinished);
+  const run = runs.decode(id);
+  if (request.do === "start") {
+    if (run !== undefined && !(hasExpired(run, runs.jobs.tx.now) && remove(runs, id).is === "ok")) {
+      // It throws, so that a staged call is set aside and not dropped.
+      requireSameInput("saga", text(id as Bytes), run, request);
+      return { is: "exists" };
+    }
+    const { input, nonce, policy, traceparent, tenant, weight } = request;
+    requireFits("saga", sizeProblem("the input", jsonBytes(input)));
+    runs.create(id, { input, nonce, traceparent, tenant, weight }, request);
+    return { is: "ok", policy: policy && runs.jobs.stored.otherThan(policy) };
+  }
+  if (run === undefined) return { is: "none" };
+  // The deletion of an unreadable run leaves its entry in the index, and its id may be reused.
+  if (request.do === "retry" && run.tenant !== (request.tenant ?? run.tenant))
+    return { is: "none" };
+  if (request.do === "look") return { is: "found", ...look(runs, id, run) };
+  return runs.change(id, run, (machine) => {
+    // A timeout that has passed counts, even if its deadline has not fired yet.
+    machine.advance();
+    if (request.do === "signal") return signal(runs, machine, request);
+    if (request.do === "cancel") return cancelRun(machine, request.reason);
+    return resolve(runs, machine, request);
+  });
+}
+
+export function requireSameInput(
+  object: string,
+  id: string,
+  run: Run,
+  { input }: Pick<Run, "input">,
+): void {
+  if (canonicalJson(run.input) === canonicalJson(input)) return;
+  const what = `run ${id} exists with another input`;
+  throw fail("INVALID", { object, what, remedy: "Give each run its own id." });
+}
+
+function refuse(reason: string, why: string): RunReply {
+  return { is: "refused", reason, why };
+}
+
+function signal(
+  runs: Runs,
+  machine: Machine,
+  { name, value = null, replaces }: RunRequest & { readonly do: "signal" },
+): RunReply {
+  const { run } = machine;
+  const { steps, signals = [] } = run;
+  const step = steps.find((each) => each.kind === "signal" && each.name === name);
+  const earlier = signals.find((each) => each.name === name)?.value;
+  const isReplaced = (stored: unknown): boolean =>
+    replaces !== undefined && canonicalJson(stored) === canonicalJson(replaces);
+  if (earlier !== undefined && !isReplaced(earlier)) return { is: "exists", value: earlier };
+  if (step?.result !== undefined && step.state !== "skipped") {
+    // The workers' schema may refuse the value. No step has seen it then, so it can be corrected.
+    const isUnseen =
+      steps.slice(steps.indexOf(step) + 1).every(isUntouched) &&
+      !steps.some((each) => mayReport(runs, each));
+    const mismatch = mismatchText(`the signal ${name}`);
+    const refused = steps.filter((each) => errorOf(runs, each)?.includes(mismatch));
+    const goesOn = run.cause === undefined && run.endedAt === undefined;
+    if (!isUnseen || !goesOn || !(refused.length > 0 || isReplaced(step.result)))
+      return { is: "exists", value: step.result };
+    requireFits("saga", machine.setResult(step, value));
+    // These steps start again, so that their refusal does not count against the new value.
+    for (const each of refused) {
+      if (each.job !== undefined) runs.cancelJob(each.job, "");
+      each.job = undefined;
+      machine.retry(each);
+    }
+    return { is: "ok" };
+  }
+  if (run.endedAt !== undefined || run.cause !== undefined)
+    return refuse("late", `takes no more signals, because it is ${run.state}`);
+  if (step === undefined && (steps.length > 0 || signals.length >= STEPS_MAX))
+    return refuse("no-step", `has no step that waits for the signal ${name}`);
+  if (step?.state === "skipped") return refuse("late", `has gone on without the signal ${name}`);
+  requireFits("saga", machine.addData(`the signal ${name}`, value, earlier));
+  run.signals = [...signals.filter((each) => each.name !== name), { name, value }];
+  return { is: "ok" };
+}
+
+function isUntouched({ claims = 0, rounds = 0, isPrepared }: Step): boolean {
+  return claims + rounds === 0 && isPrepared === undefined;
+}
+
+/** Returns true if a worker has the step's job, or has lost it and can still report an outcome. */
+function mayReport({ jobs }: Runs, { job }: Step): boolean {
+  const found = job === undefined ? undefined : jobs.find(job);
+  return found?.state === "running" || found?.tries.lostClaim !== undefined;
+}
+
+/** Returns the error that holds up a step now. */
+function errorOf({ jobs }: Runs, { job, state, error }: Step): string | undefined {
+  if (job !== undefined) return jobs.find(job)?.tries.error;
+  return state === "failed" ? error : undefined;
+}
+
+function cancelRun(machine: Machine, reason: string): RunReply {
+  if (machine.run.cause !== undefined) return { is: "ok", duplicate: true };
+  if (machine.run.state === "done") return refuse("done", "is already done");
+  if (isPastPivot(machine.run))
+    return refuse("pivot", "has begun its pivot, so it can only go forward");
+  machine.turnBack(`cancelled: ${reason}`);
+  return { is: "ok" };
+}
+
+/** Applies an operator's decision to a run that is stuck. */
+function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): RunReply {
+  const { run } = machine;
+  if (request.do === "skip" && isRepeated(runs, run, request)) return { is: "ok", duplicate: true };
+  const refused = unrunnable(runs, run);
+  const withItems = run.steps.filter((step) => hasRefusedItem(runs, machine, step));
+  const stuck = [...stuckSteps(run), ...refused.map(({ step }) => step), ...withItems];
+  if (stuck.length === 0 || run.steps.some((s) => s.job && !isSkipped(s) && !stuck.includes(s)))
+    return refuse("not-stuck", `does not need attention: it is ${run.state}`);
+  // An operator need not wait for these steps to fail by themselves. Those beside a skipped one
+  // keep waiting, because their failure would turn the run back.
+  for (const { step, job, found } of refused) {
+    if (request.do === "skip" && request.step !== step.name) continue;
+    runs.cancelJob(job, "");
+    machine.jobEnded(step, found?.tries ?? { count: 0 }, { is: "failed" });
+  }
+  if (request.do === "compensate") run.isForced = true;
+  if (request.do === "skip") skip(machine, stuck, request);
+  else if (request.do === "compensate" && run.cause === undefined)
+    machine.turnBack(`compensated by an operator: ${request.reason}`);
+  else for (const step of stuck) machine.retry(step);
+  return { is: "ok" };
+}
+
+type Skip = RunRequest & { readonly do: "skip" };
+
+function isRepeated(runs: Runs, run: Run, { id, step: name, item }: RunRef & Skip): boolean {
+  const step = run.steps.find((each) => each.name === name);
+  const fanOut = step?.items && runs.fanOutOf(id, run, step);
+  if (step === undefined || fanOut === undefined) return step !== undefined && isSkipped(step);
+  if (item !== undefined) return fanOut.items.get(item)?.state.endsWith("skipped") === true;
+  const { skips, isSingle } = fanOut.record;
+  const hasSkipped =
+    skips !== undefined || (isSingle === true && fanOut.items.count("skipped") > 0);
+  const isStuck = step.state.endsWith("failed") || isRefused(runs, fanOut);
+  return isSkipped(step) || (hasSkipped && !isStuck);
+}
+
+function hasRefusedItem(runs: Runs, machine: Machine, step: Step): boolean {
+  const fanOut = isActive(step) ? machine.fanOutOf(step) : undefined;
+  return fanOut !== undefined && isRefused(runs, fanOut);
+}
+
+/** Reports whether the workers refuse the first item that is in progress. */
+function isRefused({ jobs }: Runs, { items, record }: FanOut): boolean {
+  const [first] = record.sweep === undefined ? items.scan("o", 1, OPEN_RANKS.running) : [];
+  const job = first && items.get(first.index)?.job;
+  return job !== undefined && cannotRun(jobs.find(job));
+}
+
+function cannotRun(found: FoundJob | undefined): boolean {
+  return !found || found.state === "failed" || found.tries.refusedAt !== undefined;
+}
+
+function isSkipped(step: Step): boolean {
+  if (step.state === "running") return actionOf(step) === "skip";
+  return step.state === "skipped" || step.state === "compensation-skipped";
+}
+
+function invalid(what: string, remedy: string): Error {
+  return fail("INVALID", { object: "saga", what, remedy });
+}
+
+function skip(machine: Machine, stuck: readonly Step[], request: Skip): void {
+  const { step: name, item, result } = request;
+  const step = stuck.find((each) => each.name === name);
+  const { cause, bytes } = machine.run;
+  if (step === undefined)
+    throw invalid(
+      `step ${name} does not need attention, unlike ${stuck.map((each) => each.name).join(" and ")}`,
+      "Look at the run with get, then name the step that you mean.",
+    );
+  if (result !== undefined && (cause || step.kind === "sleep" || step.kind === "lock"))
+    throw invalid(
+      `${actionText(cause ? "compensate" : "run", name)} has no result`,
+      "Skip it without a result.",
+    );
+  const fanOut = machine.fanOutOf(step);
+  if (item !== undefined || (fanOut && result !== undefined)) return skipItem(fanOut, request);
+  if (fanOut && !step.state.endsWith("failed")) return fanOut.skip("all");
+  const used = bytes - jsonBytes(step.result);
+  requireFits("saga", sizeProblem(`the result of ${name}`, jsonBytes(result), used));
+  machine.skip(step, result);
+}
+
+function skipItem(fanOut: FanOut | undefined, { step, item: given, result }: Skip): void {
+  const index = given ?? (fanOut?.record.isSingle ? 0 : undefined);
+  if (index === undefined)
+    throw invalid(`each item of step ${step} has its own result`, "Give item too, or no result.");
+  const item = fanOut?.items.get(index);
+  if (item === undefined || fanOut?.isStuck(item) !== true)
+    throw invalid(`step ${step} has no failed item ${index}`, "Look at the run with get.");
+  if (result !== undefined && item.child && item.state === "needs-attention")
+    throw invalid(`${runText(item.child)} is still open`, "Skip its own step with that result.");
+  requireFits("saga", fanOut.skipItem(index, result));
+}
+
+/** Returns the steps in progress if none can run, because it is refused or its job is damaged. */
+function unrunnable(
+  { jobs }: Runs,
+  { steps }: Run,
+): readonly { readonly step: Step; readonly job: string; readonly found: FoundJob | undefined }[] {
+  const active = steps.flatMap((step) =>
+    step.job === undefined ? [] : { step, job: step.job, found: jobs.find(step.job) },
+  );
+  const stuck = active.filter(({ found }) => cannotRun(found));
+  return active.every((each) => stuck.includes(each) || isSkipped(each.step)) ? stuck : [];
+}
+
+/** `purge` may come late, by a share of `keepMs`. */
+function hasExpired({ endedAt = Infinity, keepMs }: Run, now: number): boolean {
+  return endedAt + keepMs <= now;
+}
+
+function remove(runs: Runs, id: string, ifFinished = false): RunReply {
+  const [{ jobs }, run] = [runs, runs.read(id)];
+  if (!runs.has(id)) return { is: "none" };
+  if (
+    run !== undefined &&
+    run.endedAt === undefined &&
+    (ifFinished || run.state !== "needs-attention")
+  )
+    return refuse("open", `is ${run.state}: cancel it first`);
+  if (run?.parent !== undefined && runs.sagas.ancestryOf(run).isOpen)
+    return refuse("open", `is kept for its parent, ${runText(run.parent)}`);
+  runs.forget(id, run);
+  if (run === undefined) for (const state of RUN_STATES) jobs.delete(STATE_PARTS[state] + id);
+  else jobs.delete(entryOf(id, run));
+  runs.locksOf(id).release();
+  return { is: "ok" };
+}

@@ -1,0 +1,130 @@
+/**
+ * The sagas that one request or deadline touches. A run, a fan-out and a child never change each
+ * other's records. They wake each other, and the one that wakes reads what it needs.
+ *
+ * Invariants:
+ * - I1 A wake-up carries no data, so it is harmless if it comes late, twice or out of order.
+ * - I2 Each wake-up runs in this transaction, or is stored as a deadline by it.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import type { Procedure, Tx } from "../../../contract/procedure.ts";
+import type { Deadlines, Jobs } from "../../assignment/queue/jobs.ts";
+import * as is from "../../kit/schema.ts";
+import { definitionId } from "../../kit/stored-policy.ts";
+import { DEPTH_MAX, type ItemRef, type Run, runPart, runRefFields, stepName } from "./layout.ts";
+import { Runs } from "./runs.ts";
+
+/** Names a run, one of its fan-outs, or one item of that. */
+export const targetSchema = is.shape({
+  ...runRefFields,
+  nonce: is.optional(is.shortText),
+  step: is.optional(stepName),
+  index: is.optional(is.count),
+});
+export type Target = is.Read<typeof targetSchema>;
+
+/** With `nonce`, `purge` deletes the items of that run instead. */
+export const purgeSchema = is.shape({ prefix: is.prefix, nonce: is.optional(is.shortText) });
+
+export interface SagaDeadlines extends Deadlines {
+  readonly wake: Procedure<Target, void>;
+  readonly purge: Procedure<is.Read<typeof purgeSchema>, void>;
+}
+
+/** What the ancestors of a child run mean for it. */
+export interface Ancestry {
+  /** True while an ancestor is open. The child is kept for that long. */
+  readonly isOpen: boolean;
+  /** True if an ancestor can still turn back and reach the child, without an operator. */
+  readonly mayUndo: boolean;
+}
+
+/** A large fan-out could otherwise fill a transaction by itself. */
+const REPEATS_MAX = 3;
+
+export class Sagas {
+  readonly tx: Tx;
+  readonly deadlines: SagaDeadlines;
+  readonly #runs = new Map<string, Runs>();
+  readonly #due = new Map<string, Target>();
+  readonly #repeats = new Map<string, number>();
+  #wakeUps: number;
+  #used: Jobs["used"] | undefined;
+
+  /** Up to `wakeUps` wake-ups run in this transaction. */
+  constructor(tx: Tx, deadlines: SagaDeadlines, wakeUps: number) {
+    [this.tx, this.deadlines, this.#wakeUps] = [tx, deadlines, wakeUps];
+  }
+
+  of(prefix: string): Runs {
+    const runs = this.#runs.get(prefix) ?? new Runs(this, prefix);
+    runs.jobs.used = this.#used ??= runs.jobs.used;
+    this.#runs.set(prefix, runs);
+    return runs;
+  }
+
+  /** Returns undefined unless the caller has this access to the saga of `target`. */
+  ifAllowed(access: "read" | "write", { prefix, id }: Target): Runs | undefined {
+    return this.tx.may(access, (prefix + runPart(id)) as Bytes) ? this.of(prefix) : undefined;
+  }
+
+  wake({ prefix, id, nonce, step, index }: Target): void {
+    const target = { prefix, id, nonce, step, index };
+    this.#due.set(JSON.stringify(target), target);
+  }
+
+  /** Runs the wake-ups for which there is room. */
+  drain(): void {
+    for (const [key, target] of this.#due) {
+      if (this.#wakeUps === 0) return;
+      const [repeats, runs] = [this.#repeats.get(key) ?? 0, this.ifAllowed("write", target)];
+      if (repeats === REPEATS_MAX || runs === undefined) continue;
+      this.#wakeUps--;
+      this.#repeats.set(key, repeats + 1);
+      this.#due.delete(key);
+      runs.resume(target);
+    }
+  }
+
+  /** Ends a request to the saga with `prefix`. */
+  finish(prefix: string): void {
+    this.drain();
+    for (const [key, target] of this.#due)
+      this.tx.setDeadline(
+        this.tx.now,
+        `${prefix}W${definitionId(key)}`,
+        this.deadlines.wake,
+        target,
+      );
+    for (const runs of this.#runs.values()) runs.fanOuts.store();
+  }
+
+  /**
+   * Returns why an ancestor has turned back, if that will reach the child of the item `parent`. Each
+   * claim asks, because the wake-ups of a large family take many transactions.
+   */
+  causeAbove(parent: ItemRef | undefined): string | undefined {
+    for (let [at, depth] = [parent, 0]; at !== undefined && depth < DEPTH_MAX; depth++) {
+      const record = this.ifAllowed("read", at)?.fanOuts.get(at)?.record;
+      if (record?.cause !== undefined || record?.isPastPivot) return record.cause;
+      at = record?.parent;
+    }
+    return undefined;
+  }
+
+  ancestryOf({ parent }: Run): Ancestry {
+    let mayUndo = true;
+    for (let [at, depth] = [parent, 0]; at !== undefined && depth < DEPTH_MAX; depth++) {
+      const runs = this.ifAllowed("read", at);
+      if (runs === undefined) return { isOpen: true, mayUndo };
+      const run = runs.read(at.id);
+      if (run?.nonce !== at.nonce) break;
+      const pivot = run.steps.find(({ kind }) => kind === "pivot")?.state;
+      if (run.cause ? run.state === "compensated" : pivot === "done" || pivot === "skipped")
+        mayUndo = false;
+      if (run.endedAt === undefined) return { isOpen: true, mayUndo };
+      at = run.parent;
+    }
+    return { isOpen: false, mayUndo: false };
+  }
+}

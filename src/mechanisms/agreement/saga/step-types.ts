@@ -1,0 +1,312 @@
+/** The types of the list of a saga's steps, and of the arguments of their functions. */
+import type { JsonOf } from "../../../contract/json-data.ts";
+import type { RetryOptions } from "../../../contract/retry-options.ts";
+import type { Name } from "../../kit/name.ts";
+import type { InputOf, OutputOf } from "../../kit/standard-schema.ts";
+import type { FencingToken } from "../../kit/token.ts";
+import type { NamedSchemas, SagaDefinition } from "./definition.ts";
+import type { StepAction } from "./layout.ts";
+
+/** The argument of a step's functions. `R` has the results of the earlier steps, by name. */
+export interface StepContext<I = unknown, R = Readonly<Record<string, unknown>>> {
+  /** The id of the run. */
+  readonly id: string;
+  readonly step: string;
+  readonly action: StepAction;
+  readonly input: I;
+  readonly results: R;
+  /**
+   * The idempotency key of this step, round or item. It is the same for all attempts and for the
+   * compensation. Pass it to the receiver.
+   */
+  readonly key: string;
+  /** The position of the item in an `each` step, from 0. */
+  readonly index?: number | undefined;
+  /** The number of the round in a `repeat` step, from 1. */
+  readonly round?: number | undefined;
+  /** The run's tenant, if it has one. */
+  readonly tenant?: string | undefined;
+  /** The attempt number, starting at 1. It also increases after a lost claim. */
+  readonly attempt: number;
+  /** A fencing token. It grows with each attempt, and from a step to its compensation. */
+  readonly token: FencingToken;
+  /**
+   * Aborts if the run turns back (CANCELLED), the attempt times out (TIMEOUT), its claim is lost
+   * (LOST) or the worker shuts down (SHUTDOWN). Cancelling a run never aborts a compensation.
+   */
+  readonly signal: AbortSignal;
+}
+
+/** All items in a worker share `input` and `results`, so these are frozen. */
+export interface ItemContext<I, R, Item> extends StepContext<I, R> {
+  readonly item: Item;
+  readonly index: number;
+}
+
+export interface RoundContext<I, R, T> extends StepContext<I, R> {
+  /** The result of the round before. Undefined in the first round. */
+  readonly previous: JsonOf<T> | undefined;
+  readonly round: number;
+}
+
+type From<Context, T> = (context: Context) => T | PromiseLike<T>;
+type Given<I, R, T> = From<StepContext<I, R>, T>;
+type Undo<Context, T> = From<
+  Context & { readonly result: NoInfer<JsonOf<T>> | undefined },
+  unknown
+>;
+
+export interface Conditional<I, R> {
+  /** The step is skipped unless this returns true. The decision is stored, in one round trip. */
+  readonly when?: Given<I, R, boolean> | undefined;
+  /** If true, new runs leave the step out, and older runs still find its code. Default: false. */
+  readonly retired?: boolean | undefined;
+}
+
+interface Attempted<I, R> extends Conditional<I, R> {
+  /** The retry policy of `run`. Default: for each field, that of the saga's definition. */
+  readonly retry?: RetryOptions | undefined;
+  /** The timeout of one attempt, also of the compensation. Default: that of the definition. */
+  readonly timeoutMs?: number | undefined;
+}
+
+export interface PivotOptions<I, R, T> extends Attempted<I, R> {
+  /** Runs at least once. Its result is stored as JSON. If it throws, it is retried. */
+  readonly run: Given<I, R, T>;
+}
+
+export interface StepOptions<I, R, T> extends PivotOptions<I, R, T> {
+  /**
+   * Undoes the step. It runs at least once if `run` may have begun, even if `run` threw or timed
+   * out. `result` is then undefined, and the step may have had no effect, so undo by `key`.
+   */
+  readonly compensate?: Undo<StepContext<I, R>, T> | undefined;
+}
+
+type AfterRound<I, R, T, V> = From<
+  StepContext<I, R> & { readonly round: number; readonly result: NoInfer<T> },
+  V
+>;
+
+export interface RepeatOptions<I, R, T, Previous = T> extends Attempted<I, R> {
+  /** Runs one round, at least once. Each round has its own `key` and attempts. */
+  readonly run: From<RoundContext<I, R, Previous>, T>;
+  /** Returns true if the round that has just run is the last. It is part of that round's attempt. */
+  readonly until: AfterRound<I, R, T, boolean>;
+  /** The pause before the next round, in ms. It holds no worker. Default: 0. */
+  readonly delayMs?: number | AfterRound<I, R, T, number> | undefined;
+  /**
+   * Undoes all rounds. `key` and `round` are those of the last round that may have begun, and `keys`
+   * yields the key of each round, newest first. `result` is the latest that was stored.
+   */
+  readonly compensate?:
+    | Undo<StepContext<I, R> & { readonly round: number; readonly keys: Iterable<string> }, T>
+    | undefined;
+}
+
+type OnFailure = "fail-step" | "collect";
+
+interface Listing<I, R, Item, F> extends Conditional<I, R> {
+  /** Returns the list, which is stored once: up to 100,000 items, 1 MB in all and 64 KiB each. */
+  readonly items: Given<I, R, readonly Item[]>;
+  /** How many items, or their compensations, are in progress at once. Up to 1,000. Default: 16. */
+  readonly concurrency?: number | undefined;
+  /**
+   * What an item that fails for good does. With "collect", the others go on, and each result is an
+   * `ItemOutcome`. Default: "fail-step".
+   */
+  readonly onFailure?: F | undefined;
+}
+
+export interface EachOptions<I, R, Item, T, F = OnFailure>
+  extends Listing<I, R, Item, F>, Attempted<I, R> {
+  /** Runs one item, at least once. Each item has its own `key`, attempts and result. */
+  readonly run: From<ItemContext<I, R, NoInfer<JsonOf<Item>>>, T>;
+  /** Undoes one item. It runs for each item that may have begun, as the compensation of a step does. */
+  readonly compensate?: Undo<ItemContext<I, R, NoInfer<JsonOf<Item>>>, T> | undefined;
+}
+
+export interface ChildRunOptions<
+  I,
+  R,
+  In,
+  Results extends NamedSchemas,
+  Context = StepContext<I, R>,
+> extends Conditional<I, R> {
+  /** The definition of the child's saga. That saga needs workers of its own. */
+  readonly saga: SagaDefinition<In, unknown, NamedSchemas, Results>;
+  /** Returns the child's input. If the child's schema refuses it, the step fails without a retry. */
+  readonly input: From<Context, NoInfer<In>>;
+}
+
+export interface EachChildOptions<I, R, Item, In, Results extends NamedSchemas, F = OnFailure>
+  extends
+    Listing<I, R, Item, F>,
+    ChildRunOptions<I, R, In, Results, ItemContext<I, R, NoInfer<JsonOf<Item>>>> {}
+
+/** The result of an item whose step collects failures. */
+export type ItemOutcome<T> =
+  | { readonly ok: true; readonly result: T }
+  | { readonly ok: false; readonly error: string };
+
+/** A JSON list cannot hold `undefined`. */
+type OrNull<T> = T extends undefined | void ? null : T;
+type Outcomes<T, F> = (F extends "collect" ? ItemOutcome<OrNull<T>> : OrNull<T>)[];
+type StoredResults<Results> = { readonly [N in keyof Results]: JsonOf<InputOf<Results[N]>> };
+
+export interface SignalOptions<I, R> extends Conditional<I, R> {
+  /**
+   * After this many ms without the signal, the run continues, and the result is undefined. Default:
+   * no limit.
+   */
+  readonly waitMs?: number | undefined;
+  /** After this many ms without the signal, the step fails. Default: no limit. */
+  readonly timeoutMs?: number | undefined;
+}
+
+export interface SagaLockOptions<I, R> extends Conditional<I, R> {
+  /** Returns the names of up to 4 locks, such as `[["accounts", input.from]]`. */
+  readonly names: Given<I, R, readonly Name[]>;
+  /**
+   * After this many ms without all locks, the step fails. Default: no limit, or 60,000 in a child
+   * run whose ancestor holds a lock.
+   */
+  readonly timeoutMs?: number | undefined;
+}
+
+export interface SleepOptions<I, R> extends Conditional<I, R> {
+  /**
+   * When the pause ends. Give one of `at` and `delayMs`, as a value or as a function of the run.
+   */
+  readonly at?: Date | Given<I, R, Date> | undefined;
+  /** How long to pause, in ms. Give one of `at` and `delayMs`. */
+  readonly delayMs?: number | Given<I, R, number> | undefined;
+}
+
+type With<R, N extends string, T> = R & { readonly [K in N]: T };
+type Always = { readonly when?: undefined; readonly retired?: false | undefined };
+/**
+ * What the definition requires the step `N` to return. The last branch accepts every value. With
+ * `unknown` there, the compiler would widen a returned `"a"` to `string` before it knows `N`.
+ */
+type Returns<Results, N> = [N] extends [keyof Results]
+  ? { [K in keyof Results]: InputOf<Results[K]> }[N]
+  : {} | null | undefined | void;
+type Declared<I, R, Results> = {
+  readonly [N in keyof Results as string extends N ? never : N]?: {
+    readonly run: Given<I, R, InputOf<Results[N]>>;
+  };
+};
+type Stage<I, R, T, More = unknown> = { readonly [N in keyof T]: StepOptions<I, R, T[N]> & More };
+
+/** The results that a list of steps must have, so that it fits the definition. */
+export type RequiredResults<Results> = string extends keyof Results
+  ? unknown
+  : StoredResults<Results>;
+
+/**
+ * The steps of a saga, in order. Each method returns a longer list, and throws INVALID for invalid
+ * arguments. A saga has up to 64 steps with different names. A run keeps the names that it began
+ * with, and calls the functions that its worker has for them.
+ */
+export interface Steps<
+  I,
+  R = object,
+  S extends NamedSchemas = NamedSchemas,
+  Results extends NamedSchemas = NamedSchemas,
+> {
+  /** @internal Never set. It lets the compiler find a declared result that no step gives. */
+  readonly "~results"?: R;
+  /** Adds a step. If it fails for good before the pivot, the run is compensated. */
+  step<N extends string, T extends Returns<Results, N>>(
+    name: N,
+    options: StepOptions<I, R, T> & Always,
+  ): Steps<I, With<R, N, JsonOf<T>>, S, Results>;
+  step<N extends string, T extends Returns<Results, N>>(
+    name: N,
+    options: StepOptions<I, R, T>,
+  ): Steps<I, With<R, N, JsonOf<T> | undefined>, S, Results>;
+  /**
+   * Adds the step that cannot be undone. If its first attempt throws a `JobError` with
+   * `retry: false`, the run is compensated. After any other failure it may have happened, so the
+   * run needs attention. The same holds for any failure of a later step.
+   */
+  pivot<N extends string, T extends Returns<Results, N>>(
+    name: N,
+    options: PivotOptions<I, R, T> & Always,
+  ): Steps<I, With<R, N, JsonOf<T>>, S, Results>;
+  pivot<N extends string, T extends Returns<Results, N>>(
+    name: N,
+    options: PivotOptions<I, R, T>,
+  ): Steps<I, With<R, N, JsonOf<T> | undefined>, S, Results>;
+  /** Adds up to 8 steps that run side by side. If one makes the run turn back, the others abort. */
+  parallel<T>(
+    steps: Stage<I, R, T, Always> & Declared<I, R, Results>,
+  ): Steps<I, R & { [N in keyof T]: JsonOf<T[N]> }, S, Results>;
+  parallel<T>(
+    steps: Stage<I, R, T> & Declared<I, R, Results>,
+  ): Steps<I, R & { [N in keyof T]: JsonOf<T[N]> | undefined }, S, Results>;
+  /**
+   * Adds a step that runs in rounds, without a bound. Only the latest result is stored. TypeScript cannot
+   * infer `previous` from `run`, so declare the result in the definition, or write `repeat<"import", Page>`.
+   */
+  repeat<N extends string, T extends Returns<Results, N>, Previous = T>(
+    name: N,
+    options: RepeatOptions<I, R, T, Previous> & Always,
+  ): Steps<I, With<R, N, JsonOf<T>>, S, Results>;
+  repeat<N extends string, T extends Returns<Results, N>, Previous = T>(
+    name: N,
+    options: RepeatOptions<I, R, T, Previous>,
+  ): Steps<I, With<R, N, JsonOf<T> | undefined>, S, Results>;
+  /**
+   * Adds a step that runs a function, or a child run, for each item of a list. Its result is a frozen
+   * list in the order of the items, of up to 8 MiB. An item without a result has `null`. After a final
+   * failure, no further item begins.
+   */
+  each<N extends string, Item, In, Its extends NamedSchemas, F extends OnFailure = "fail-step">(
+    name: N,
+    options: EachChildOptions<I, R, Item, In, Its, F> & Always,
+  ): Steps<I, With<R, N, Outcomes<StoredResults<Its>, F>>, S, Results>;
+  each<N extends string, Item, In, Its extends NamedSchemas, F extends OnFailure = "fail-step">(
+    name: N,
+    options: EachChildOptions<I, R, Item, In, Its, F>,
+  ): Steps<I, With<R, N, Outcomes<StoredResults<Its>, F> | undefined>, S, Results>;
+  each<N extends string, Item, T, F extends OnFailure = "fail-step">(
+    name: N,
+    options: EachOptions<I, R, Item, T, F> & Always,
+  ): Steps<I, With<R, N, Outcomes<JsonOf<T>, F>>, S, Results>;
+  each<N extends string, Item, T, F extends OnFailure = "fail-step">(
+    name: N,
+    options: EachOptions<I, R, Item, T, F>,
+  ): Steps<I, With<R, N, Outcomes<JsonOf<T>, F> | undefined>, S, Results>;
+  /**
+   * Starts a run of another saga exactly once, and waits for it without holding a worker. The step's
+   * result has the child's results by name. If the child is compensated, the step fails. If this run
+   * turns back, the child does too, even if it is done.
+   */
+  child<N extends string, In, Its extends NamedSchemas>(
+    name: N,
+    options: ChildRunOptions<I, R, In, Its> & Always,
+  ): Steps<I, With<R, N, StoredResults<Its>>, S, Results>;
+  child<N extends string, In, Its extends NamedSchemas>(
+    name: N,
+    options: ChildRunOptions<I, R, In, Its>,
+  ): Steps<I, With<R, N, StoredResults<Its> | undefined>, S, Results>;
+  /** Adds a pause, by the backend's clock. It holds no worker. */
+  sleep(name: string, options: SleepOptions<I, R>): Steps<I, R, S, Results>;
+  /** Waits for the signal with this name, without holding a worker. Its value is the result. */
+  signal<N extends keyof S & string>(
+    name: N,
+    options?: SignalOptions<I, R> & Always & { readonly waitMs?: undefined },
+  ): Steps<I, With<R, N, OutputOf<S[N]>>, S, Results>;
+  signal<N extends keyof S & string>(
+    name: N,
+    options: SignalOptions<I, R>,
+  ): Steps<I, With<R, N, OutputOf<S[N]> | undefined>, S, Results>;
+  /**
+   * Takes semantic locks, and holds them until the run is done or compensated. Runs of all sagas
+   * share them, and get them in the order of asking. A saga has one such step, so runs cannot
+   * deadlock.
+   */
+  lock(name: string, options: SagaLockOptions<I, R>): Steps<I, R, S, Results>;
+}

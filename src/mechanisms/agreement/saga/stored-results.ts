@@ -1,0 +1,98 @@
+/** Reads the results of steps for a client or a worker. Those of items are stored apart from the run. */
+import { type Bytes, text } from "../../../base/bytes.ts";
+import { epochOf } from "../../../contract/epoch.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { readPages } from "../../kit/pages.ts";
+import { fanOutPart, type Item, itemRecord } from "./item-layout.ts";
+import { type Earlier, earlierOf, type Progress, type Run, runPart, runRecord } from "./layout.ts";
+
+const [PAGE_BYTES, PAGE_ITEMS] = [1_048_576, 1_000];
+/** A worker keeps the data of this many steps. */
+const CACHED_MAX = 32;
+
+/** Throws LAYOUT if the run is unreadable. `id` is in its stored form. */
+export async function readRun(
+  on: PrimitiveObject,
+  id: string,
+  call?: CallOptions,
+): Promise<Run | undefined> {
+  const { kv } = await on.read((on.prefix + runPart(id)) as Bytes, call);
+  return kv && runRecord.decode(kv);
+}
+
+/** Returns the start of the keys of a step's items, and how many of them fit into a page. */
+export function itemRange(nonce: string, step: string, { largestBytes }: Progress) {
+  const limit = Math.min(PAGE_ITEMS, Math.ceil(PAGE_BYTES / largestBytes));
+  return {
+    part: text(`${fanOutPart({ nonce, step })}i` as Bytes),
+    paging: { limit, isSnapshot: false },
+  };
+}
+
+/** Returns undefined if items are missing, because the run was deleted. Cost: one round trip per 1,000 items. */
+export async function readStepResult(
+  on: PrimitiveObject,
+  nonce: string,
+  { name, kind, result, items }: Earlier,
+  call: CallOptions = {},
+): Promise<{ readonly value: unknown } | undefined> {
+  if (items === undefined) return { value: result };
+  const { count, counts, collects, resultBytes } = items;
+  let all: Pick<Item, "state" | "result" | "error">[] = [];
+  if (resultBytes === 0 && (!collects || counts["done"] === count))
+    all = Array.from({ length: count }, () => ({ state: "done" }));
+  else {
+    const { part, paging } = itemRange(nonce, name, items);
+    for await (const { kvs } of readPages(on, part, call, paging))
+      for (const kv of kvs) all.push(itemRecord.decode(kv));
+  }
+  if (all.length !== count) return undefined;
+  if (kind === "child") return { value: all[0]?.result };
+  const outcomeOf = ({ state, result: value = null, error = state }: (typeof all)[number]) =>
+    !collects ? value : state === "done" ? { ok: true, result: value } : { ok: false, error };
+  return { value: all.map(outcomeOf) };
+}
+
+/** Returns the results of a run's steps by name, or undefined if the run was deleted meanwhile. */
+export async function readResults(
+  on: PrimitiveObject,
+  { nonce, steps }: Pick<Run, "nonce" | "steps">,
+  call?: CallOptions,
+): Promise<Record<string, unknown> | undefined> {
+  const results: Record<string, unknown> = {};
+  for (const step of earlierOf(steps)) {
+    const found = await readStepResult(on, nonce, step, call);
+    if (found === undefined) return undefined;
+    if (found.value !== undefined) results[step.name] = found.value;
+  }
+  return results;
+}
+
+/** Lets the items and rounds in one worker share data that no longer changes. It is frozen for that. */
+export class SharedData {
+  readonly #on: PrimitiveObject;
+  readonly #cache = new Map<string, Promise<unknown>>();
+
+  constructor(on: PrimitiveObject) {
+    this.#on = on;
+  }
+
+  get<T>(name: string, load: () => Promise<T>): Promise<T> {
+    // After lost writes, a step may have run again with another result.
+    const [cache, key] = [this.#cache, `${epochOf(this.#on.layer)} ${name}`];
+    const data = cache.get(key) ?? load().then(frozen);
+    if (!cache.delete(key)) data.catch(() => cache.delete(key));
+    cache.set(key, data);
+    if (cache.size > CACHED_MAX) cache.delete(cache.keys().next().value ?? "");
+    return data as Promise<T>;
+  }
+}
+
+/** Leaves out instances of classes, which a schema may have created. */
+function frozen<T>(value: T): T {
+  if (typeof value !== "object" || value === null || Object.isFrozen(value)) return value;
+  if (Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype)
+    Object.values(Object.freeze(value)).forEach(frozen);
+  return value;
+}
