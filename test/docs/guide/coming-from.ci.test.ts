@@ -24,7 +24,8 @@ const SCOPE = `
     keepFailedMs: any, keepResultMs: any, key: any, line: any, max: any, maxMs: any, message: any,
     minMs: any, names: any, onError: any, onOutage: any, options: any, payload: any, perKey: any,
     priority: any, rate: any, retry: any, sessionTtlMs: any, signal: any, size: any, timeoutMs: any,
-    timeZone: any, ttlMs: any, tx: any, url: any, value: any, waitMs: any, when: any;
+    timeZone: any, ttlMs: any, tx: any, url: any, value: any, waitMs: any, when: any,
+    items: any, until: any, runTimeoutMs: any;
   declare const limit: ReturnType<Quorate["limit"]> & number, run: ScheduledRun & (() => void);
 `;
 

@@ -200,3 +200,8 @@ declare module "page:windows" {
     at: number;
   }>;
 }
+declare module "page:workflows" {
+  const Migrate: import("quorate").SagaDefinition<{ customers: { users: string[] }[] }>;
+  const Onboard: import("quorate").SagaDefinition<{ users: string[] }>;
+  const steps: typeof import("quorate").steps;
+}
