@@ -17,6 +17,7 @@ import type { Format } from "../../src/cli/output.ts";
 import { apis } from "../../src/mechanisms/apis.ts";
 import { EXPLAINABLE } from "../../src/mechanisms/explain.ts";
 import { connect, JobError } from "../../src/sdk/index.ts";
+import { stuckOnboarding } from "../mechanisms/agreement/saga/stuck-onboarding.ts";
 import { PROFILES } from "../mechanisms/profiles.ts";
 import { recordingTerminal } from "../support/terminal.ts";
 import { until } from "../support/until.ts";
@@ -367,6 +368,35 @@ describe("generated commands for primitives", { timeout: 480_000 }, () => {
     assert.match(printed, /group +lag +owners\nmail +2 +mailer@/);
     for (const partition of [0, 1])
       assert.match(printed, new RegExp(`\\nmail +${partition} +0 +stopped +1 +Error: no.x1bmail`));
+  });
+
+  test("[CLI-32] [SAG-59] a run shows its rounds, items and children, and one item is skipped", async () => {
+    await using q = await connect(`file:${directory}`);
+    const runs = await stuckOnboarding(q);
+    const print = async (line: string, flags = {}) => (await run(`saga ${line}`, flags))[1];
+    const shown = await print("onboard get acme");
+    assert.match(shown, /\n {2}repeat import: state done, .*rounds 3\n/);
+    assert.match(
+      shown,
+      /\n {4}items 30, pending 2, done 27, failed 1\n {4}item 27 \(.*user-27.*\): state failed, error Error: the mailbox is full\n/,
+    );
+    assert.match(shown, /\n {2}child billing: .*child {"saga":"billing"/);
+    const [, child] =
+      /\n1 +done +sales .* (\S+) *$/.exec(await print("onboard list-items acme teams")) ?? [];
+    assert.match(await print(`billing get ${child}`), /parent .*"acme","step":"teams","index":1/);
+    assert.match(
+      await print("onboard list-items acme invite", { state: "failed" }),
+      /^index.*\n27 +failed +{"name":"user-27".*the mailbox is full.*$/,
+    );
+    assert.match(await print("onboard list", { step: "invite" }), /\nacme /);
+    assert.equal(await print("onboard list", { step: "other" }), "there are none");
+    assert.equal(
+      await print("onboard skip acme", { step: "invite", item: "27", yes: true }),
+      "done",
+    );
+    assert.match(JSON.stringify(await runs.result("acme")), /needs-attention.*item 28/);
+    await print('onboard set-policy {"runTimeoutMs":5000}', { yes: true });
+    assert.equal((await runs.explain()).policy?.runTimeoutMs, 5_000);
   });
 
   test("[CLI-32] invalid arguments are rejected with an error that lists the accepted ones", async () => {

@@ -13,11 +13,11 @@ const ERROR_CELL_MAX = 48;
 const ERROR = /error$|^why$/i;
 const GAP = 2;
 /** The fields that identify an item. */
-const IDENTITY = /^(id|key|name|queue|unit|cursor|.*Id)$/;
+const IDENTITY = /^(id|key|name|queue|unit|cursor|child|.*Id)$/;
 /** The user's own data, which is shown even if it is a list or an object. */
-const CONTENT = /^(payload|value|result|input)$/;
+const CONTENT = /^(payload|value|result|input|item)$/;
 /** The fields that get room before the others, after the first column. */
-const PREFERRED = [/^(id|state)$/, ERROR, CONTENT];
+const PREFERRED = [/^(id|state|child)$/, ERROR, CONTENT];
 
 type Item = Readonly<Record<string, unknown>>;
 

@@ -1,4 +1,5 @@
 /** Prints the result of a method. With `json`, it is the result of the HTTP protocol. */
+import type { StepInfo } from "../../mechanisms/agreement/saga/run-info.ts";
 import type { AttemptInfo } from "../../mechanisms/kit/attempt-history.ts";
 import { type Explanation, formatDuration } from "../../mechanisms/kit/explanation.ts";
 import type { Page } from "../../mechanisms/kit/method-pages.ts";
@@ -12,7 +13,7 @@ type Fields = Readonly<Record<string, unknown>>;
 
 /** The fields of a result that take one line for each item. */
 interface Details {
-  readonly steps?: readonly Fields[];
+  readonly steps?: readonly StepInfo[];
   readonly history?: readonly AttemptInfo[];
 }
 
@@ -50,10 +51,15 @@ export async function printStream(
 
 async function printPage(terminal: Terminal, { items, next }: Page<Fields>): Promise<void> {
   const fields = [...new Set(items.flatMap((item) => factsOf(item).map(([name]) => name)))];
-  const { heading, rows } = itemTable(fields, items);
+  const { heading, rows } = itemTable(fields, items.map(withChildId));
   if (rows.length === 0) terminal.note("there are none");
   else terminal.line(await table(heading, rows));
   if (next !== undefined) terminal.note(`to continue, give --after ${next}`);
+}
+
+/** A table has no room for the whole link. `get` names the child's saga. */
+function withChildId(item: Fields): Fields {
+  return { ...item, child: (item as Partial<StepInfo>).child?.id };
 }
 
 /** Formats a result or an item of a stream, such as `remaining 4`. */
@@ -67,11 +73,19 @@ function formatResult(result: unknown): string {
   if (more.length === 0 && only[0] === "duplicate") return "already done";
   if (more.length === 0 && only[0] === "value") return formatValue(only[1]);
   const { steps = [], history = [] } = result as Details;
-  const stepLines = steps.map(
-    ({ name, kind, ...own }) =>
-      `  ${formatValue(kind)} ${formatValue(name)}: ${formatFacts(factsOf(own))}`,
+  return [formatFacts(facts), ...steps.flatMap(formatStep), ...history.map(formatAttempt)].join(
+    "\n",
   );
-  return [formatFacts(facts), ...stepLines, ...history.map(formatAttempt)].join("\n");
+}
+
+function formatStep({ name, kind, items, ...own }: StepInfo): readonly string[] {
+  const line = `  ${formatValue(kind)} ${formatValue(name)}: ${formatFacts(factsOf(own))}`;
+  if (items === undefined) return [line];
+  const notable = items.notable.map(
+    ({ index, item, stack: _, ...rest }) =>
+      `    item ${index} (${formatValue(item)}): ${formatFacts(factsOf(rest))}`,
+  );
+  return [line, `    ${formatFacts(factsOf({ items: items.count, ...items.states }))}`, ...notable];
 }
 
 function factsOf(result: object): readonly (readonly [string, unknown])[] {

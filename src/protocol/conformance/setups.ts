@@ -34,6 +34,20 @@ const sagaWorker: Setup = async (q, name, signal) => {
   done.catch(() => {});
 };
 
+/** Runs a worker with the pivot `ship`, and `notify` for each number of the input. A negative one fails. */
+const sagaItemsWorker: Setup = async (q, name, signal) => {
+  const definition = defineSaga<number[]>(name, { retry: { attempts: 1 } });
+  const list = steps(definition)
+    .pivot("ship", { run: () => {} })
+    .each("notify", {
+      items: ({ input }) => input,
+      concurrency: 1,
+      run: ({ item }) => (item < 0 ? Promise.reject(new Error("no such user")) : item * 2),
+    });
+  const { done } = q.saga(definition).work(list, { signal, onError: () => {} });
+  done.catch(() => {});
+};
+
 /** Leaves a transaction whose participant `db` has not applied the decision to commit. */
 const transactionInDoubt: Setup = (q, name, signal) => {
   const db = {
@@ -88,6 +102,7 @@ export const SETUPS: Readonly<Record<string, Setup>> = {
     await document.saveVersion("one", () => bytes);
     await document.compact(() => bytes);
   },
+  sagaItemsWorker,
   sagaWorker,
   shardOwners,
   transactionInDoubt,

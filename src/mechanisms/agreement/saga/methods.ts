@@ -1,7 +1,7 @@
 /** The methods of the saga in the protocol and the CLI. The steps need the SDK. */
 import * as z from "zod";
-import type { Listed, ListOptions } from "../../kit/list.ts";
-import { page, pageOf, paging } from "../../kit/method-pages.ts";
+import type { Listed } from "../../kit/list.ts";
+import { page, pageOf, paging, scanPage } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
 import {
   type Api,
@@ -17,9 +17,9 @@ import { notFound } from "../../kit/results.ts";
 import { sagaDescriptor } from "./descriptor.ts";
 import type { SagaExplanation } from "./explanation.ts";
 import { ITEM_STATES } from "./item-layout.ts";
-import { RUN_STATES, type RunState, STEP_ACTIONS, STEP_KINDS, STEP_STATES } from "./layout.ts";
+import { RUN_STATES, STEP_ACTIONS, STEP_KINDS, STEP_STATES } from "./layout.ts";
 import type { RunInfo } from "./run-info.ts";
-import { saga, type SagaHandle } from "./saga.ts";
+import { type RunListOptions, saga, type SagaHandle } from "./saga.ts";
 import {
   handlerPolicy,
   override,
@@ -148,7 +148,7 @@ const handle = (at: Target): SagaHandle => saga(at, at.name);
 
 async function* outlines(
   at: Target,
-  options: ListOptions<RunState>,
+  options: RunListOptions,
 ): AsyncGenerator<Listed<Omit<RunInfo, "steps" | "history">>> {
   for await (const each of handle(at).list({ ...options, ...at.options })) {
     const { steps: _steps, history: _history, ...outline } = each;
@@ -204,12 +204,16 @@ export const sagaApi: Api = {
       input: {
         id,
         step: stepName.describe("the name of an each or child step"),
-        state: item.state.optional().describe("list only items in this state"),
+        state: item.state
+          .optional()
+          .describe("list only items in this state; a page may then end early"),
         ...paging,
       },
       result: pageOf(item),
-      call: (at, { id, step, limit, ...options }) =>
-        page(handle(at).listItems(id, step, { ...options, ...at.options }), limit),
+      call: (at, { id, step, state, after, limit }) => {
+        const all = handle(at).listItems(id, step, { after, ...at.options });
+        return scanPage(at, all, limit, (each) => each.state === (state ?? each.state));
+      },
     }),
     result: read({
       ...one,
