@@ -7,6 +7,7 @@ import { meshPage } from "./mesh-page.ts";
 import { mounts } from "./mounts.ts";
 import { onCall } from "./on-call.ts";
 import { proxies } from "./proxies.ts";
+import { runPage } from "./run-page.ts";
 
 const skip = findProgram("chromium") === undefined && "install chromium";
 
@@ -16,6 +17,6 @@ describe("the console in a browser", { skip }, () => {
     async () => void (browser = await launch("--host-resolver-rules=MAP *.example 127.0.0.1")),
   );
   after(() => browser.close());
-  for (const suite of [onCall, hostileValues, mounts, proxies, meshPage])
+  for (const suite of [onCall, hostileValues, mounts, proxies, meshPage, runPage])
     suite((options) => Tab.open(browser, options));
 });

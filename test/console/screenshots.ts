@@ -9,6 +9,7 @@ import { connect } from "../../src/sdk/index.ts";
 import { startServer } from "../../src/server/index.ts";
 import { launch, Tab, VIEWS } from "./browser.ts";
 import { MESH_VIEW, serveMesh } from "./mesh-page.ts";
+import { RUN_VIEW, serveRun } from "./run-page.ts";
 
 const DESKTOP = { width: 1280, height: 880 };
 const LOOKS = {
@@ -43,10 +44,11 @@ try {
   } else {
     await addTroubleInNamespaces(server.url);
     await using mesh = await serveMesh();
+    await using run = await serveRun();
     for (const [look, options] of Object.entries(LOOKS)) {
       await using tab = await Tab.open(browser, options);
-      for (const [name, view] of Object.entries({ ...VIEWS, meshes: MESH_VIEW })) {
-        await tab.show(view === MESH_VIEW ? mesh.base : base, view);
+      for (const [name, view] of Object.entries({ ...VIEWS, meshes: MESH_VIEW, items: RUN_VIEW })) {
+        await tab.show(view === MESH_VIEW ? mesh.base : view === RUN_VIEW ? run.base : base, view);
         await tab.page.screenshot({ path: join(folder, `${look}-${name}.png`), fullPage: true });
       }
     }

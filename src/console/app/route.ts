@@ -8,7 +8,17 @@
  */
 import { useSyncExternalStore } from "react";
 
-const FIELDS = ["name", "id", "view", "from", "state", "search", "error", "tenant"] as const;
+const FIELDS = [
+  "name",
+  "id",
+  "view",
+  "from",
+  "state",
+  "search",
+  "error",
+  "tenant",
+  "step",
+] as const;
 
 export type Place = { readonly [Field in (typeof FIELDS)[number]]?: string | undefined } & {
   /** A kind of primitive, `search`, `waits`, `store` or `meshes`. Empty for the overview. */

@@ -13,6 +13,8 @@ export interface Action {
   readonly method: Method;
   /** The text of the button. Default: the method's name. */
   readonly title?: string | undefined;
+  /** What the dialog says that it does. Default: the method's summary. */
+  readonly summary?: string | undefined;
   /** The part of the input that the page knows. */
   readonly given?: Fields | undefined;
   /** Calls the method once for each of these items. */

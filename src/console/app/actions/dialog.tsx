@@ -112,7 +112,7 @@ function Dialog(props: {
         <div>
           <h2 id="action">{titleOf(action)}</h2>
           <p className="muted">
-            {capitalize(targetOf(action))}: {method.summary}.
+            {capitalize(targetOf(action))}: {action.summary ?? method.summary}.
           </p>
         </div>
         {!isOver && <FormFields fields={fields} method={method} />}

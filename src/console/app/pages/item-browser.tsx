@@ -15,6 +15,10 @@ import { type Column, Table } from "../ui/table.tsx";
 
 const SHOWN = 25;
 const SEARCH = { limit: 200, pages: 10 };
+const FILTERS = [
+  ["tenant", "Only this tenant"],
+  ["step", "May still need this step"],
+] as const;
 
 export interface BrowserProps<Item> {
   readonly subject: Subject;
@@ -36,7 +40,7 @@ export function ItemBrowser<Item>(props: BrowserProps<Item>) {
   const { noun, states, filter } = props;
   const route = useRoute();
   const [first] = useState(props.first);
-  const { page, name, search = "", tenant } = route;
+  const { page, name, search = "", tenant, step } = route;
   const list = props.subject.primitive.methods.find((each) => each.name === "list");
   const state =
     ["all", ...states.map(([each]) => each)].find((each) => each === route.state) ?? first;
@@ -51,11 +55,11 @@ export function ItemBrowser<Item>(props: BrowserProps<Item>) {
         {[["all"] as const, ...states].map(([each, count = 0]) => (
           <a
             key={each}
-            href={linkTo({ page, name, search, tenant, state: each })}
+            href={linkTo({ page, name, search, tenant, step, state: each })}
             aria-current={each === state || undefined}
           >
             {label(each)}
-            {count > 0 && !tenant && (
+            {count > 0 && !tenant && !step && (
               <span className={`badge ${toneOf(each) === "bad" ? "bad" : "idle"}`}>
                 {formatCount(count)}
               </span>
@@ -67,7 +71,7 @@ export function ItemBrowser<Item>(props: BrowserProps<Item>) {
         {...props}
         state={state}
         search={search}
-        view={JSON.stringify([state, search, tenant, filter?.text])}
+        view={JSON.stringify([state, search, tenant, step, filter?.text])}
       >
         <input
           type="search"
@@ -76,15 +80,16 @@ export function ItemBrowser<Item>(props: BrowserProps<Item>) {
           value={search}
           onChange={({ target }) => go({ ...route, search: target.value }, "replace")}
         />
-        {list?.input.properties?.["tenant"] && (
+        {FILTERS.filter(([field]) => list?.input.properties?.[field]).map(([field, text]) => (
           <input
+            key={field}
             type="search"
-            aria-label="Only this tenant"
-            placeholder="Only this tenant"
-            value={tenant ?? ""}
-            onChange={({ target }) => go({ ...route, tenant: target.value }, "replace")}
+            aria-label={text}
+            placeholder={text}
+            value={route[field] ?? ""}
+            onChange={({ target }) => go({ ...route, [field]: target.value }, "replace")}
           />
-        )}
+        ))}
         {filter && (
           <a
             className="badge bad"
@@ -179,7 +184,7 @@ function useItems<Item>(
   times: number,
 ) {
   const call = useMethods(subject);
-  const { tenant } = useRoute();
+  const { tenant, step } = useRoute();
   const isFiltered = search !== "" || filter !== undefined;
   // If the method can search, it also sees the parts of long values that a list leaves out.
   const list = subject.primitive.methods.find(({ name }) => name === "list");
@@ -199,6 +204,7 @@ function useItems<Item>(
         state: state === "all" ? undefined : state,
         limit,
         tenant,
+        step,
         ...(onServer && { search }),
       };
       const readPage = async (after: string | undefined): Promise<Page<Item>> => {
@@ -207,7 +213,8 @@ function useItems<Item>(
       };
       const found = await scan(readPage, { wanted, pages: SEARCH.pages * times });
       // An exact id finds its item in any state, however long the list is.
-      const exact = search === "" || tenant ? null : await readItem<Item>(call, search, signal);
+      const exact =
+        search === "" || tenant || step ? null : await readItem<Item>(call, search, signal);
       if (exact === null) return found;
       const others = found.items.filter((item) => idOf(item) !== idOf(exact));
       return { ...found, items: [exact, ...others] };

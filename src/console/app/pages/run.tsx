@@ -2,7 +2,7 @@
 import type { ReactNode } from "react";
 import type { RunInfo } from "../../../mechanisms/agreement/saga/run-info.ts";
 import { ActionButton } from "../actions/buttons.tsx";
-import { countOf, formatMs, msBetween } from "../format.ts";
+import { countOf, formatCount, formatMs, msBetween } from "../format.ts";
 import type { Wire } from "../messages.ts";
 import { type Subject, useItem } from "../session.ts";
 import { Badge, Card, Heading, Notice, Quiet, toneOf } from "../ui/layout.tsx";
@@ -11,6 +11,7 @@ import { nowMs, Sentence, Time } from "../ui/time.tsx";
 import { Attempts, Entry, Failure, type Span, Spans } from "../ui/timeline.tsx";
 import { Facts } from "../ui/value.tsx";
 import { crumbsOf, DataCards } from "./frame.tsx";
+import { ItemsCard, LinkToRun } from "./run-items.tsx";
 
 export type Run = Wire<RunInfo>;
 type Step = Run["steps"][number];
@@ -54,7 +55,7 @@ export function RunPage({ subject, id }: { readonly subject: Subject; readonly i
           found === null ? (
             <Notice tone="idle">This run is unknown, or is no longer kept.</Notice>
           ) : (
-            <Details run={found} />
+            <Details subject={subject} run={found} />
           )
         }
       </Loaded>
@@ -74,18 +75,22 @@ function Buttons({ subject, run }: { readonly subject: Subject; readonly run: Ru
       {state === "needs-attention" && (
         <>
           <ActionButton {...action} method="retry" isPrimary />
-          {steps
-            .filter((step) => step.state === (cause ? "compensation-failed" : "failed"))
-            .map(({ name }) => (
-              <ActionButton
-                key={name}
-                subject={subject}
-                method="skip"
-                title={`Skip ${name}`}
-                given={{ id, step: name }}
-                affects="1 run"
-              />
-            ))}
+          {stuckSteps(run).map((step) => (
+            <ActionButton
+              key={step.name}
+              subject={subject}
+              method="skip"
+              title={`Skip ${step.name}`}
+              summary={skipSummaryOf(step)}
+              given={{
+                id,
+                step: step.name,
+                item: undefined,
+                ...((cause ?? step.items) && { result: undefined }),
+              }}
+              affects="1 run"
+            />
+          ))}
           {cause === undefined && ask("compensate")}
         </>
       )}
@@ -98,17 +103,33 @@ function Buttons({ subject, run }: { readonly subject: Subject; readonly run: Ru
         />
       )}
       {(state === "running" || state === "waiting") && ask("cancel")}
-      {(state === "done" || state === "compensated") && ask("delete")}
+      {run.endedAt !== undefined && !run.isProvisional && ask("delete")}
     </div>
   );
 }
 
-function Details({ run }: { readonly run: Run }) {
-  const { state, why, cause, input, startedAt, endedAt, signals } = run;
+function stuckSteps({ state, steps, cause }: Run): readonly Step[] {
+  const stuck = cause ? "compensation-failed" : "failed";
+  return steps.filter((step) => state === "needs-attention" && step.state === stuck);
+}
+
+function skipSummaryOf({ state, items, child }: Step): string | undefined {
+  if (items)
+    return `${state === "failed" ? "run" : "compensate"} the remaining items, and skip each that has failed or will fail`;
+  const otherwise =
+    state === "failed"
+      ? "If it has ended, continue without it"
+      : "If it is past its pivot, let it stand";
+  return child && `skip what has failed in the child run. ${otherwise}`;
+}
+
+function Details({ subject, run }: { readonly subject: Subject; readonly run: Run }) {
+  const { id, state, why, cause, input, startedAt, endedAt, signals, parent } = run;
   const phases = phasesOf(run);
   const tookMs = endedAt === undefined ? undefined : msBetween(startedAt, endedAt);
   const turnedBack = cause && [cause.step, cause.error].filter(Boolean).join(": ");
   const spans = phases.flatMap(spansOf);
+  const times = { startedAt, endedAt, timeLimitAt: run.dueAt, tookMs };
   return (
     <>
       {state === "needs-attention" && (
@@ -120,11 +141,30 @@ function Details({ run }: { readonly run: Run }) {
           </p>
         </Notice>
       )}
+      {parent && (
+        <Notice tone={run.isProvisional ? "warn" : "idle"}>
+          <p>
+            Started by {parent.index !== undefined && `item ${parent.index} of `}step {parent.step}{" "}
+            in <LinkToRun {...parent} />.{" "}
+            {run.isProvisional &&
+              "Its success is provisional: it is compensated if the parent turns back."}
+          </p>
+        </Notice>
+      )}
       {spans.length > 0 && (
-        <Card title="Timeline" aside="One bar for each attempt or wait">
+        <Card title="Timeline" aside="One bar for each attempt, wait or loop">
           <Spans from={startedAt} spans={spans} />
         </Card>
       )}
+      {run.steps
+        .filter(({ items }) => items?.count)
+        .map((step) => (
+          <ItemsCard
+            key={step.name}
+            {...{ subject, id, step }}
+            isStuck={stuckSteps(run).includes(step)}
+          />
+        ))}
       <div className="split">
         <Card title="Steps">
           {phases.length === 0 && <Quiet>No worker has begun this run.</Quiet>}
@@ -138,7 +178,7 @@ function Details({ run }: { readonly run: Run }) {
           <DataCards values={{ input }} />
           <Card title="Details">
             <div className="padded">
-              <Facts facts={{ startedAt, endedAt, tookMs, turnedBack, unusedSignals: signals }} />
+              <Facts facts={{ ...times, turnedBack, unusedSignals: signals }} />
             </div>
           </Card>
         </div>
@@ -186,9 +226,10 @@ function spansOf({
   ...phase
 }: Phase): readonly Span[] {
   const now = new Date(nowMs()).toISOString();
+  const whole = step.kind in KINDS ? "idle" : toneOf(state);
   if (phase.startedAt !== undefined && step.kind !== "step" && step.kind !== "pivot")
     return [
-      { row, tone: "idle", startedAt: phase.startedAt, endedAt: phase.endedAt ?? now, note: state },
+      { row, tone: whole, startedAt: phase.startedAt, endedAt: phase.endedAt ?? now, note: state },
     ];
   const ended = attempts.map(({ startedAt, endedAt, error }): Span => {
     const tone = error !== undefined ? "bad" : isUndo ? "warn" : "good";
@@ -214,7 +255,13 @@ function PhaseEntry({
   // A step keeps its own error while it is compensated. A timeout of a wait has no attempt.
   const own = isCurrent && !isUndo ? step.error : undefined;
   const error = state === "done" || state === "compensated" ? undefined : (own ?? last?.error);
+  const { items, rounds, child } = step;
+  const goal = isUndo ? "compensated" : "done";
   const notes = [
+    !isUndo && rounds !== undefined && `${countOf(rounds, "round")} done`,
+    isCurrent &&
+      items &&
+      `${formatCount(items.states[goal] ?? 0)} of ${countOf(items.count, "item")} ${goal}`,
     (isCurrent && step.by) || last?.by,
     startedAt && endedAt && `took ${formatMs(msBetween(startedAt, endedAt))}`,
   ];
@@ -232,6 +279,11 @@ function PhaseEntry({
       }
       aside={notes.filter(Boolean).join(" · ")}
     >
+      {child && (
+        <p>
+          Child run: <LinkToRun {...child} />
+        </p>
+      )}
       {isCurrent && step.dueAt !== undefined && (
         <p className="muted">
           {state === "waiting" ? "The wait ends" : "Next attempt"} <Time at={step.dueAt} />

@@ -96,7 +96,9 @@ function BulkButtons(props: {
   readonly ids: readonly string[];
 }) {
   const { subject, saga, state, ids } = props;
-  const { tenant } = useRoute();
+  const { tenant, step } = useRoute();
+  // The methods for all runs would also change those that this filter hides.
+  if (ids.length === 0 && step) return null;
   const isStuck = state === "needs-attention";
   const hasEnded = state === "done" || state === "compensated";
   const finished = countOf(saga.done + saga.compensated, "finished run");

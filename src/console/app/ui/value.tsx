@@ -13,7 +13,7 @@ import { Time } from "./time.tsx";
 export type Fields = Readonly<Record<string, unknown>>;
 
 /** These fields hold the user's own data, to which our conventions do not apply. */
-const USER_DATA = /^(value|payload|input|result|progress|meta|data|task)$/;
+const USER_DATA = /^(value|payload|input|result|progress|meta|data|task|item)$/;
 
 function isFields(value: unknown): value is Fields {
   return typeof value === "object" && value !== null && !Array.isArray(value);
@@ -30,7 +30,7 @@ export function Value({ field, value }: { readonly field: string; readonly value
   if (typeof value === "number") {
     if (field.endsWith("Ms")) return formatMs(value);
     if (/bytes$/i.test(field)) return formatBytes(value);
-    return /^(epoch|number|last)$|token|revision|pid/i.test(field)
+    return /^(epoch|number|last|index)$|token|revision|pid/i.test(field)
       ? String(value)
       : formatCount(value);
   }
