@@ -1,11 +1,12 @@
 /** Simulates customers and an operator, and checks the books of the three services. */
-import { randomUUID } from "node:crypto";
+import { randomInt, randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Context, Example, Outside } from "../runner.ts";
 import type { Order, Outcome } from "./protocol.ts";
 import { type Service, startService } from "./service.ts";
 
 const CUSTOMERS = 32;
+const PRODUCTS = ["lamp", "desk", "chair", "shelf"];
 /** After this timeout a request is sent again, possibly to another process. */
 const TIMEOUT_MS = 2_500;
 const RETRY_MS = 200;
@@ -36,8 +37,10 @@ async function place(context: Context, orders: Orders, order: Order): Promise<vo
 
 async function buy(context: Context, orders: Orders, stop: AbortSignal): Promise<void> {
   while (!stop.aborted) {
-    const items = 1 + Math.floor(Math.random() * 5);
-    const order = { id: randomUUID(), items, cents: items * 1_250 };
+    const products = PRODUCTS.slice(randomInt(PRODUCTS.length));
+    const lines = products.map((product) => ({ product, count: randomInt(1, 6) }));
+    const cents = lines.reduce((sum, { count }) => sum + count * 1_250, 0);
+    const order = { id: randomUUID(), lines, cents };
     orders.set(order, undefined);
     await place(context, orders, order);
   }
@@ -56,32 +59,40 @@ async function operate(context: Context, orders: Orders): Promise<void> {
 }
 
 /**
- * No service may ever book an order twice. A finished order is in the books of all services if it is
- * done, and of none if it is compensated.
+ * No service may ever book anything twice. Each line, the charge and the parcel of an order are in the
+ * books if it is done, and none of them if it is compensated.
  */
-function findViolations(services: readonly Service[], orders: Orders): readonly string[] {
+function findViolations(
+  [stock, payment, shipping]: readonly [Service, Service, Service],
+  orders: Orders,
+): readonly string[] {
   const found: string[] = [];
-  for (const [order, outcome = "open"] of orders)
-    for (const { name, books, amountOf } of services) {
-      const [balance, whole] = [books.get(order.id) ?? 0, amountOf(order)];
-      const allowed = outcome === "done" ? [whole] : outcome === "compensated" ? [0] : [0, whole];
-      if (allowed.includes(balance)) continue;
+  for (const [{ id, lines, cents }, outcome = "open"] of orders) {
+    const check = ({ name, balanceOf }: Service, what: string, amount: number): void => {
+      const balance = balanceOf({ order: id, what, amount });
+      const allowed = outcome === "done" ? [amount] : outcome === "compensated" ? [0] : [0, amount];
+      if (allowed.includes(balance)) return;
       found.push(
-        `order ${order.id} is ${outcome}: ${name} has ${balance}, not ${allowed.join(" or ")}`,
+        `order ${id} is ${outcome}: ${name} has ${balance} for ${what}, not ${allowed.join(" or ")}`,
       );
-    }
+    };
+    for (const { product, count } of lines) check(stock, product, count);
+    check(payment, "cents", cents);
+    check(shipping, "parcels", 1);
+  }
   return found;
 }
 
 const example: Example = {
-  invariant: "each order is reserved, charged and shipped exactly once, or not at all",
+  invariant:
+    "each order has all its lines reserved, and is charged and shipped, exactly once or not at all",
   processes: 3,
   async begin(context): Promise<Outside> {
     const services = [
-      await startService("stock", ({ items }) => items),
-      await startService("payment", ({ cents }) => cents),
-      await startService("shipping", () => 1),
-    ];
+      await startService("stock"),
+      await startService("payment"),
+      await startService("shipping"),
+    ] as const;
     const orders: Orders = new Map();
     const count = (outcome: Outcome | undefined): number => withOutcome(orders, outcome).length;
     return {

@@ -1,7 +1,7 @@
 /** A shop that reserves, charges and ships each order, or undoes what it has begun. */
 import express from "express";
 import { connect, define, JobError, steps, type StepContext } from "quorate";
-import { STEP_TIMEOUT_MS, type Order, type Outcome, type Reply } from "./protocol.ts";
+import { STEP_TIMEOUT_MS, type Booking, type Order, type Outcome, type Reply } from "./protocol.ts";
 
 const { PORT, STOCK = "", PAYMENT = "", SHIPPING = "", UNSAFE } = process.env;
 
@@ -13,12 +13,17 @@ const Checkout = define.saga<Order>("checkout", {
 });
 
 /** Sends a step or its compensation. Both have the same key, by which the service matches them. */
-async function send(url: string, { input, key, signal }: StepContext<Order, object>) {
+async function send(
+  url: string,
+  { id, key, signal }: StepContext<Order, object>,
+  what: string,
+  amount: number,
+) {
   const headers = UNSAFE === undefined ? { "idempotency-key": key } : {};
   const response = await fetch(url, {
     method: "POST",
     headers,
-    body: JSON.stringify(input),
+    body: JSON.stringify({ order: id, what, amount } satisfies Booking),
     signal,
   });
   const reply = (await response.json()) as Reply;
@@ -27,15 +32,16 @@ async function send(url: string, { input, key, signal }: StepContext<Order, obje
 }
 
 const checkout = steps(Checkout)
-  .step("reserve", {
-    run: (step) => send(`${STOCK}/do`, step),
-    compensate: (step) => send(`${STOCK}/undo`, step),
+  .each("reserve", {
+    items: ({ input }) => input.lines,
+    run: (step) => send(`${STOCK}/do`, step, step.item.product, step.item.count),
+    compensate: (step) => send(`${STOCK}/undo`, step, step.item.product, step.item.count),
   })
   .step("charge", {
-    run: (step) => send(`${PAYMENT}/do`, step),
-    compensate: (step) => send(`${PAYMENT}/undo`, step),
+    run: (step) => send(`${PAYMENT}/do`, step, "cents", step.input.cents),
+    compensate: (step) => send(`${PAYMENT}/undo`, step, "cents", step.input.cents),
   })
-  .pivot("ship", { run: (step) => send(`${SHIPPING}/do`, step) });
+  .pivot("ship", { run: (step) => send(`${SHIPPING}/do`, step, "parcels", 1) });
 
 const q = await connect();
 const orders = q.saga(Checkout);

@@ -2,8 +2,15 @@
 
 export interface Order {
   readonly id: string;
-  readonly items: number;
+  readonly lines: readonly { readonly product: string; readonly count: number }[];
   readonly cents: number;
+}
+
+/** What the shop asks a service to book for an order: units of a product, cents or parcels. */
+export interface Booking {
+  readonly order: string;
+  readonly what: string;
+  readonly amount: number;
 }
 
 /** What the shop tells a customer. */

@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net";
 import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "quorate";
-import { STEP_TIMEOUT_MS, type Order, type Reply } from "./protocol.ts";
+import { STEP_TIMEOUT_MS, type Booking, type Reply } from "./protocol.ts";
 
 const FAULTS = ["fails before", "fails after", "hangs after", "is late"] as const;
 /** The share of requests that have one of the faults. */
@@ -21,32 +21,34 @@ const STATUS: Readonly<Record<Reply, number>> = { ok: 200, declined: 409, failed
 
 export type Service = Awaited<ReturnType<typeof startService>>;
 
-/** Starts a service that books `amountOf(order)` for a step, and takes it back for a compensation. */
-export async function startService(name: string, amountOf: (order: Order) => number) {
+/** Starts a service that books an amount for a step, and takes it back for a compensation. */
+export async function startService(name: string) {
   const q = await connect("memory:");
   const guard = q.sagaGuard<Reply>(name, { keepMs: 3_600_000 });
-  /** The balance of each order: the items reserved, the cents charged or the parcels sent. */
+  /** The balances of each order: the units of each product, the cents charged or the parcels sent. */
   const books = new Map<string, number>();
   const pending = new Set<Promise<unknown>>();
   let [faultShare, refusals] = [FAULT_SHARE, 0];
 
-  async function book(order: Order, amount: number): Promise<Reply> {
+  const accountOf = ({ order, what }: Booking): string => `${order}/${what}`;
+  const balanceOf = (booking: Booking): number => books.get(accountOf(booking)) ?? 0;
+  async function book(booking: Booking, amount: number): Promise<Reply> {
     await sleep(Math.random() * 10);
-    books.set(order.id, (books.get(order.id) ?? 0) + amount);
+    books.set(accountOf(booking), balanceOf(booking) + amount);
     return "ok";
   }
-  const apply = async (order: Order): Promise<Reply> =>
-    Math.random() < DECLINED_SHARE ? "declined" : await book(order, amountOf(order));
-  const undo = (order: Order): Promise<Reply> => book(order, -(books.get(order.id) ?? 0));
+  const apply = async (booking: Booking): Promise<Reply> =>
+    Math.random() < DECLINED_SHARE ? "declined" : await book(booking, booking.amount);
+  const undo = (booking: Booking): Promise<Reply> => book(booking, -balanceOf(booking));
 
-  async function handle({ url, headers }: IncomingMessage, order: Order): Promise<Reply> {
+  async function handle({ url, headers }: IncomingMessage, booking: Booking): Promise<Reply> {
     const key = headers["idempotency-key"];
-    if (typeof key !== "string") return await (url === "/undo" ? undo(order) : apply(order));
+    if (typeof key !== "string") return await (url === "/undo" ? undo(booking) : apply(booking));
     if (url === "/undo") {
-      await guard.compensate(key, () => undo(order));
+      await guard.compensate(key, () => undo(booking));
       return "ok";
     }
-    const step = await guard.run(key, () => apply(order));
+    const step = await guard.run(key, () => apply(booking));
     if (step.ok) return step.value;
     refusals++;
     return "failed";
@@ -55,13 +57,13 @@ export async function startService(name: string, amountOf: (order: Order) => num
   /** Returns undefined for a request that gets no response. */
   async function handleWithFaults(request: IncomingMessage): Promise<Reply | undefined> {
     // A killed process leaves an incomplete request.
-    const order = (await json(request).catch(() => undefined)) as Order | undefined;
-    if (order === undefined) return undefined;
+    const booking = (await json(request).catch(() => undefined)) as Booking | undefined;
+    if (booking === undefined) return undefined;
     const hasFault = Math.random() < faultShare;
     const fault = hasFault ? FAULTS[Math.floor(Math.random() * FAULTS.length)] : undefined;
     if (fault === "fails before") return "failed";
     if (fault === "is late") await sleep(LATE_MS);
-    const reply = await handle(request, order);
+    const reply = await handle(request, booking);
     if (fault === "hangs after") return undefined;
     return fault === "fails after" ? "failed" : reply;
   }
@@ -76,9 +78,8 @@ export async function startService(name: string, amountOf: (order: Order) => num
   await once(server.listen(0, "127.0.0.1"), "listening");
   return {
     name,
-    amountOf,
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
-    books: books as ReadonlyMap<string, number>,
+    balanceOf,
     /** Returns the number of steps that the guard has refused. */
     refusals: () => refusals,
     stopFaults: () => void (faultShare = 0),
