@@ -4,11 +4,10 @@ import { requireCallback, requireKnownOptions } from "../contract/call-options.t
 import type { SagaDefinition, NamedSchemas } from "../mechanisms/agreement/saga/definition.ts";
 import type { SagaRunResult, StepResults } from "../mechanisms/agreement/saga/run-info.ts";
 import type { Steps } from "../mechanisms/agreement/saga/step-types.ts";
-import type { StepList } from "../mechanisms/agreement/saga/steps.ts";
 import type { InputOf } from "../mechanisms/kit/standard-schema.ts";
 import type { Quorate } from "../sdk/quorate.ts";
 import { type Fault, type Reached, scenariosOf, scenarioText } from "./saga-faults.ts";
-import { SagaTrial } from "./saga-trial.ts";
+import { type Family, SagaTrial } from "./saga-trial.ts";
 import { virtual } from "./virtual.ts";
 
 /** A saga's steps, bound to fakes that no other scenario has used. */
@@ -26,6 +25,10 @@ export interface SagaSetup<
   readonly invariant: (result: SagaRunResult<StepResults<S, Results>>) => unknown;
   /** The value of each signal. They are sent when the run starts. */
   readonly signals?: { readonly [N in keyof S]?: InputOf<S[N]> } | undefined;
+  /** The steps of each saga that this one starts as a child, at any depth. */
+  readonly children?: readonly object[] | undefined;
+  /** The value of each signal that a child waits for, by its name. */
+  readonly childSignals?: Readonly<Record<string, unknown>> | undefined;
 }
 
 export interface CheckSagaOptions<
@@ -59,6 +62,7 @@ export class SagaCheckError extends Error {
   /** @internal */
   constructor(problem: string, scenario: string, calls: readonly string[], cause?: unknown) {
     const lines = calls.map((call, at) => `    ${at + 1}. ${call}`);
+    if (lines.length > 100) lines.splice(50, lines.length - 100, "    …");
     const message = [problem, `  scenario: ${scenario}`, "  calls:", ...lines].join("\n");
     super(message, cause === undefined ? undefined : { cause });
     [this.scenario, this.calls] = [scenario, calls];
@@ -68,13 +72,15 @@ export class SagaCheckError extends Error {
 /**
  * Runs a saga without faults, and then once for each fault at each step that it has reached. Steps
  * and compensations fail, lose their replies and crash. The run is cancelled, signals time out, and
- * steps arrive late. A run that needs attention is retried once. Returns the scenarios that ran.
+ * steps arrive late. Faults strike the first, a middle and the last item or round, and inside children.
+ * A run that needs attention is retried once for each fault. Returns the scenarios that ran.
  *
- * It needs no server, and runs in virtual time. Sleeps and the time limits of waits are cut to one
- * second. The clock stops while your functions run. They may use real I/O, but must return.
+ * It needs no server, and runs in virtual time. Sleeps, pauses and waits for signals are cut to one
+ * second, and `runTimeoutMs` does not apply. The clock stops while your functions run. They may use real I/O, but must return.
  *
  * Throws `SagaCheckError` for the first scenario in which the invariant does not hold, or the run
- * does not end. The run without faults must end done. Throws INVALID for invalid arguments. Cost: up to 10 runs for each step.
+ * does not end. A loop must end within 1,000 rounds, and the run without faults must end done. Throws
+ * INVALID for invalid arguments. Cost: up to 10 runs for each step, item or round that gets faults.
  */
 export async function checkSaga<
   In,
@@ -93,8 +99,8 @@ export async function checkSaga<
   const check = async (faults: readonly Fault[]): Promise<readonly Reached[]> => {
     await using backend = await virtual();
     const given = await setup(backend.q);
-    const trial = new SagaTrial(backend, stepsOf(definition, given), faults);
-    const result = await trial.run(input, given.signals ?? {});
+    const trial = new SagaTrial(backend, familyOf(definition, given), faults);
+    const result = await trial.run(input);
     const failed = (problem: string, cause?: unknown): Error =>
       new SagaCheckError(
         `saga ${definition.name}: ${problem}`,
@@ -114,7 +120,7 @@ export async function checkSaga<
       throw failed(`${broken}: ${error instanceof Error ? error.message : String(error)}`, error);
     }
     if (holds === false) throw failed(broken);
-    return trial.reached;
+    return [...trial.reached.values()];
   };
 
   const scenarios = scenariosOf(await check([]), lateSteps);
@@ -122,13 +128,28 @@ export async function checkSaga<
   return { scenarios: [[], ...scenarios].map(scenarioText) };
 }
 
-function stepsOf(definition: { readonly name: string }, setup: unknown): StepList {
-  const { steps, invariant } = (setup ?? {}) as { steps?: StepList; invariant?: unknown };
+function familyOf(definition: { readonly name: string }, setup: unknown): Family {
+  const { steps, children = [], invariant } = (setup ?? {}) as Family & { invariant?: unknown };
+  const lacks = (what: string, remedy: string): Error =>
+    fail("INVALID", { object: "checkSaga", what: `setup did not return ${what}`, remedy });
   const isOfSaga = steps?.definition !== undefined && steps.definition.name === definition?.name;
-  if (isOfSaga && typeof invariant === "function") return steps;
-  throw fail("INVALID", {
-    object: "checkSaga",
-    what: "setup did not return the steps of this saga and an invariant",
-    remedy: "Return { steps: steps(definition).step(…), invariant: (result) => … }.",
-  });
+  if (!isOfSaga || typeof invariant !== "function")
+    throw lacks(
+      "the steps of this saga and an invariant",
+      "Return { steps: steps(definition).step(…), invariant: (result) => … }.",
+    );
+  const [all, remedy] = [[steps].concat(children), "Return children: [steps(Child).step(…)]."];
+  if (!Array.isArray(children) || all.some((each) => each?.list === undefined))
+    throw lacks("lists of steps in children", remedy);
+  for (const { child, planned } of all.flatMap(({ list }) => list))
+    if (
+      child &&
+      !planned.isRetired &&
+      !all.some((each) => each.definition.name === child.saga.name)
+    )
+      throw lacks(
+        `the steps of saga ${child.saga.name}, which step ${planned.name} starts`,
+        remedy,
+      );
+  return setup as Family;
 }

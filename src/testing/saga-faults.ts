@@ -1,10 +1,14 @@
 /** The faults that `checkSaga` injects, and the words in which it reports them. */
 import { actionText } from "../mechanisms/agreement/saga/layout.ts";
 
-/** A call of the user's code. A sleep, a signal or a lock counts as a "wait". */
+/** A call of the user's code. A sleep, a signal, a lock or the start of a child counts as a "wait". */
 export interface Site {
   readonly step: string;
   readonly action: "run" | "compensate" | "wait";
+  readonly index?: number | undefined;
+  readonly round?: number | undefined;
+  /** In a child run: the step or item that has started it. */
+  readonly parent?: Site | undefined;
 }
 
 /** Each text continues a sentence that starts with the name of a site. */
@@ -25,8 +29,8 @@ export interface Fault extends Site {
 
 /** A step that the run without faults has reached. */
 export interface Reached extends Site {
-  readonly isPivot: boolean;
-  readonly hasCompensation: boolean;
+  /** True if it has a compensation, and comes before the pivot of its saga. */
+  readonly isUndoable: boolean;
   /** True for a signal that has `waitMs` or `timeoutMs`. */
   readonly canTimeOut: boolean;
 }
@@ -35,13 +39,12 @@ const CALL_FAULTS = ["rejected", "reply-lost", "replies-lost", "crash"] as const
 
 /** Returns the faults of each scenario. Simple scenarios come first, because they explain most. */
 export function scenariosOf(
-  reached: readonly Reached[],
+  all: readonly Reached[],
   hasLateSteps: boolean,
 ): readonly (readonly Fault[])[] {
-  const pivotAt = reached.findIndex(({ isPivot }) => isPivot);
-  const beforePivot = pivotAt < 0 ? reached : reached.slice(0, pivotAt);
-  const undoable = beforePivot.filter(({ hasCompensation }) => hasCompensation);
-  const at = ({ step, action }: Site, is: Fault["is"]): Fault => ({ step, action, is });
+  const reached = sample(all);
+  const undoable = reached.filter(({ isUndoable }) => isUndoable);
+  const at = (site: Site, is: Fault["is"]): Fault => ({ ...site, is });
   const steps = reached.filter(({ action }) => action === "run");
   return [
     ...steps.flatMap((site) => CALL_FAULTS.map((is) => [at(site, is)])),
@@ -54,8 +57,24 @@ export function scenariosOf(
   ];
 }
 
-export function siteText({ step, action }: Site): string {
-  return actionText(action, step);
+/** Keeps the first, a middle and the last item or round of each step, and the sites in their children. */
+function sample(sites: readonly Reached[]): readonly Reached[] {
+  const stepOf = ({ step, parent }: Site): string => siteText({ step, parent, action: "run" });
+  const positionOf = ({ index, round = 1 }: Site): number => index ?? round - 1;
+  const sorted = sites.toSorted((a, b) => positionOf(a) - positionOf(b));
+  const lasts = new Map(sorted.map((site) => [stepOf(site), positionOf(site)]));
+  const isKept = (site: Site | undefined): boolean => {
+    if (site === undefined) return true;
+    const last = lasts.get(stepOf(site)) ?? 0;
+    return [0, Math.floor(last / 2), last].includes(positionOf(site)) && isKept(site.parent);
+  };
+  return sites.filter(isKept);
+}
+
+/** The text identifies a site across scenarios, in which children have other ids. */
+export function siteText(site: Site): string {
+  const own = actionText(site.action, site.step, site);
+  return site.parent === undefined ? own : `${own} in the child of ${siteText(site.parent)}`;
 }
 
 export function scenarioText(faults: readonly Fault[]): string {

@@ -5,11 +5,13 @@
  * Invariants:
  * - I1 Virtual time does not advance while user code runs, so real I/O cannot time out.
  * - I2 Each fault strikes once. A run that needs attention is retried after that.
+ * - I3 No run has a time limit, because the times here are not the real ones. A cancellation has its effect.
  */
 import { QuorateError } from "../base/errors.ts";
+import type { SagaDefinition } from "../mechanisms/agreement/saga/definition.ts";
 import type { SagaRunResult } from "../mechanisms/agreement/saga/run-info.ts";
 import type { SagaHandle } from "../mechanisms/agreement/saga/saga.ts";
-import type { Steps } from "../mechanisms/agreement/saga/step-types.ts";
+import type { StepContext, Steps } from "../mechanisms/agreement/saga/step-types.ts";
 import { type StepCode, StepList } from "../mechanisms/agreement/saga/steps.ts";
 import { errorText } from "../mechanisms/kit/error-text.ts";
 import { JobError } from "../mechanisms/kit/outcome.ts";
@@ -21,54 +23,86 @@ const ID = "checked";
 const WAIT_MS_MAX = 1_000;
 /** A run is stuck if it calls none of the user's code for this long after a claim can expire. */
 const STUCK_MS = 3_600_000;
+/** A loop counts as endless after this many rounds. */
+const ROUNDS_MAX = 1_000;
+
+/** The steps and signals of the checked saga, and of its descendants. */
+export interface Family {
+  readonly steps: StepList;
+  readonly children?: readonly StepList[] | undefined;
+  readonly signals?: object | undefined;
+  readonly childSignals?: Readonly<Record<string, unknown>> | undefined;
+}
+
+/** A site in one scenario. */
+interface Call extends Site {
+  readonly runs: SagaHandle;
+  readonly id: string;
+  /** True if its failure does not turn the run back. */
+  readonly collects: boolean | undefined;
+}
 
 export class SagaTrial {
   /** One line for each call of the user's code, and for each event that explains the calls. */
   readonly log: string[] = [];
-  readonly reached: Reached[] = [];
+  readonly reached = new Map<string, Reached>();
   readonly #virtual: Virtual;
   readonly #runs: SagaHandle;
-  readonly #steps: StepList;
+  readonly #sagas: readonly StepList[];
+  readonly #family: Family;
   readonly #faults: Set<Fault>;
   /** The work during which virtual time must not pass. */
   readonly #busy = new Set<Promise<unknown>>();
   #onBusy = (): void => {};
   #worker: VirtualProcess | undefined;
   #deliverLateStep: (() => Promise<unknown>) | undefined;
+  #endlessLoop: string | undefined;
 
-  constructor(virtual: Virtual, { definition, list }: StepList, faults: readonly Fault[]) {
-    this.#virtual = virtual;
-    this.#runs = virtual.q.saga(definition);
-    this.#steps = new StepList(
-      definition,
-      list.map((code) => this.#wrap(code)),
-    );
-    this.#faults = new Set(faults);
+  constructor(virtual: Virtual, family: Family, faults: readonly Fault[]) {
+    [this.#virtual, this.#family, this.#faults] = [virtual, family, new Set(faults)];
+    this.#runs = virtual.q.saga(withoutTimeLimit(family.steps.definition));
+    this.#sagas = [family.steps, ...(family.children ?? [])].map(({ definition, list }) => {
+      const pivotAt = list.findIndex(
+        ({ planned }) => planned.kind === "pivot" && !planned.isRetired,
+      );
+      const wrapped = list.map((code, at) =>
+        this.#wrap(definition, code, pivotAt < 0 || at < pivotAt),
+      );
+      return new StepList(withoutTimeLimit(definition), wrapped);
+    });
   }
 
   /** Returns how the run has ended, or why it has not. */
-  async run(input: unknown, signals: object): Promise<SagaRunResult> {
+  async run(input: unknown): Promise<SagaRunResult> {
+    const retriesMax = Math.max(1, this.#faults.size);
+    const silent = [...this.#faults].find(({ is, parent }) => is === "silence" && !parent);
     await this.#runs.start(input, { id: ID });
-    for (const [name, value] of Object.entries(signals))
-      if (![...this.#faults].some(({ is, step }) => is === "silence" && step === name))
-        await this.#runs.signal(ID, name, value);
+    for (const [name, value] of Object.entries(this.#family.signals ?? {}))
+      if (name !== silent?.step) await this.#runs.signal(ID, name, value);
     await this.#startWorker();
-    let result = await this.#waitForResult();
-    if (!result.ok && result.reason === "needs-attention") {
-      this.log.push("the run needs attention, and an operator retries it");
-      await this.#runs.retry(ID);
+    let [result, retries] = [await this.#waitForResult(), 0];
+    while (!result.ok && result.reason === "needs-attention") {
+      if (retries > 0 && result.error.endsWith(" is past its pivot")) {
+        this.log.push(`${result.error}, and an operator lets it stand`);
+        const item = Number(/^item (\d+)/.exec(result.error)?.[1] ?? 0);
+        await this.#runs.skip(ID, result.step ?? "", { item });
+      } else if (retries++ < retriesMax) {
+        this.log.push("the run needs attention, and an operator retries it");
+        await this.#runs.retry(ID);
+      } else break;
       result = await this.#waitForResult();
     }
     // A receiver may refuse the late step by throwing.
     await this.#deliverLateStep?.().catch(() => {});
-    return result;
+    return this.#endlessLoop ? { ok: false, reason: "timeout", why: this.#endlessLoop } : result;
   }
 
   async #waitForResult(): Promise<SagaRunResult> {
     const result = this.#runs.result(ID);
     // Closing the connection rejects the wait for a run that is stuck.
     result.catch(() => {});
-    const withinMs = STUCK_MS + (this.#steps.definition.claimMs ?? 0);
+    const withinMs =
+      STUCK_MS + Math.max(...this.#sagas.map(({ definition }) => definition.claimMs ?? 0));
     for (;;) {
       while (this.#busy.size > 0) await Promise.allSettled(this.#busy);
       const isBusy = new Promise<void>((resolve) => (this.#onBusy = resolve));
@@ -85,54 +119,92 @@ export class SagaTrial {
 
   async #startWorker(): Promise<void> {
     this.#worker = await this.#virtual.another("worker");
-    const steps = this.#steps as unknown as Steps<unknown>;
-    this.#worker.q.saga(this.#steps.definition).work(steps, { drainMs: 0, onError: () => {} });
+    const options = { drainMs: 0, onError: () => {} };
+    for (const steps of this.#sagas)
+      this.#worker.q.saga(steps.definition).work(steps as unknown as Steps<unknown>, options);
   }
 
-  #wrap(code: StepCode): StepCode {
-    const { planned, prepare, run, compensate } = code;
-    const { name: step, kind } = planned;
-    const reach = (action: Site["action"], canTimeOut: boolean): void => {
-      const [isPivot, hasCompensation] = [kind === "pivot", compensate !== undefined];
-      if (!this.reached.some((each) => each.step === step))
-        this.reached.push({ step, action, isPivot, hasCompensation, canTimeOut });
+  #wrap(definition: SagaDefinition, code: StepCode, isBeforePivot: boolean): StepCode {
+    const { planned, prepare, run, compensate, pauseAfter, child } = code;
+    const [runs, isSignal] = [this.#virtual.q.saga(definition), planned.kind === "signal"];
+    const isUndoable = isBeforePivot && compensate !== undefined;
+    let collects: boolean | undefined;
+    const wrap =
+      <C extends StepContext<unknown, object>, T>(
+        action: Site["action"],
+        work: (context: C, call: Call) => Promise<T>,
+      ) =>
+      (context: C): Promise<T> =>
+        this.#stopTime(async () => {
+          const { id, step, index, round } = context;
+          const parent = await this.#parentOf(runs, id);
+          return await work(context, { step, action, index, round, parent, runs, id, collects });
+        });
+    const reach = (call: Call, canTimeOut = false): void =>
+      void this.reached.set(siteText(call), { ...call, isUndoable, canTimeOut });
+    const wait = async (call: Call, canTimeOut = false): Promise<void> => {
+      reach(call, canTimeOut);
+      const [fault, { childSignals = {} }] = [this.#takeFault(call), this.#family];
+      if (fault === "cancel") await this.#cancel(call);
+      if (fault !== "silence" && isSignal && call.parent && Object.hasOwn(childSignals, call.step))
+        await runs.signal(call.id, call.step, childSignals[call.step]);
     };
     return {
       ...code,
-      prepare: (context) =>
-        this.#stopTime(async () => {
-          const prepared = await prepare(context);
-          if (run !== undefined || prepared.isSkipped === true) return prepared;
-          const hasEnd = (prepared.atMs ?? prepared.delayMs) !== undefined;
-          reach("wait", hasEnd && kind === "signal");
-          if (this.#takeFault({ step, action: "wait" }) === "cancel") await this.#cancel();
-          return hasEnd ? { ...prepared, atMs: undefined, delayMs: WAIT_MS_MAX } : prepared;
-        }),
+      prepare: wrap("wait", async (context, call) => {
+        const prepared = await prepare(context);
+        collects ||= prepared.list?.collects;
+        if (run || child || prepared.isSkipped) return prepared;
+        const hasEnd = (prepared.atMs ?? prepared.delayMs) !== undefined;
+        await wait(call, hasEnd && isSignal);
+        // Children may wait for each other's locks, which a short limit would turn into failures.
+        if (!hasEnd || (planned.kind === "lock" && call.parent)) return prepared;
+        return { ...prepared, atMs: undefined, delayMs: WAIT_MS_MAX };
+      }),
       run:
         run &&
-        ((context) => {
-          reach("run", false);
+        wrap("run", (context, call) => {
+          reach(call);
           // A request that is on its way does not notice that its sender has given up.
           const late = (): unknown => run({ ...context, signal: new AbortController().signal });
-          return this.#stopTime(() => this.#inject(context as Site, () => run(context), late));
+          return this.#inject(call, () => run(context), late);
         }),
       compensate:
         compensate &&
-        ((context) =>
-          this.#stopTime(() => this.#inject(context as Site, () => compensate(context)))),
+        wrap("compensate", (context, call) => this.#inject(call, () => compensate(context))),
+      pauseAfter:
+        pauseAfter &&
+        wrap("run", async (context, call) => {
+          const pauseMs = await pauseAfter(context);
+          if (pauseMs === undefined) return undefined;
+          if (context.round < ROUNDS_MAX) return Math.min(pauseMs, WAIT_MS_MAX);
+          this.#endlessLoop = `until is still false after ${siteText(call)}`;
+          throw new JobError(this.#endlessLoop, { retry: false });
+        }),
+      child: child && {
+        saga: withoutTimeLimit(child.saga),
+        input: wrap("wait", (context, call) => wait(call).then(() => child.input(context))),
+      },
     };
   }
 
+  async #parentOf(runs: SagaHandle, id: string): Promise<Site | undefined> {
+    const link = id === ID ? undefined : (await runs.get(id))?.parent;
+    const parent = link && (await this.#parentOf(this.#virtual.q.saga(link.saga), link.id));
+    return link && { step: link.step, index: link.index, action: "wait", parent };
+  }
+
   /** Calls a step or a compensation, with the fault of its site. */
-  async #inject(site: Site, code: () => unknown, lateCode = code): Promise<unknown> {
+  async #inject(site: Call, code: () => unknown, lateCode = code): Promise<unknown> {
     const [fault, name] = [this.#takeFault(site), siteText(site)];
     if (fault === "late") this.#deliverLateStep = () => this.#call(`${name}, late`, lateCode);
     if (fault === "late" || fault === "rejected") {
       this.log.push(`${name} fails for good, and has not reached its receiver`);
+      if (fault === "late" && site.collects) await this.#cancel(site);
       throw new JobError("injected failure", { retry: false });
     }
     const result = await this.#call(name, code);
-    if (fault === "cancel") await this.#cancel();
+    if (fault === "cancel") await this.#cancel(site);
     else if (fault === "crash") {
       this.log.push("its process crashes");
       this.#worker?.kill();
@@ -158,13 +230,15 @@ export class SagaTrial {
     }
   }
 
-  async #cancel(): Promise<void> {
+  async #cancel({ runs, id }: Call): Promise<void> {
     const { ok } = await this.#runs.cancel(ID, { reason: "injected" });
     this.log.push(ok ? "the run is cancelled" : "a cancellation is refused");
+    if (!ok && id !== ID && (await runs.cancel(id, { reason: "injected" })).ok)
+      this.log.push("the child is cancelled");
   }
 
-  #takeFault({ step, action }: Site): Fault["is"] | undefined {
-    const fault = [...this.#faults].find((each) => each.step === step && each.action === action);
+  #takeFault(site: Site): Fault["is"] | undefined {
+    const fault = [...this.#faults].find((each) => siteText(each) === siteText(site));
     if (fault !== undefined) this.#faults.delete(fault);
     return fault?.is;
   }
@@ -175,4 +249,8 @@ export class SagaTrial {
     this.#onBusy();
     return done;
   }
+}
+
+function withoutTimeLimit(definition: SagaDefinition): SagaDefinition {
+  return { ...definition, runTimeoutMs: undefined };
 }

@@ -201,7 +201,7 @@ declare module "page:windows" {
   }>;
 }
 declare module "page:workflows" {
-  const Migrate: import("quorate").SagaDefinition<{ customers: { users: string[] }[] }>;
-  const Onboard: import("quorate").SagaDefinition<{ users: string[] }>;
+  const Migrate: import("quorate").SagaDefinition<{ workspaces: string[] }>;
+  const Billing: import("quorate").SagaDefinition<{ workspace: string }>;
   const steps: typeof import("quorate").steps;
 }

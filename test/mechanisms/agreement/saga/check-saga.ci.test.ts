@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { define, steps } from "../../../../src/sdk/index.ts";
 import { checkSaga, SagaCheckError } from "../../../../src/testing/index.ts";
+import { TIER } from "../../../support/effort.ts";
 
 const Order = define.saga<{ cents: number }>("orders");
 const input = { cents: 500 };
@@ -176,5 +177,170 @@ test("[SAG-22] a run that waits for ever is reported with its reason", async () 
   assert.match(message, /does not end.*waits for the signal approval\n {2}scenario: nothing fails/);
   await assert.rejects(checkSaga(Order, { input, setup: () => ({}) as never }), {
     code: "INVALID",
+  });
+});
+
+const Child = define.saga("child", { runTimeoutMs: 1, claimMs: 1_000 });
+const Parent = define.saga("parent", { runTimeoutMs: 1, claimMs: 1_000 });
+const skip = TIER === "ci" && "it takes seconds, so the long tier runs it";
+const FIVE = { items: () => [0, 1, 2, 3, 4] };
+const CHILD = { saga: Child, input: () => null };
+
+/** Returns a correct step that adds 1 to a new receiver, and the invariant for `total` such effects. */
+function counting(total: number) {
+  const all = new Receiver();
+  const run = ({ key }: { key: string }) => all.apply(key, 1);
+  const step = { run, compensate: ({ key }: { key: string }) => all.undo(key) };
+  return { all, run, step, invariant: ({ ok }: { ok: boolean }) => all.total === (ok ? total : 0) };
+}
+
+test(
+  "[SAG-20] faults strike the first, a middle and the last round, item and child",
+  { skip },
+  async () => {
+    const setup = () => {
+      const { all, run, step, invariant } = counting(15);
+      const list = steps(Parent)
+        .child("old", { saga: Order, input: () => input, retired: true })
+        .repeat("pages", {
+          run,
+          until: ({ round }) => round === 5,
+          delayMs: MONTH_MS,
+          compensate: ({ keys }) => [...keys].forEach((key) => all.undo(key)),
+        })
+        .each("users", { ...FIVE, ...step, concurrency: 2 })
+        .each("teams", { ...FIVE, ...CHILD });
+      return { steps: list, children: [steps(Child).step("add", step)], invariant };
+    };
+    const { scenarios } = await checkSaga(Parent, { input, setup });
+    assert.deepEqual(
+      scenarios.flatMap((text) => /^([^;]*) takes effect, and its process/.exec(text)?.[1] ?? []),
+      [
+        ...[1, 3, 5].map((round) => `round ${round} of step pages`),
+        ...[0, 2, 4].map((index) => `item ${index} of step users`),
+        ...[0, 2, 4].map((index) => `step add in the child of item ${index} of step teams`),
+      ],
+    );
+  },
+);
+
+test("[SAG-21] a loop whose compensation undoes only the last round is found", async () => {
+  const setup = () => {
+    const { step, invariant } = counting(5);
+    return {
+      steps: steps(Parent).repeat("pages", {
+        ...step,
+        delayMs: MONTH_MS,
+        until: ({ round }) => round === 5,
+      }),
+      invariant,
+    };
+  };
+  const { scenario } = await failureOf(checkSaga(Parent, { input, setup }));
+  assert.equal(scenario, "round 3 of step pages fails for good before it has an effect");
+});
+
+test("[SAG-21] an effect of the last item that is not idempotent is found", async () => {
+  const setup = () => {
+    let summaries = 0;
+    const list = steps(Parent).each("users", {
+      ...FIVE,
+      concurrency: 1,
+      run: ({ item }) => item === 4 && summaries++,
+    });
+    return { steps: list, invariant: () => summaries <= 1 };
+  };
+  const { scenario } = await failureOf(checkSaga(Parent, { input, setup }));
+  assert.match(scenario, /^item 4 of step users takes effect, but its reply is lost/);
+});
+
+test("[SAG-21] an item that arrives after its compensation is found, although failures are collected", async () => {
+  const setup = () => {
+    const invited = new Set<string>();
+    const list = steps(Parent).each("users", {
+      items: () => ["ann"],
+      run: ({ key }) => void invited.add(key),
+      compensate: ({ key }) => invited.delete(key),
+      onFailure: "collect",
+    });
+    return { steps: list, invariant: ({ ok }: { ok: boolean }) => ok || invited.size === 0 };
+  };
+  const { calls } = await failureOf(checkSaga(Parent, { input, setup }));
+  assert.deepEqual(calls.slice(-2), [
+    "the compensation of item 0 of users",
+    "item 0 of step users, late",
+  ]);
+});
+
+test("[SAG-21] a grandchild's compensation that is not idempotent is found, also after the parent's pivot", async () => {
+  const check = (isIdempotent: boolean) =>
+    checkSaga(Parent, {
+      input,
+      setup: () => {
+        const { all, run, invariant } = counting(1);
+        const child = steps(Child)
+          .step("add", {
+            run,
+            compensate: ({ key }) => (isIdempotent || all.undone.delete(key), all.undo(key)),
+          })
+          .signal("approval", { timeoutMs: MONTH_MS });
+        return {
+          steps: steps(Parent)
+            .pivot("sign", { run: () => {} })
+            .child("outer", { saga: Order, input: () => input }),
+          children: [steps(Order).child("inner", CHILD), child],
+          childSignals: { approval: true },
+          invariant,
+        };
+      },
+    });
+  await check(true);
+  assert.match(
+    (await failureOf(check(false))).scenario,
+    /; then the compensation of add in the child of step inner in the child of step outer takes effect/,
+  );
+});
+
+test("[SAG-21] children past their pivots stand, and the invariant decides whether they may", async () => {
+  const check = (mayStand: boolean) =>
+    checkSaga(Parent, {
+      input,
+      setup: () => {
+        const [paid, shipped] = [counting(2), counting(2)];
+        return {
+          steps: steps(Parent)
+            .each("parcels", { ...CHILD, items: () => [0, 1] })
+            .step("mail", { run: () => {} }),
+          children: [steps(Child).step("pay", paid.step).pivot("ship", { run: shipped.run })],
+          invariant: mayStand ? () => paid.all.total === shipped.all.total : shipped.invariant,
+        };
+      },
+    });
+  await check(true);
+  assert.match(
+    (await failureOf(check(false))).message,
+    /past its pivot, and an operator lets it stand/,
+  );
+});
+
+test("[SAG-22] a loop that a lost reply makes endless fails the check", { skip }, async () => {
+  const setup = () => {
+    let polls = 0;
+    const list = steps(Parent).repeat("poll", {
+      run: () => ++polls,
+      until: ({ result }) => result === 1,
+    });
+    return { steps: list, invariant: () => {} };
+  };
+  const { message } = await failureOf(checkSaga(Parent, { input, setup }));
+  assert.match(message, /does not end.*still false after round 1000 of step poll\n.*reply is lost/);
+  assert.ok(message.split("\n").length < 110);
+});
+
+test("[SAG-20] the error for missing steps of a child names its saga", async () => {
+  const setup = () => ({ steps: steps(Parent).child("billing", CHILD), invariant: () => {} });
+  await assert.rejects(checkSaga(Parent, { input, setup }), {
+    code: "INVALID",
+    message: /the steps of saga child, which step billing starts/,
   });
 });

@@ -69,9 +69,9 @@ console.log((await run.result()).ok);`,
   },
   filler: {
     size: {
-      item: "a run that has not begun. Each step adds about 250",
+      item: "a run that has not begun. Each step adds about 250, and each item of a fan-out adds a record. Rounds add nothing",
       bytes: 800,
-      keptUntil: "`keepMs` after it has finished",
+      keptUntil: "`keepMs` after it has finished. A child also stays while an ancestor is open",
     },
     add: (q, id) => q.saga(ORDERS).start(0, { id }),
     finish: (q, { length }) =>
