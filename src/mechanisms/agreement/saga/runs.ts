@@ -163,14 +163,15 @@ export class Runs implements JobOwner {
 
   /** Records a claim. A run that has not begun takes the steps of the worker, `plan`. */
   claim(name: string, payload: unknown, plan: readonly PlannedStep[]): Assignment | undefined {
-    const plannedAs = (step: string): PlannedStep | undefined => {
+    const plannedAs = (step: string, number = 0): PlannedStep | undefined => {
       const planned = plan.find((each) => each.name === step);
-      // Only older workers may have the step, and they take no job without this priority.
-      if (planned === undefined) this.jobs.setPriority(name, BEGUN_PRIORITY);
+      // Only older workers may accept the job, and they take none without this priority.
+      if (planned === undefined || (number >= PREFERRED_MAX && !this.#takesTurns(number)))
+        this.jobs.setPriority(name, BEGUN_PRIORITY);
       return planned;
     };
     const item = itemRefSchema.read(payload);
-    if (item !== undefined) return this.fanOuts.claim(item, name, plannedAs(item.step));
+    if (item !== undefined) return this.fanOuts.claim(item, name, plannedAs(item.step, item.index));
     const { id, run } = this.#runOf(payload);
     if (run === undefined) return undefined;
     return this.change(id, run, (machine) => {
@@ -186,7 +187,7 @@ export class Runs implements JobOwner {
       if (step.claims === 0) step.isFinal = undefined;
       machine.countClaim(step, 1);
       // This worker's code may have an effect that the code of the run's first worker had not.
-      const planned = plannedAs(step.name);
+      const planned = plannedAs(step.name, step.rounds);
       step.hasCompensation ??= planned?.hasCompensation;
       if (!isWait(step) && planned?.kind === "pivot" && actionOf(step) === "run")
         step.isFinal = true;
@@ -235,11 +236,7 @@ export class Runs implements JobOwner {
 
   /** Adds the first job of a run, or one of the round or item with this number. */
   addJob(payload: string | ItemRef, { tenant, weight }: Tenant, number: number | "first"): string {
-    const takesTurns =
-      number === "first" ||
-      (number >= PREFERRED_MAX &&
-        (this.#hasOneVersion ??= new Versions(this.jobs).live.length < 2));
-    const priority = takesTurns ? undefined : BEGUN_PRIORITY;
+    const priority = number === "first" || this.#takesTurns(number) ? undefined : BEGUN_PRIORITY;
     const job = { payload, priority, tenant, weight, retry: [LOST_CLAIMS_MAX], keep: [] };
     return this.jobs.create(job, { delayMs: 0 });
   }
@@ -257,6 +254,15 @@ export class Runs implements JobOwner {
     const [{ id, step, item }, addedAt] = [payload, this.jobs.tx.now];
     const name = `${step.name}${item ? `.${item.index}` : ""}/${id}`;
     addNotice(this.jobs, name, { payload, addedAt, retry: [1], keep: [] }, { count: 1, error });
+    // The worker whose turn this is has no attempt from which it could know the payload.
+    const { failures = [] } = this.jobs.reporter ?? {};
+    const own = failures.pop();
+    if (own) failures.push({ ...own, job: { ...own.job, payload }, hasPayload: true });
+  }
+
+  #takesTurns(number: number): boolean {
+    if (number < PREFERRED_MAX) return false;
+    return (this.#hasOneVersion ??= new Versions(this.jobs).live.length < 2);
   }
 
   #followAncestors(machine: Machine): void {
