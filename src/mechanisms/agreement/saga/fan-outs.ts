@@ -106,8 +106,10 @@ export class FanOuts {
     );
   }
 
-  #wakeRun({ prefix, id }: RunRef): void {
-    this.#runs.sagas.wake({ prefix, id });
+  /** To a backend that discovers reads on an empty cache, items seem damaged. It must not fetch the run. */
+  #wakeRun(ref: FanOutRef): void {
+    const fanOut = this.get(ref);
+    this.#runs.sagas.wake({ prefix: ref.prefix, id: ref.id }, !fanOut || fanOut.record.isDamaged);
   }
 
   #open({ id, nonce, step }: FanOutRef, items: Items | undefined): void {

@@ -8,7 +8,7 @@
  * - `U<tenant>/<id>`: the index of a tenant's runs. The value is the run's state.
  * - `L<id>`: the semantic locks of a run. See `locks.ts`.
  * - `O<id>`: a run that is open after its time limit.
- * - `E<nonce>/`: the items of a run. See `item-layout.ts`.
+ * - `E<nonce>/`: the outline of a run (see `runs.ts`), and below it the items (see `item-layout.ts`).
  * - `V`: the versions of the workers' code. See `versions.ts`.
  */
 import { type Bytes, text as textOf, utf8 } from "../../../base/bytes.ts";

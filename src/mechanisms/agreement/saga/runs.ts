@@ -97,6 +97,12 @@ export class Runs implements JobOwner {
     return this.#known.set(id, kv && runRecord.read(kv)).get(id);
   }
 
+  /** Returns a finished run between two others, without its data. No request could parse 8 full runs. */
+  outlineOf(nonce: string): Run | undefined {
+    const kv = this.jobs.get(fanOutsPart(nonce));
+    return kv && runRecord.read(kv);
+  }
+
   create(
     id: string,
     given: Tenant & Pick<Run, "input" | "nonce" | "traceparent" | "parent">,
@@ -319,10 +325,17 @@ export class Runs implements JobOwner {
     if (oldEntry !== undefined) jobs.delete(oldEntry);
     jobs.put(entry, "");
     if (run.tenant) jobs.put(tenantPart(run.tenant) + id, run.state);
+    if (run.parent && run.steps.some(({ items }) => items?.hasChildren)) this.#storeOutline(run);
     if (run.endedAt === undefined) return;
     const { tx, prefix } = jobs;
     const purgeAt = retentionDeadlineAt(tx.now, run.endedAt + run.keepMs);
     tx.setDeadline(purgeAt, `${prefix}S`, this.sagas.deadlines.purge, { prefix });
+  }
+
+  #storeOutline({ input: _input, signals: _signals, history: _history, ...run }: Run): void {
+    if (run.endedAt === undefined) return this.jobs.delete(fanOutsPart(run.nonce));
+    const steps = run.steps.map((step) => ({ ...step, result: undefined }));
+    this.jobs.put(fanOutsPart(run.nonce), runRecord.encode({ ...run, steps }));
   }
 
   #effectsOf(id: string, run: Run): Effects {

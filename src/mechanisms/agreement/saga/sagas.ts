@@ -68,9 +68,11 @@ export class Sagas {
     return this.tx.may(access, (prefix + runPart(id)) as Bytes) ? this.of(prefix) : undefined;
   }
 
-  wake({ prefix, id, nonce, step, index }: Target): void {
+  /** With `isDeferred`, the wake-up is left to a deadline. */
+  wake({ prefix, id, nonce, step, index }: Target, isDeferred = false): void {
     const target = { prefix, id, nonce, step, index };
     this.#due.set(JSON.stringify(target), target);
+    if (isDeferred) this.#repeats.set(JSON.stringify(target), REPEATS_MAX);
   }
 
   /** Runs the wake-ups for which there is room. */
@@ -117,7 +119,7 @@ export class Sagas {
     for (let [at, depth] = [parent, 0]; at !== undefined && depth < DEPTH_MAX; depth++) {
       const runs = this.ifAllowed("read", at);
       if (runs === undefined) return { isOpen: true, mayUndo };
-      const run = runs.read(at.id);
+      const run = runs.outlineOf(at.nonce) ?? runs.read(at.id);
       if (run?.nonce !== at.nonce) break;
       const pivot = run.steps.find(({ kind }) => kind === "pivot")?.state;
       if (run.cause ? run.state === "compensated" : pivot === "done" || pivot === "skipped")

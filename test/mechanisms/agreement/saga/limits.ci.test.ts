@@ -5,11 +5,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../../src/base/bytes.ts";
+import { EFFORT_FACTOR } from "../../../support/effort.ts";
 import { upTo } from "../../../support/shorthands.ts";
 import {
+  ITEM_BYTES_MAX,
+  LIST_BYTES_MAX,
+} from "../../../../src/mechanisms/agreement/saga/item-layout.ts";
+import {
+  CONCURRENCY_MAX,
   DATA_BYTES_MAX,
+  DEPTH_MAX,
+  ITEMS_MAX,
+  type List,
   LOCKS_MAX,
   PARALLEL_MAX,
+  runRecord,
   STEPS_MAX,
   type PlannedStep,
 } from "../../../../src/mechanisms/agreement/saga/layout.ts";
@@ -211,3 +221,241 @@ test("[SAG-25] an older worker takes a turn beside 150 newer ones", () => {
   store.plan = stage("old", 1);
   assert.equal(store.claim(), undefined);
 });
+
+const EACH: PlannedStep = { name: "each".padEnd(64, "x"), kind: "each", hasCompensation: true };
+const PIVOT: PlannedStep = { name: "pivot", kind: "pivot" };
+const LONG_ERROR = "\u0001".repeat(2_000);
+const FAILED: Outcome = { is: "failed", final: true, error: LONG_ERROR, stack: LONG_ERROR };
+const CANCEL = { do: "cancel", reason: "" } as const;
+
+const textOf = (bytes: number): string => "x".repeat(bytes - 2);
+/** Nested lists cost the most to parse. */
+const listsOf = (bytes: number): unknown =>
+  upTo(Math.floor((bytes - 1) / 17)).map(() => [[[[[[[[]]]]]]]]);
+
+function listing(values: readonly unknown[], more?: Partial<List>): Outcome {
+  return { is: "done", value: { list: { values, concurrency: CONCURRENCY_MAX, ...more } } };
+}
+
+/** Reports on all actions until none is ready, and returns their count. */
+function workOff(store: SagaStore, outcomeOf: (held: Held) => Outcome): number {
+  for (let count = 0, held: Held | undefined; ; count++) {
+    store.pass(2);
+    held ??= store.claim();
+    if (held === undefined) return count;
+    held = store.report(held, outcomeOf(held), 1);
+  }
+}
+
+function assertState(store: SagaStore, state: string, id = "run"): void {
+  store.pass(1);
+  assert.deepEqual([store.request(id, { do: "look" }), store.runOf(id)?.state], ["found", state]);
+}
+
+function assertPurged(store: SagaStore): void {
+  store.pass(10 * KEEP_MS);
+  assert.deepEqual(
+    store.keys("").filter((key) => /^saga(-lock|\/\w+\/[ELORSU])/.test(key)),
+    [],
+  );
+}
+
+/** Runs a test with the wake-ups within the requests where they fit, and with all as deadlines. */
+function testBothWays(
+  title: string,
+  body: (create: (plan: PlannedStep[]) => SagaStore) => void,
+): void {
+  for (const defers of [false, true])
+    test(`[SAG-25] ${title}${defers ? ", by deadlines" : ""}`, () =>
+      body((plan) => Object.assign(new SagaStore(plan), { defers })));
+}
+
+test("[SAG-25] the largest items and results are run, retried, compensated and purged", () => {
+  const store = new SagaStore([PIVOT, EACH, ...stage("a", 1)]);
+  const values = upTo(15).map(() => textOf(ITEM_BYTES_MAX));
+  values.push(textOf(LIST_BYTES_MAX - JSON.stringify(values).length - 1));
+  store.start("run", textOf(DATA_BYTES_MAX));
+  workOff(store, ({ action, item }) =>
+    action === "prepare" ? listing(values) : item ? REFUSED : DONE,
+  );
+  assertState(store, "running");
+  store.pass(60_000);
+  workOff(store, ({ item }) => (item ? { is: "done", value: textOf(DATA_BYTES_MAX) } : FAILED));
+  store.request("run", { do: "compensate", reason: "" });
+  for (const request of [{ do: "retry" }, { do: "skip", step: EACH.name }] as const) {
+    assert.ok(workOff(store, ({ item }) => (item ? FAILED : DONE)) >= values.length);
+    assertState(store, "needs-attention");
+    store.request("run", request);
+  }
+  assertState(store, "compensated");
+  assertPurged(store);
+});
+
+const AT_ONCE = EFFORT_FACTOR > 1 ? CONCURRENCY_MAX : 150;
+
+test(`[SAG-25] the longest list starts ${AT_ONCE} items at once, and a cancellation stops them`, () => {
+  const store = new SagaStore([EACH]);
+  store.start("run", listsOf(DATA_BYTES_MAX));
+  const held = claim(store);
+  addIdleWorkers(store);
+  store.report(
+    held,
+    listing(
+      upTo(ITEMS_MAX).map(() => [[[[]]]]),
+      { concurrency: AT_ONCE },
+    ),
+  );
+  assertState(store, "running");
+  assert.equal(store.keys(`${PREFIX}Erun/${EACH.name}/o`).length, AT_ONCE);
+  store.request("run", CANCEL);
+  assertState(store, "compensated");
+  assertPurged(store);
+});
+
+for (const [state, outcome] of Object.entries(SIBLINGS)) {
+  test(`[SAG-25] an item loses its last claim beside items that are ${state}`, () => {
+    const store = new SagaStore([LOCK, EACH]);
+    startWithLocks(store, "run");
+    store.report(claim(store), listing(upTo(20)));
+    store.pass(1);
+    const [first, ...others] = upTo(PARALLEL_MAX).map(() => claim(store));
+    addOtherRuns(store);
+    loseAllClaims(store, first as Held, () =>
+      others.map((each) => outcome && store.report(each, outcome)),
+    );
+    assertState(store, "compensating");
+  });
+
+  testBothWays(`a time limit ends a run with all locks and a stage that is ${state}`, (create) => {
+    for (const meets of ["deadline", "claim", "request"]) {
+      const store = create([
+        LOCK,
+        ...stage("a").map((step) => ({ ...step, hasCondition: true as const })),
+      ]);
+      store.runTimeoutMs = 50;
+      startWithLocks(store, "run");
+      store.runTimeoutMs = undefined;
+      const held = upTo(PARALLEL_MAX).map(() => claim(store));
+      addOtherRuns(store);
+      for (const _ of upTo(3)) store.claim();
+      if (outcome) for (const each of held) store.report(each, outcome);
+      store.now += 50;
+      const late = meets === "claim" ? store.claim() : undefined;
+      if (late) store.report(late, { is: "release" }, 1);
+      if (meets === "request") store.request("run", CANCEL);
+      assertState(store, outcome ? "compensated" : "compensating");
+      assert.match(store.runOf("run")?.cause?.error ?? "", /longer than 50 ms/);
+    }
+  });
+}
+
+for (const count of [0, 1])
+  test(`[SAG-25] 64 fan-outs of length ${count} are shown, compensated and purged`, () => {
+    const store = new SagaStore(upTo(STEPS_MAX).map((at) => ({ name: `e${at}`, kind: "each" })));
+    store.start("run");
+    workOff(store, ({ step, item }) =>
+      item || step.name === `e${STEPS_MAX - 1}`
+        ? { is: "failed", final: true }
+        : listing(upTo(count), { collects: true }),
+    );
+    assertState(store, "compensated");
+    assert.equal(store.runOf("run")?.steps.filter(({ items }) => items).length, STEPS_MAX - 1);
+    assertPurged(store);
+  });
+
+const prefixOf = (level: number): string => (level === 0 ? PREFIX : `saga/s${level}/`);
+const locksAt = (level: number): string[] => LOCKS.map((name) => name.slice(0, -1) + level);
+
+/** Works off one saga for each level. Each run takes all locks, and starts one child in the next saga. */
+function workOffFamily(
+  store: SagaStore,
+  outcomeOf: (level: number, held: Held) => Outcome,
+  last = stage("a"),
+): void {
+  const workOffLevel = (level: number): number => {
+    store.prefix = prefixOf(level);
+    store.plan = level < DEPTH_MAX - 1 ? [LOCK, EACH, ...stage("a", 1)] : [LOCK, ...last];
+    return workOff(store, (held) => {
+      if (held.step.name !== EACH.name && held.step.kind !== "lock") return outcomeOf(level, held);
+      if (held.action !== "prepare") return DONE;
+      if (held.step.kind === "lock") return { is: "done", value: { locks: locksAt(level) } };
+      if (held.item === undefined) return listing([0], { hasChildren: true });
+      return {
+        is: "done",
+        value: { prefix: prefixOf(level + 1), id: "run", policy: store.policy },
+      };
+    });
+  };
+  const levels = [...upTo(DEPTH_MAX), ...upTo(DEPTH_MAX).toReversed()];
+  while (levels.map(workOffLevel).some((count) => count > 0));
+}
+
+testBothWays("8 levels with all locks are cancelled during a full stage", (create) => {
+  const store = create([]);
+  store.start("run");
+  workOffFamily(store, () => RETRIED);
+  store.request("run", CANCEL);
+  workOffFamily(store, () => FAILED);
+  assertState(store, "needs-attention");
+  store.request("run", { do: "retry" });
+  workOffFamily(store, () => DONE);
+  assertState(store, "compensated");
+  assertPurged(store);
+});
+
+test("[SAG-25] 7 finished levels with the most data are shown, kept for their root and purged", () => {
+  const store = new SagaStore([]);
+  store.start("run");
+  workOffFamily(store, (level) => (level === 0 ? FAILED : DONE));
+  // The runs get their data only now, because each step would parse it.
+  const input = listsOf(DATA_BYTES_MAX);
+  for (const [key, kv] of store.kvs)
+    if (/^saga\/\w+\/Rrun$/.test(key))
+      store.kvs.set(key, { ...kv, value: runRecord.encode({ ...runRecord.decode(kv), input }) });
+  store.pass(2 * KEEP_MS);
+  store.prefix = prefixOf(DEPTH_MAX - 1);
+  assertState(store, "done");
+  assert.equal(store.request("run", { do: "delete" }), "open");
+  store.prefix = PREFIX;
+  assert.equal(store.request("run", { do: "delete" }), "ok");
+  assertPurged(store);
+});
+
+test("[SAG-25] a run of level 8 with many failed items and a full stage is shown", () => {
+  const lists = upTo(8).map((at) => ({ ...EACH, name: `e${at}` }));
+  const store = new SagaStore([]);
+  store.start("run");
+  const last = [...lists, ...stage("a")];
+  workOffFamily(
+    store,
+    (_, { action, item }) =>
+      action === "prepare"
+        ? listing(upTo(10), { collects: true })
+        : item
+          ? { is: "failed", final: true }
+          : RETRIED,
+    last,
+  );
+  store.prefix = prefixOf(DEPTH_MAX - 1);
+  assertState(store, "running");
+  store.pass(61_000);
+  assert.equal(addIdleWorkers(store).length, PARALLEL_MAX);
+  assertState(store, "running");
+});
+
+for (const meets of ["deadline", "claim"])
+  test(`[SAG-25] a ${meets} turns back a run of level 8, which cancels its stage and passes on its locks`, () => {
+    const [store, level] = [new SagaStore([]), DEPTH_MAX - 1];
+    const last = stage("a").map((step) => ({ ...step, hasCondition: true as const }));
+    store.start("run");
+    workOffFamily(store, () => REFUSED, last);
+    [store.prefix, store.plan, store.defers] = [prefixOf(level), [LOCK, ...last], true];
+    for (const lock of locksAt(level)) startWithLocks(store, `waits for ${lock.at(0)}`, [lock]);
+    if (meets === "claim") store.pass(60_000);
+    store.prefix = PREFIX;
+    store.request("run", CANCEL);
+    store.prefix = prefixOf(level);
+    if (meets === "claim") store.report(claim(store), { is: "release" });
+    assertState(store, "compensated");
+    assertState(store, "running", "waits for 3");
+  });

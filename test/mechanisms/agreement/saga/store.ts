@@ -1,9 +1,9 @@
 /** Runs the saga's procedures on a Map, and checks each transaction against the limits of etcd. */
 import assert from "node:assert/strict";
 import { evaluate, type ReadCache } from "../../../../src/backends/optimistic/batch.ts";
-import { readName, sortAndLimit } from "../../../../src/backends/optimistic/reads.ts";
-import { QuorateError } from "../../../../src/base/errors.ts";
-import { after, type Bytes, EMPTY } from "../../../../src/base/bytes.ts";
+import { type Read, readName, sortAndLimit } from "../../../../src/backends/optimistic/reads.ts";
+import { fail, QuorateError } from "../../../../src/base/errors.ts";
+import { type Bytes, EMPTY } from "../../../../src/base/bytes.ts";
 import { DEADLINE_PREFIX, deadlineTime } from "../../../../src/contract/deadline.ts";
 import { encodeArgs } from "../../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../../src/contract/procedure.ts";
@@ -17,7 +17,7 @@ import { sagaRequests, sagaTurns } from "../../../../src/mechanisms/agreement/sa
 import type { RunRequest } from "../../../../src/mechanisms/agreement/saga/requests.ts";
 import type { Assignment } from "../../../../src/mechanisms/agreement/saga/runs.ts";
 import type { Report } from "../../../../src/mechanisms/assignment/queue/reports.ts";
-import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
+import { exceedsLimit, unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 
@@ -36,12 +36,27 @@ export interface Held extends Assignment {
 
 export type Outcome = Omit<Report, "job" | "claim">;
 
+/** The inverse of `readName`. */
+function readNamed(name: string): Read {
+  if (name.startsWith(" ")) return { order: "key", key: name.slice(1) as Bytes };
+  const [order, length] = name.split(" ", 2);
+  const rest = name.slice(`${order} ${length} `.length);
+  return { order, end: rest.slice(0, Number(length)), key: rest.slice(Number(length)) } as Read;
+}
+
 export class SagaStore extends ProcedureStore {
   /** The steps of all workers. */
   plan: readonly PlannedStep[];
   by = "worker";
   /** If set, each run is a tenant of its own, and the saga has all limits. */
   hasTenants = false;
+  /** The saga that requests and turns go to. */
+  prefix = PREFIX;
+  runTimeoutMs: number | undefined;
+  /** If set, each call has the form in which a client repeats one that was too large. */
+  defers = false;
+  /** If set, a procedure first runs on an empty cache, to discover its reads. That is slow. */
+  isCold = false;
   #workers = 0;
 
   constructor(plan: readonly PlannedStep[]) {
@@ -52,43 +67,64 @@ export class SagaStore extends ProcedureStore {
   override run<A, R>(procedure: Procedure<A, R>, args: A): R {
     const call = { procedure, args: encodeArgs(args, procedure.name), prefix: EMPTY };
     const cache: ReadCache = { revision: this.revision, results: new Map() };
+    if (!this.isCold) cache.results.get = (name) => this.#read(readNamed(name));
     for (;;) {
       const { missing, outcomes, writes } = evaluate([call], cache, {
         now: this.now,
         tokenBase: 0,
       });
-      for (const read of missing) {
-        const { key: from, end = after(from) } = read;
-        const kvs = [...this.kvs.values()].filter(({ key }) => key >= from && key < end);
-        cache.results.set(readName(read), { read, kvs: sortAndLimit(read, kvs) });
-      }
+      for (const read of missing) cache.results.set(readName(read), this.#read(read));
       if (missing.length > 0) continue;
       if (outcomes[0]?.kind === "thrown") throw new QuorateError(outcomes[0].failure);
       const values = [...writes.values()].map((write) => (write.kind === "put" ? write.value : ""));
       const bytes = [...writes.keys(), ...values].reduce((sum, { length }) => sum + length, 0);
-      assert.ok(bytes < REQUEST_BYTES_MAX, `${procedure.name} writes ${bytes} bytes`);
+      if (bytes >= REQUEST_BYTES_MAX)
+        throw fail("TOO_LARGE", {
+          object: procedure.name,
+          what: `writes ${bytes} bytes`,
+          remedy: "",
+        });
       return super.run(procedure, args);
     }
   }
 
+  #read(read: Read) {
+    const { key: from, end } = read;
+    if (end === undefined) return { read, kvs: [this.kvs.get(from) ?? []].flat() };
+    const kvs = [...this.kvs.values()].filter(({ key }) => key >= from && key < end);
+    return { read, kvs: sortAndLimit(read, kvs) };
+  }
+
   /** Returns "ok", or the reason of a refusal. */
   request(id: string, request: RunRequest): string {
-    const reply = unwrapStep(this.run(sagaRequests, [{ ...request, prefix: PREFIX, id }])[0]);
+    const step = { ...request, prefix: this.prefix, id };
+    const reply = this.#send((defers) =>
+      unwrapStep(this.run(sagaRequests, [{ ...step, defers }])[0]),
+    );
     return reply.is === "refused" ? reply.reason : reply.is;
   }
 
-  get #policy() {
+  #send<R>(call: (defers: boolean) => R): R {
+    try {
+      return call(this.defers);
+    } catch (error) {
+      if (!exceedsLimit(error)) throw error;
+      return call(true);
+    }
+  }
+
+  get policy() {
     const limits = { maxWaiting: 999, perTenant: { concurrency: 8, rate: "999/s" } } as const;
-    return { keepMs: KEEP_MS, ...(this.hasTenants && limits) };
+    return { keepMs: KEEP_MS, runTimeoutMs: this.runTimeoutMs, ...(this.hasTenants && limits) };
   }
 
   start(id: string, input?: unknown): string {
     return this.request(id, {
       do: "start",
       input,
-      nonce: "nonce",
+      nonce: id,
       tenant: this.hasTenants ? id : undefined,
-      policy: this.#policy,
+      policy: this.policy,
     });
   }
 
@@ -118,7 +154,7 @@ export class SagaStore extends ProcedureStore {
   }
 
   runOf(id: string): Run | undefined {
-    const kv = this.kvs.get(`${PREFIX}R${id}` as Bytes);
+    const kv = this.kvs.get(`${this.prefix}R${id}` as Bytes);
     return kv && runRecord.decode(kv);
   }
 
@@ -130,11 +166,23 @@ export class SagaStore extends ProcedureStore {
     claimMs: number,
   ): Held | undefined {
     this.run(queueSteps, [
-      { do: "setPolicy", prefix: PREFIX, policy: { ...this.#policy, claimMs } },
+      { do: "setPolicy", prefix: this.prefix, policy: { ...this.policy, claimMs } },
     ]);
-    const step = { worker, by: this.by, turn, reports, want, leaves: want === 0 };
-    const all = this.run(sagaTurns, [{ do: "turn", ...step, prefix: PREFIX, plan: this.plan }]);
-    const reply = unwrapStep(all[0]);
+    const { by, prefix, plan } = this;
+    const step = {
+      do: "turn",
+      worker,
+      by,
+      turn,
+      reports,
+      leaves: want === 0,
+      prefix,
+      plan,
+    } as const;
+    const reply = this.#send((defers) => {
+      const smallest = { ...step, defers, want: defers && reports.length > 0 ? 0 : want };
+      return unwrapStep(this.run(sagaTurns, [smallest])[0]);
+    });
     assert.equal(reply.is, "claimed");
     const [job] = reply.jobs;
     return job && { ...(job.payload as Assignment), worker, turn, job: job.name, claim: job.claim };
