@@ -5,9 +5,19 @@ import { withWorkers } from "../../assignment/queue/fixture.ts";
 import { deploymentCases, lockCases, waitCases } from "./wait-cases.ts";
 import { withSagas } from "./fixture.ts";
 import { cancelCases, operatorCases, stepCases } from "./step-cases.ts";
+import { childCases, itemCases } from "./fan-out-cases.ts";
 import { schemaCases } from "./schema-cases.ts";
 
-const suites = [stepCases, cancelCases, operatorCases, waitCases, lockCases, deploymentCases];
+const suites = [
+  stepCases,
+  cancelCases,
+  operatorCases,
+  waitCases,
+  lockCases,
+  deploymentCases,
+  itemCases,
+  childCases,
+];
 
 for (const variant of variants) {
   onVariant(

@@ -15,6 +15,7 @@ import {
   type StepContext,
   type Steps,
 } from "../../../../src/sdk/index.ts";
+import { take } from "../../../support/shorthands.ts";
 import type { Sessions, Test } from "../../fixture.ts";
 import { eventually, HOUR_MS } from "../../assignment/queue/fixture.ts";
 
@@ -112,6 +113,13 @@ export class TestSaga {
 
   async get(id: string): Promise<RunInfo> {
     return (await this.runs.get(id)) ?? assert.fail(`there is no run ${id}`);
+  }
+
+  /** Returns the id of the child that an item has started, once there is one. */
+  async childOf(id: string, step: string, index = 0): Promise<string> {
+    const find = async () => (await take(this.runs.listItems(id, step)))[index]?.child?.id;
+    await eventually(`a child of ${step}`, async () => (await find()) !== undefined);
+    return (await find()) ?? "";
   }
 
   async waitFor(id: string, state: RunState | RegExp): Promise<void> {

@@ -9,7 +9,7 @@ import type { Profile } from "../../profile.ts";
 
 const ORDERS = define.saga("orders", { keepMs: KEEP_MS });
 
-/** Runs a worker of a saga that locks, sleeps for an hour and waits for a signal, until `holds`. */
+/** Runs a worker of a saga that locks, fans out, sleeps for an hour and waits for a signal, until `holds`. */
 async function workOnSaga(
   q: Primitives,
   name: string,
@@ -19,6 +19,7 @@ async function workOnSaga(
   const list = steps(definition)
     .lock("lock", { names: () => ["account"] })
     .step("first", { run: ({ input }) => input, compensate: () => {} })
+    .each("items", { items: () => [1, 2], run: ({ item }) => 2 * item, compensate: () => {} })
     .sleep("sleep", { delayMs: HOUR_MS })
     .signal("go");
   const { done } = q.saga(definition).work(list, { signal: stop.signal });
@@ -91,12 +92,12 @@ console.log((await run.result()).ok);`,
       await workOnSaga(
         q,
         name,
-        async () => (await q.saga(name).get("run"))?.steps[2]?.state === "waiting",
+        async () => (await q.saga(name).get("run"))?.steps[3]?.state === "waiting",
       );
     },
     async check(q, name) {
       await workOnSaga(q, name, async () => (await q.saga(name).get("run"))?.state === "done");
-      const results = { first: "input", go: true };
+      const results = { first: "input", items: [2, 4], go: true };
       assert.deepEqual(await q.saga(name).result("run"), { ok: true, results });
     },
   },
