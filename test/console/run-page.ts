@@ -81,5 +81,11 @@ export function runPage(open: OpenTab): void {
     await tab.sees("Send approved");
     await served.runs.signal("globex", "approved", true);
     await tab.sees("5 of 30 items done");
+
+    await served.runs.compensate("acme");
+    await tab.show(served.base, [RUN_VIEW[0], "undo import"]);
+    await tab.sees("2 of 2 items compensated");
+    // Its first round has failed once.
+    assert.match(await tab.page.locator(".timeline > li").first().innerText(), /^import\s+done/);
   });
 }

@@ -82,7 +82,7 @@ function formatStep({ name, kind, items, ...own }: StepInfo): readonly string[] 
   const line = `  ${formatValue(kind)} ${formatValue(name)}: ${formatFacts(factsOf(own))}`;
   if (items === undefined) return [line];
   const notable = items.notable.map(
-    ({ index, item, stack: _, ...rest }) =>
+    ({ index, item, stack: _stack, ...rest }) =>
       `    item ${index} (${formatValue(item)}): ${formatFacts(factsOf(rest))}`,
   );
   return [line, `    ${formatFacts(factsOf({ items: items.count, ...items.states }))}`, ...notable];

@@ -19,7 +19,7 @@ interface Props {
   readonly subject: Subject;
   readonly id: string;
   readonly step: Wire<StepInfo>;
-  readonly isStuck: boolean;
+  readonly isStuck?: boolean;
 }
 
 export function LinkToRun({ saga, id }: RunLink) {
@@ -51,7 +51,7 @@ export function ItemsCard(props: Props) {
           Overview
         </a>
         {Object.entries({ all: count - pending, ...begun })
-          .sort()
+          .sort(([a], [b]) => a.localeCompare(b))
           .map(([each, number]) => (
             <a key={each} href={to(each)} aria-current={each === state || undefined}>
               {label(each)} <span className={`badge ${toneOf(each)}`}>{formatCount(number)}</span>
@@ -61,11 +61,8 @@ export function ItemsCard(props: Props) {
       <Loaded live={state ? live : { data: { items: [...notable], next: undefined } }}>
         {({ items, next }) => (
           <>
-            {items.length > 0 ? (
-              <Table columns={columnsOf(props, items)} rows={items} />
-            ) : (
-              <Quiet>{state ? "None." : "No item is in progress or has failed."}</Quiet>
-            )}
+            {items.length > 0 && <Table columns={columnsOf(props, items)} rows={items} />}
+            {items.length === 0 && state && <Quiet>None.</Quiet>}
             {next && (
               <footer>
                 <a href={to(state, next)}>Next page</a>
@@ -78,26 +75,25 @@ export function ItemsCard(props: Props) {
   );
 }
 
-function columnsOf({ subject, id, step, isStuck }: Props, items: readonly Item[]) {
+/** Skips a step, or one of its items. */
+export function SkipButton({ subject, id, step, item }: Props & { readonly item?: Item }) {
   const isUndo = step.state === "compensation-failed";
-  const skip = ({ index, state }: Item) =>
-    isStuck &&
-    (state === step.state || state === "needs-attention") && (
-      <ActionButton
-        {...{ subject, method: "skip", title: `Skip item ${index}`, affects: "1 item" }}
-        summary={
-          state === "needs-attention"
-            ? "skip what has failed in this item's child run"
-            : `continue without ${isUndo ? "compensating " : ""}this item of ${step.name}`
-        }
-        given={{
-          id,
-          step: step.name,
-          item: index,
-          ...(state !== "failed" && { result: undefined }),
-        }}
-      />
-    );
+  const isList = item === undefined && step.items !== undefined;
+  const summary = isList
+    ? `${isUndo ? "compensate" : "run"} the remaining items, and skip each that has failed or will fail`
+    : (item ?? step).child
+      ? `skip what has failed in the child run. ${isUndo ? "If it is past its pivot, let it stand" : "If it has ended, continue without it"}`
+      : item && `continue without ${isUndo ? "compensating " : ""}this item of ${step.name}`;
+  const title = item ? `Skip item ${item.index}` : `Skip ${step.name}`;
+  const unasked = (isUndo || isList) && { result: undefined };
+  const given = { id, step: step.name, item: item?.index, ...unasked };
+  const affects = item ? "1 item" : "1 run";
+  return <ActionButton method="skip" {...{ subject, title, summary, given, affects }} />;
+}
+
+function columnsOf(props: Props, items: readonly Item[]) {
+  const stuck = props.isStuck ? [props.step.state, "needs-attention"] : [];
+  const skip = (item: Item) => stuck.includes(item.state) && <SkipButton {...props} item={item} />;
   const failure = ({ error, stack }: Item) =>
     error && (
       <div className="bad">
@@ -110,5 +106,5 @@ function columnsOf({ subject, id, step, isStuck }: Props, items: readonly Item[]
     { label: "Child run", cell: ({ child }: Item) => child && <LinkToRun {...child} /> },
     { label: "Error", cell: failure },
     { label: "Actions", isPlain: true, fits: true, cell: skip },
-  ].filter(({ cell }) => items.some(cell));
+  ].filter(({ cell }) => items.map(cell).some(Boolean));
 }

@@ -11,7 +11,7 @@ import { nowMs, Sentence, Time } from "../ui/time.tsx";
 import { Attempts, Entry, Failure, type Span, Spans } from "../ui/timeline.tsx";
 import { Facts } from "../ui/value.tsx";
 import { crumbsOf, DataCards } from "./frame.tsx";
-import { ItemsCard, LinkToRun } from "./run-items.tsx";
+import { ItemsCard, LinkToRun, SkipButton } from "./run-items.tsx";
 
 export type Run = Wire<RunInfo>;
 type Step = Run["steps"][number];
@@ -76,20 +76,7 @@ function Buttons({ subject, run }: { readonly subject: Subject; readonly run: Ru
         <>
           <ActionButton {...action} method="retry" isPrimary />
           {stuckSteps(run).map((step) => (
-            <ActionButton
-              key={step.name}
-              subject={subject}
-              method="skip"
-              title={`Skip ${step.name}`}
-              summary={skipSummaryOf(step)}
-              given={{
-                id,
-                step: step.name,
-                item: undefined,
-                ...((cause ?? step.items) && { result: undefined }),
-              }}
-              affects="1 run"
-            />
+            <SkipButton key={step.name} {...{ subject, id, step }} />
           ))}
           {cause === undefined && ask("compensate")}
         </>
@@ -111,16 +98,6 @@ function Buttons({ subject, run }: { readonly subject: Subject; readonly run: Ru
 function stuckSteps({ state, steps, cause }: Run): readonly Step[] {
   const stuck = cause ? "compensation-failed" : "failed";
   return steps.filter((step) => state === "needs-attention" && step.state === stuck);
-}
-
-function skipSummaryOf({ state, items, child }: Step): string | undefined {
-  if (items)
-    return `${state === "failed" ? "run" : "compensate"} the remaining items, and skip each that has failed or will fail`;
-  const otherwise =
-    state === "failed"
-      ? "If it has ended, continue without it"
-      : "If it is past its pivot, let it stand";
-  return child && `skip what has failed in the child run. ${otherwise}`;
 }
 
 function Details({ subject, run }: { readonly subject: Subject; readonly run: Run }) {
@@ -187,6 +164,11 @@ function Details({ subject, run }: { readonly subject: Subject; readonly run: Ru
   );
 }
 
+/** A `repeat` step records only failed attempts, so its last one may belong to a round that is done. */
+function lastOf({ kind, error }: Step, attempts: Run["history"]) {
+  return kind === "repeat" && error === undefined ? undefined : attempts.at(-1);
+}
+
 function phasesOf({ steps, history, cause }: Run): readonly Phase[] {
   const attemptsOf = (step: Step, isUndo: boolean): Run["history"] =>
     history.filter((each) => each.step === step.name && (each.action === "compensate") === isUndo);
@@ -194,7 +176,7 @@ function phasesOf({ steps, history, cause }: Run): readonly Phase[] {
   const forward = steps.map((step): Phase => {
     const { name: title, startedAt, endedAt } = step;
     const attempts = attemptsOf(step, false);
-    const hasFailed = cause?.step === title || attempts.at(-1)?.error !== undefined;
+    const hasFailed = cause?.step === title || lastOf(step, attempts)?.error !== undefined;
     const own = cause !== undefined && step.state === "pending" ? "not reached" : step.state;
     const state = isUndone(step) ? (hasFailed ? "failed" : "done") : own;
     return {
@@ -251,7 +233,7 @@ function PhaseEntry({
   endedAt,
   attempts,
 }: Phase) {
-  const last = attempts.at(-1);
+  const last = isUndo ? attempts.at(-1) : lastOf(step, attempts);
   // A step keeps its own error while it is compensated. A timeout of a wait has no attempt.
   const own = isCurrent && !isUndo ? step.error : undefined;
   const error = state === "done" || state === "compensated" ? undefined : (own ?? last?.error);

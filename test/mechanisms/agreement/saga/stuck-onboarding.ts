@@ -14,7 +14,13 @@ export async function stuckOnboarding(
   onInvite?: (name: string) => unknown,
 ): Promise<SagaHandle> {
   const list = steps(Onboard)
-    .repeat("import", { run: ({ round }) => round, until: ({ result }) => result === 3 })
+    .repeat("import", {
+      run: ({ round, attempt }) =>
+        round + attempt === 2 ? Promise.reject(new Error("busy")) : Promise.resolve(round),
+      retry: { attempts: 2, minMs: 1 },
+      compensate: () => {},
+      until: ({ result }) => result === 3,
+    })
     .child("billing", { saga: Billing, input: () => "company" })
     .each("teams", { items: () => ["support", "sales"], saga: Billing, input: ({ item }) => item })
     .signal("approved")
