@@ -5,7 +5,7 @@ import * as z from "zod";
 import { take } from "../../support/shorthands.ts";
 import { apis } from "../../../src/mechanisms/apis.ts";
 import { idempotentFetch } from "../../../src/sdk/http/idempotent-fetch.ts";
-import { define, JobError, type Listed, type ListOptions } from "../../../src/sdk/index.ts";
+import { define, JobError, type Listed, type ListOptions, steps } from "../../../src/sdk/index.ts";
 import { policy } from "../../../src/sdk/structures/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
 
@@ -223,6 +223,9 @@ test("[API-20] every listing can resume from a cursor, even if the cursor's item
     await q.document("a").saveVersion(id, () => Uint8Array.of(1));
     await q.inventory("a").hold([id], { for: id });
   }
+  const Each = define.saga("each");
+  q.saga(Each).work(steps(Each).each("all", { items: () => ids, run: () => {} }));
+  await (await q.saga(Each).start(1, { id: "ä" })).result();
   const listings: readonly ((options: ListOptions<never>) => AsyncIterable<Listed<object>>)[] = [
     (options) => q.queue("a").list({ state: "ready", ...options }),
     (options) => q.queue("flow").children("#1", options),
@@ -230,6 +233,7 @@ test("[API-20] every listing can resume from a cursor, even if the cursor's item
     (options) => q.topic("a").events(options),
     (options) => q.document("a").versions(options),
     (options) => q.saga("a").list({ state: "running", ...options }),
+    (options) => q.saga(Each).listItems("ä", "all", options),
     (options) => q.once("a", ONCE).list(options),
     (options) => q.inventory("a").list(options),
     (options) => q.inventory("a").units(options),

@@ -49,9 +49,9 @@ export interface RoundContext<I, R, T> extends StepContext<I, R> {
   readonly round: number;
 }
 
-type From<Context, T> = (context: Context) => T | PromiseLike<T>;
-type Given<I, R, T> = From<StepContext<I, R>, T>;
-type Undo<Context, T> = From<
+type Computed<Context, T> = (context: Context) => T | PromiseLike<T>;
+type Given<I, R, T> = Computed<StepContext<I, R>, T>;
+type Undo<Context, T> = Computed<
   Context & { readonly result: NoInfer<JsonOf<T>> | undefined },
   unknown
 >;
@@ -83,14 +83,14 @@ export interface StepOptions<I, R, T> extends PivotOptions<I, R, T> {
   readonly compensate?: Undo<StepContext<I, R>, T> | undefined;
 }
 
-type AfterRound<I, R, T, V> = From<
+type AfterRound<I, R, T, V> = Computed<
   StepContext<I, R> & { readonly round: number; readonly result: NoInfer<T> },
   V
 >;
 
 export interface RepeatOptions<I, R, T, Previous = T> extends Attempted<I, R> {
   /** Runs one round, at least once. Each round has its own `key` and attempts. */
-  readonly run: From<RoundContext<I, R, Previous>, T>;
+  readonly run: Computed<RoundContext<I, R, Previous>, T>;
   /** Returns true if the round that has just run is the last. It is part of that round's attempt. */
   readonly until: AfterRound<I, R, T, boolean>;
   /** The pause before the next round, in ms. It holds no worker. Default: 0. */
@@ -121,7 +121,7 @@ interface Listing<I, R, Item, F> extends Conditional<I, R> {
 export interface EachOptions<I, R, Item, T, F = OnFailure>
   extends Listing<I, R, Item, F>, Attempted<I, R> {
   /** Runs one item, at least once. Each item has its own `key`, attempts and result. */
-  readonly run: From<ItemContext<I, R, NoInfer<JsonOf<Item>>>, T>;
+  readonly run: Computed<ItemContext<I, R, NoInfer<JsonOf<Item>>>, T>;
   /** Undoes one item. It runs for each item that may have begun, as the compensation of a step does. */
   readonly compensate?: Undo<ItemContext<I, R, NoInfer<JsonOf<Item>>>, T> | undefined;
 }
@@ -136,7 +136,7 @@ export interface ChildRunOptions<
   /** The definition of the child's saga. That saga needs workers of its own. */
   readonly saga: SagaDefinition<In, unknown, NamedSchemas, Results>;
   /** Returns the child's input. If the child's schema refuses it, the step fails without a retry. */
-  readonly input: From<Context, NoInfer<In>>;
+  readonly input: Computed<Context, NoInfer<In>>;
 }
 
 export interface EachChildOptions<I, R, Item, In, Results extends NamedSchemas, F = OnFailure>
@@ -259,7 +259,7 @@ export interface Steps<
     options: RepeatOptions<I, R, T, Previous>,
   ): Steps<I, With<R, N, JsonOf<T> | undefined>, S, Results>;
   /**
-   * Adds a step that runs a function, or a child run, for each item of a list. Its result is a frozen
+   * Adds a step that runs a function or a child run for each item of a list. Its result is a frozen
    * list in the order of the items, of up to 8 MiB. An item without a result has `null`. After a final
    * failure, no further item begins.
    */

@@ -48,7 +48,7 @@ console.log((await run.result()).ok);`,
   },
   withOptions: (q) => [
     [q.saga("s"), "start:1 result:k signal:k:go:1 cancel:k retry:k skip:k:a compensate:k delete:k"],
-    [q.saga("s"), "deleteAll get:k list follow:k explain watch"],
+    [q.saga("s"), "deleteAll get:k list listItems:k:k follow:k explain watch"],
   ],
   change: (q, name) => q.saga(name).start(1),
   streams: {

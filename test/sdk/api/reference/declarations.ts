@@ -184,7 +184,11 @@ export class Declarations implements Disposable {
       const isChoice = types.length > 1 && types.every((type) => type.startsWith('"'));
       return {
         name,
-        type: isChoice ? types.join(" | ") : known(types[0]),
+        type: isChoice
+          ? types.join(" | ")
+          : types.includes("boolean")
+            ? "boolean"
+            : known(types[0]),
         isOptional: same.length < variants.length || same.some(({ isOptional }) => isOptional),
         doc: unique(same.map(({ type, doc }) => (isChoice && doc ? `\`${type}\`: ${doc}` : doc)))
           .join(" ")
