@@ -18,7 +18,7 @@ export async function virtualSagas() {
   /** Lets all work happen that needs no time. */
   const settle = () => clock.advance(500);
 
-  function make(name: string, options?: SagaOptions) {
+  function make(name: string, options?: SagaOptions<unknown>) {
     const definition = define.saga(name, { retry: { attempts: 1 }, ...options });
     const runs = q.saga(definition);
     const get = async (id = "1") => (
@@ -34,7 +34,7 @@ export async function virtualSagas() {
         input: ({ index }: StepContext<unknown, object>) => index ?? null,
       },
       /** Starts a worker, and returns a function that stops it. */
-      work<R>(list: Steps<unknown, R>, concurrency = 16): () => Promise<void> {
+      work(list: Steps<unknown>, concurrency = 16): () => Promise<void> {
         const stop = new AbortController();
         const onError = (error: unknown): void => void errors.push(String(error));
         const { done } = runs.work(list, { concurrency, signal: stop.signal, onError });
