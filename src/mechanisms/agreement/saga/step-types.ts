@@ -306,7 +306,7 @@ export interface Steps<
   /**
    * Takes semantic locks, and holds them until the run is done or compensated. Runs of all sagas
    * share them, and get them in the order of asking. A saga has one such step, so runs cannot
-   * deadlock.
+   * deadlock, unless their children take locks too.
    */
   lock(name: string, options: SagaLockOptions<I, R>): Steps<I, R, S, Results>;
 }
