@@ -26,8 +26,16 @@ export const FEATURES = [
   ...(["pivot", "lock", "signal", "schemas", "runTimeoutMs", "retired", "absent"] as const),
   ...(["failing compensations", "failing preparations", "skip item", "deleteAll"] as const),
   ...(["timeoutMs", "concurrency", "tenant", "tx"] as const),
-// Few runs need an operator without these, so each gets a second chance.
-...(["reject", "pivot", "failing compensations", "cancel", "skip", "each"] as const),
+  // Few runs need an operator without these, so each gets a second chance.
+  ...([
+    "reject",
+    "pivot",
+    "failing compensations",
+    "cancel",
+    "skip",
+    "each",
+    "child items",
+  ] as const),
 ] as const;
 type Feature = (typeof FEATURES)[number];
 
@@ -95,7 +103,7 @@ export interface FamilyProgram {
 }
 
 export function generate(draw: Draw<Feature>): FamilyProgram {
-  const longLevel = draw.has("long") ? draw.pick(LEVELS) : undefined;
+  const longLevel = draw.has("long") ? draw.pick([0, ...LEVELS]) : undefined;
   const plans: (readonly StepPlan[])[] = [];
   let runs = 1;
   for (const level of LEVELS) {
@@ -111,7 +119,7 @@ export function generate(draw: Draw<Feature>): FamilyProgram {
   };
   const steps = draw.steps<Action>([
     [undefined, 4, start],
-["skip", 2, decision("skip")],
+    ["skip", 2, decision("skip")],
     [undefined, 5, () => ({ do: "wait", ms: ms() })],
     [undefined, 1, () => ({ do: "work", version: draw.below(3), replaces: draw.chance(1, 2) })],
     ["deleteAll", 1, () => ({ do: "deleteAll", level: draw.pick(LEVELS) })],
@@ -123,13 +131,22 @@ export function generate(draw: Draw<Feature>): FamilyProgram {
   const options = {
     timeoutMs: draw.sometimes("timeoutMs", () => draw.durationMs(100)),
     keepMs: ms(),
-    concurrency: draw.has("concurrency") ? 1 + draw.below(3) : undefined,
+    // Only jobs that wait for a worker can be claimed after a cancellation.
+    concurrency: draw.has("concurrency") || draw.has("long") ? 1 + draw.below(3) : undefined,
     limitsMs: draw.sometimes("runTimeoutMs", () => LEVELS.map(() => draw.pick([0, 1 + ms()]))),
     hasTenants: draw.has("tenant") || undefined,
     hasSchemas: draw.has("schemas") || undefined,
     endsBySkip: draw.sometimes("skip", () => true),
   };
-  return { options, plans, steps: [{ do: "work", version: 0 }, start(), ...steps] };
+  // An early cancellation meets a wide step whose items still wait, and a worker without faults.
+  const early: Action[] =
+    draw.has("cancel") && draw.has("long") && draw.chance(2, 3)
+      ? [
+          { do: "wait", ms: draw.below(300) },
+          { do: "cancel", pick: 0 },
+        ]
+      : [];
+  return { options, plans, steps: [{ do: "work", version: 0 }, start(), ...early, ...steps] };
 }
 
 /** A level with many runs has few children, so that a family stays small. */
@@ -149,17 +166,23 @@ function drawPlan(
     const hasChildren =
       level < 2 && (hasMany ? draw.chance(1, 6) : at === childAt || draw.chance(1, 8));
     const isPivot = at === 0 && draw.has("pivot") && draw.chance(1, 3);
-const kind = hasChildren
+    const kind = hasChildren
       ? (draw.sometimes("child items", () => "each" as const) ?? "child")
-      : isPivot ? "pivot" : draw.pick(["step" as const, ...kinds]);
-    const count = isLong ? draw.pick([7, hasChildren ? 12 : 40]) : draw.pick([0, 1, 2, 3, 3]);
+      : isPivot
+        ? "pivot"
+        : isLong && kinds.includes("each") && draw.chance(2, 3)
+          ? "each"
+          : draw.pick(["step" as const, ...kinds]);
+    const count = isLong
+      ? draw.pick(hasChildren ? [7, 20, 20] : kind === "each" ? [7, 100, 100] : [7, 40])
+      : draw.pick([0, 1, 2, 3, 3]);
     const mayGo = at !== keptAt && draw.chance(1, 2);
     plan.push({
       name: letter + level,
       kind,
       count: kind === "each" ? count : kind === "repeat" ? count + 1 : 1,
       ...(kind === "each" && {
-        concurrency: draw.pick(isLong ? [2, 7, undefined, 40, 40] : [1, 2, undefined]),
+        concurrency: draw.pick(isLong ? [2, 7, undefined, 100, 100, 100] : [1, 2, undefined]),
         collects: draw.sometimes("collect", () => true),
       }),
       delayMs:
@@ -181,16 +204,23 @@ function drawStart(draw: Draw<Feature>, steps: readonly StepPlan[]): Start {
   const behaviours = BEHAVIOURS.filter((each) => draw.has(each));
   const script: Record<string, (typeof BEHAVIOURS)[number]> = {};
   for (const { name, count, kind } of steps) {
+    const isCrowded = steps.some(
+      (each) =>
+        each.count >= 20 &&
+        (each.hasChildren ? name === `a${Number(each.name[1]) + 1}` : each.name === name),
+    );
     const actions = ["run"];
     if (draw.has("failing compensations")) actions.push("compensate");
     if (draw.has("failing preparations") && /each|child/.test(kind)) actions.push("prepare");
     for (const action of actions) {
       // Without slow steps, a family would end before the operator's next call.
-      if (draw.chance(1, 3)) script[`${action} ${name}`] = "slow";
+      if (draw.chance(1, 3) || (action === "run" && isCrowded))
+        script[`${action} ${name}`] = "slow";
       for (const _ of upTo(Math.min(count, 2))) {
         if (behaviours.length === 0 || draw.chance(action === "compensate" ? 1 : 3, 4)) continue;
         const part = draw.chance(1, 4) ? "" : `.${draw.below(count)}`;
-        script[`${action} ${name}${part}`] = draw.sometimes("reject", () => "reject" as const) ?? draw.pick(behaviours);
+        script[`${action} ${name}${part}`] =
+          draw.sometimes("reject", () => "reject" as const) ?? draw.pick(behaviours);
       }
     }
   }

@@ -36,9 +36,12 @@ class Operator {
     const alive = workers.all.filter(
       ({ process, stop }) => !process.isKilled && !stop.signal.aborted,
     );
+    const listed = [...this.#views.runs.values()];
+    const open = listed.filter(({ parent, endedAt }) => !parent && !endedAt);
+    if (action.do === "start" && (open.length >= OPEN_MAX || listed.length >= RUNS_MAX)) return;
     if (!("pick" in action)) world.note("do", action);
     if ("pick" in action) {
-      const runs = [...this.#views.runs.values()].filter((run) => isWorthTrying(action, run));
+      const runs = listed.filter((run) => isWorthTrying(action, run));
       const run = runs[action.pick % runs.length];
       if (run === undefined) return;
       await world.wait(action.do, this.#decide(action, run));
@@ -122,8 +125,7 @@ class Operator {
 
   async #start(start: Start): Promise<void> {
     const [{ q, transaction }, { families }] = [this.#world, this.#workers];
-    const runs = [...this.#views.runs.values()];
-if (runs.filter((run) => !run.parent && !run.endedAt).length >= OPEN_MAX || runs.length >= RUNS_MAX) return;
+
     const [input, id] = [{ family: families.length, above: [] }, `r${families.length}`];
     families.push({ start, calls: [], decisions: [], effects: new Map(), refused: new Set() });
     const saga = q.saga(this.#workers.definition(0, LAST_VERSION));
