@@ -168,9 +168,13 @@ function checkMayBegin(workers: Workers, call: Call): void {
   )
     return;
   const own = calls.filter((each) => isSameStep(each, call));
+  // Such a worker reports one call before it claims the next.
+  const isSerial = workers.program.options.concurrency === 1;
   const failed = own.find(
     ({ end, endedAt = 0, worker }) =>
-      end === "rejected" && !worker.isDisturbed && endedAt < claimedAfter,
+      end === "rejected" &&
+      !worker.isDisturbed &&
+      (endedAt < claimedAfter || (isSerial && worker === call.worker)),
   );
   if (own.every(({ part }) => part !== call.part)) forbid(workers, "failures-halt", call, failed);
 }
