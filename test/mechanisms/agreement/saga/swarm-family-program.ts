@@ -1,6 +1,5 @@
 /** The programs of the swarm test of families: three sagas with rounds, items and child runs. */
 import type { StepKind } from "../../../../src/sdk/index.ts";
-import { upTo } from "../../../support/shorthands.ts";
 import type { Draw } from "../../swarm/draw.ts";
 
 /** "flaky" throws once. "hang" ignores its signal. The schemas refuse an "invalid" result. */
@@ -216,9 +215,10 @@ function drawStart(draw: Draw<Feature>, steps: readonly StepPlan[]): Start {
       // Without slow steps, a family would end before the operator's next call.
       if (draw.chance(1, 3) || (action === "run" && isCrowded))
         script[`${action} ${name}`] = "slow";
-      for (const _ of upTo(Math.min(count, 2))) {
+      // A program may end before it reaches a late item, so one of the first gets a chance.
+      for (const below of [Math.min(count, 3), count].slice(0, count)) {
         if (behaviours.length === 0 || draw.chance(action === "compensate" ? 1 : 3, 4)) continue;
-        const part = draw.chance(1, 4) ? "" : `.${draw.below(count)}`;
+        const part = draw.chance(1, 4) ? "" : `.${draw.below(below)}`;
         script[`${action} ${name}${part}`] =
           draw.sometimes("reject", () => "reject" as const) ?? draw.pick(behaviours);
       }
