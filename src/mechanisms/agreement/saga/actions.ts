@@ -66,7 +66,13 @@ export class Actions {
     assignment: Assignment,
     needsCode: boolean,
   ): Promise<(Action & { readonly context: Context }) | { readonly problem: string }> {
-    const { id, nonce, step, item } = assignment;
+    const { id, nonce, step, item, handOver } = assignment;
+    if (handOver !== undefined)
+      return {
+        ...NOTHING,
+        context: contextOf(assignment, { input: null, results: {} }),
+        ...handOver,
+      };
     try {
       const action = needsCode ? await this.#actionOf(assignment) : NOTHING;
       const data = await (item === undefined

@@ -10,7 +10,7 @@ import {
 } from "../../assignment/queue/tenant-views.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { itemRefSchema, STATE_PARTS } from "./layout.ts";
+import { handOverSchema, itemRefSchema, STATE_PARTS } from "./layout.ts";
 import { survey, type Survey } from "./procedures.ts";
 import type { WorkerVersion } from "./versions.ts";
 import type { PolicyInfo } from "../../assignment/queue/policy-calls.ts";
@@ -49,9 +49,11 @@ export async function explainSaga(
   const { versions, refused: job, stuck, overdue, policy, override } = surveyed;
   const { "needs-attention": needsAttention, refused: steps, ready, delayed, ...runs } = counts;
   const workers = versions.reduce((sum, each) => sum + each.workers, 0);
+  const payload = job?.job.payload;
+  const named = itemRefSchema.read(payload) ?? handOverSchema.read(payload)?.target;
   const refused = job && {
     steps,
-    id: text(String(itemRefSchema.read(job.job.payload)?.id ?? job.job.payload) as Bytes),
+    id: text(String(named?.id ?? payload) as Bytes),
     why: job.tries.error ?? "a worker has just claimed it again",
   };
   const attention =

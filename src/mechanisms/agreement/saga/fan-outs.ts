@@ -61,6 +61,8 @@ export class FanOuts {
   /** Continues a fan-out, or with `index` lets an item follow its child. */
   resume(ref: FanOutRef, index: number | undefined): void {
     const fanOut = this.get(ref);
+    const needs = fanOut?.record.childPrefix;
+    if (needs !== undefined && this.#runs.handsOver({ ...ref, index }, [needs])) return;
     if (fanOut === undefined) this.#wakeRun(ref);
     else if (index === undefined) fanOut.advance();
     else fanOut.change(index, (item) => fanOut.followChild(item));
@@ -123,7 +125,7 @@ export class FanOuts {
       readChild: (child) => sagas.of(child.prefix).read(child.id),
       reportFailure: (item) => runs.reportFailure(assignmentOf(ref, fanOut, item), item.error),
       wake: (who) =>
-        who === "run" ? this.#wakeRun(ref) : sagas.wake(who === "fan-out" ? ref : who),
+        who === "run" ? this.#wakeRun(ref) : runs.wake(who === "fan-out" ? ref : who),
     });
     this.#known.set(fanOutPart(ref), fanOut);
   }
@@ -141,6 +143,7 @@ export class FanOuts {
     const { tenant, weight } = start.tenant === undefined ? record : start;
     const parent = { ...ref, depth, heldLocks, isSingle: record.isSingle };
     runs.create(id, { input, nonce: id, traceparent, tenant, weight, parent }, { policy });
+    record.childPrefix = prefix;
     return { prefix, id };
   }
 }

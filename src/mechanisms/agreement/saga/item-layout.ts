@@ -85,6 +85,8 @@ export const fanOutRecord = record(
     isPastPivot: flag,
     /** The item that waits for the run, if the run is a child. */
     parent: is.optional(itemRefSchema),
+    /** The saga of the latest child. */
+    childPrefix: is.optional(is.prefix),
     /** Why the items are compensated. It is never cleared. */
     cause: is.optional(is.text),
     /** How many items the compensation has reached. It starts at the last one. */

@@ -175,6 +175,22 @@ export type RunRef = is.Shape<typeof runRefFields>;
 export type FanOutRef = is.Shape<typeof fanOutRefFields>;
 export type ItemRef = is.Shape<typeof itemRefFields>;
 
+/** Names a run, one of its fan-outs, or one item of that. */
+export const targetSchema = is.shape({
+  ...runRefFields,
+  nonce: is.optional(is.shortText),
+  step: is.optional(stepName),
+  index: is.optional(is.count),
+});
+export type Target = is.Read<typeof targetSchema>;
+
+/**
+ * The payload of a job that leaves a wake-up to a worker, because its caller may not write the keys that
+ * start with `needs`. A deadline would have only the permissions of that caller.
+ */
+export const handOverSchema = is.shape({ target: targetSchema, needs: is.bytes });
+export type HandOver = is.Read<typeof handOverSchema>;
+
 /** What a fan-out passes on to its children. */
 export const familyFields = {
   /** The number of ancestors, and the semantic locks that they hold. */

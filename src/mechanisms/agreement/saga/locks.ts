@@ -94,7 +94,7 @@ export class Locks {
   }
 }
 
-function prefixOf({ name }: Lock): Bytes {
+export function prefixOf({ name }: Lock): Bytes {
   return `saga-lock/${name}/` as Bytes;
 }
 

@@ -31,6 +31,7 @@ import {
   type RunRef,
   shortened,
   STATE_PARTS,
+  targetSchema,
 } from "./layout.ts";
 import {
   applyRequest,
@@ -40,7 +41,7 @@ import {
   type RunRequest,
 } from "./requests.ts";
 import { type Assignment, BEGUN_PRIORITY, type Runs } from "./runs.ts";
-import { purgeSchema, type SagaDeadlines, Sagas, targetSchema } from "./sagas.ts";
+import { purgeSchema, type SagaDeadlines, Sagas } from "./sagas.ts";
 import { Versions, type WorkerVersion } from "./versions.ts";
 
 /** The wake-ups that run within a request, and further ones for each report of a turn. */

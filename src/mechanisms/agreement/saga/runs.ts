@@ -8,6 +8,7 @@
  * - I3 An unreadable record is never rewritten. Only `delete` removes it.
  * - I4 A worker that claims forward work after an ancestor has turned back gets it as cancelled.
  */
+import { type Bytes, text } from "../../../base/bytes.ts";
 import { Jobs, retentionDeadlineAt, type End, type JobOwner } from "../../assignment/queue/jobs.ts";
 import type { Job, JobRequest, Tries } from "../../assignment/queue/layout.ts";
 import { addNotice } from "../../assignment/queue/notices.ts";
@@ -21,6 +22,8 @@ import {
   earlierOf,
   entryOf,
   failuresOf,
+  type HandOver,
+  handOverSchema,
   type ItemRef,
   itemRefSchema,
   isWait,
@@ -37,10 +40,11 @@ import {
   tenantPart,
   type Step,
   type StepAction,
+  type Target,
 } from "./layout.ts";
-import { Locks } from "./locks.ts";
+import { Locks, prefixOf } from "./locks.ts";
 import { type Effects, isPastPivot, Machine } from "./machine.ts";
-import type { Sagas, Target } from "./sagas.ts";
+import type { Sagas } from "./sagas.ts";
 import { Versions } from "./versions.ts";
 
 /** Runs that have begun go before new ones, whose first job has no priority. */
@@ -54,6 +58,8 @@ const LOST_CLAIMS_MAX = 5;
 export interface Assignment extends Pick<Run, "input" | "nonce" | "traceparent"> {
   readonly id: string;
   readonly action: StepAction;
+  /** Set if the job only passes a wake-up on. With `problem`, this worker cannot do that. */
+  readonly handOver?: { readonly problem?: string } | undefined;
   readonly step: Pick<Step, "name" | "kind" | "hasCompensation" | "result">;
   /** The steps of earlier stages that have a result, and a step whose own result is being checked. */
   readonly earlier: readonly Earlier[];
@@ -132,8 +138,20 @@ export class Runs implements JobOwner {
     if (run.isOverdue && !isOverdue) this.jobs.put(OVERDUE + id, "");
     if (run.endedAt !== undefined) this.#endTimeLimit(id, run);
     this.#store(id, run, entry);
-    if (run.parent !== undefined && newsOf(run) !== news) this.sagas.wake(run.parent);
+    if (run.parent !== undefined && newsOf(run) !== news) this.wake(run.parent);
     return result;
+  }
+
+  /** Wakes a target that may belong to another saga. */
+  wake(target: Target): void {
+    if (!this.handsOver(target, [target.prefix])) this.sagas.wake(target);
+  }
+
+  /** Leaves a wake-up to this saga's workers, unless the caller may write all of `prefixes`. */
+  handsOver(target: Target, prefixes: readonly string[]): boolean {
+    const needs = prefixes.find((prefix) => !this.jobs.tx.may("write", prefix as Bytes));
+    if (needs !== undefined) this.addJob({ target, needs }, {}, 0);
+    return needs !== undefined;
   }
 
   /** Continues a run, a fan-out or an item that was woken. */
@@ -141,12 +159,15 @@ export class Runs implements JobOwner {
     if (nonce !== undefined && step !== undefined)
       return this.fanOuts.resume({ prefix, id, nonce, step }, index);
     const run = this.read(id);
-    if (run !== undefined) this.change(id, run, (machine) => this.#takeCommand(id, machine));
+    const locks = run?.locks ?? run?.formerLocks ?? [];
+    if (run === undefined || this.handsOver({ prefix, id }, locks.map(prefixOf))) return;
+    this.change(id, run, (machine) => this.#takeCommand(id, machine));
   }
 
   ended(name: string, job: Job, tries: Tries, end: End): void {
-    const item = itemRefSchema.read(job.payload);
+    const [item, handOver] = [itemRefSchema.read(job.payload), handOverSchema.read(job.payload)];
     if (this.#cancelling !== undefined) this.#cancelling.tries = tries;
+    else if (handOver !== undefined) this.wake(handOver.target);
     else if (item !== undefined) this.fanOuts.ended(item, name, job, tries, end);
     else
       this.#changeStep(name, job, (machine, step) => {
@@ -179,7 +200,7 @@ export class Runs implements JobOwner {
     const item = itemRefSchema.read(payload);
     if (item !== undefined) return this.fanOuts.claim(item, name, plannedAs(item.step, item.index));
     const { id, run } = this.#runOf(payload);
-    if (run === undefined) return undefined;
+    if (run === undefined) return this.#handOverOf(payload);
     return this.change(id, run, (machine) => {
       if (run.firstJob === name) {
         machine.bind(plan);
@@ -207,7 +228,7 @@ export class Runs implements JobOwner {
     if (item !== undefined) return this.fanOuts.assignment(item);
     const { id, run } = this.#runOf(payload);
     const step = run?.steps.find(({ job }) => job === name);
-    return run && step && assignmentOf(id, run, step);
+    return run && step ? assignmentOf(id, run, step) : this.#handOverOf(payload);
   }
 
   /** Deletes a run's record, its items, and its entry in the index of its tenant. */
@@ -233,7 +254,7 @@ export class Runs implements JobOwner {
 
   locksOf(id: string): Locks {
     const { tx, prefix } = this.jobs;
-    return new Locks(tx, { prefix, id }, (next) => this.sagas.wake(next));
+    return new Locks(tx, { prefix, id }, (next) => this.wake(next));
   }
 
   fanOutOf(id: string, { nonce }: Run, { name }: Step): FanOut | undefined {
@@ -241,7 +262,11 @@ export class Runs implements JobOwner {
   }
 
   /** Adds the first job of a run, or one of the round or item with this number. */
-  addJob(payload: string | ItemRef, { tenant, weight }: Tenant, number: number | "first"): string {
+  addJob(
+    payload: string | ItemRef | HandOver,
+    { tenant, weight }: Tenant,
+    number: number | "first",
+  ): string {
     const priority = number === "first" || this.#takesTurns(number) ? undefined : BEGUN_PRIORITY;
     const job = { payload, priority, tenant, weight, retry: [LOST_CLAIMS_MAX], keep: [] };
     return this.jobs.create(job, { delayMs: 0 });
@@ -264,6 +289,15 @@ export class Runs implements JobOwner {
     const { failures = [] } = this.jobs.reporter ?? {};
     const own = failures.pop();
     if (own) failures.push({ ...own, job: { ...own.job, payload }, hasPayload: true });
+  }
+
+  #handOverOf(payload: unknown): Assignment | undefined {
+    const { target, needs } = handOverSchema.read(payload) ?? {};
+    if (target === undefined) return undefined;
+    const problem = `the worker may not write ${text(needs as Bytes)}`;
+    const handOver = this.jobs.tx.may("write", needs as Bytes) ? {} : { problem };
+    const step = { name: target.step ?? "wake-up" };
+    return { id: target.id, nonce: "", action: "prepare", step, earlier: [], handOver };
   }
 
   #takesTurns(number: number): boolean {

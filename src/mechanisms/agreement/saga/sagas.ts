@@ -4,24 +4,15 @@
  *
  * Invariants:
  * - I1 A wake-up carries no data, so it is harmless if it comes late, twice or out of order.
- * - I2 Each wake-up runs in this transaction, or is stored as a deadline by it.
+ * - I2 Each wake-up runs in this transaction, or is stored by it as a deadline or a hand-over.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { Deadlines, Jobs } from "../../assignment/queue/jobs.ts";
 import * as is from "../../kit/schema.ts";
 import { definitionId } from "../../kit/stored-policy.ts";
-import { DEPTH_MAX, type ItemRef, type Run, runPart, runRefFields, stepName } from "./layout.ts";
+import { DEPTH_MAX, type ItemRef, type Run, runPart, type Target } from "./layout.ts";
 import { Runs } from "./runs.ts";
-
-/** Names a run, one of its fan-outs, or one item of that. */
-export const targetSchema = is.shape({
-  ...runRefFields,
-  nonce: is.optional(is.shortText),
-  step: is.optional(stepName),
-  index: is.optional(is.count),
-});
-export type Target = is.Read<typeof targetSchema>;
 
 /** With `nonce`, `purge` deletes the items of that run instead. */
 export const purgeSchema = is.shape({ prefix: is.prefix, nonce: is.optional(is.shortText) });
