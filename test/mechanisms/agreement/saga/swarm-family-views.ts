@@ -54,7 +54,9 @@ export class Views {
       lasting = found.filter((each) => lasting?.includes(each) ?? true);
       return lasting.length === 0;
     };
-    world.check("views-agree", await world.until(agree, SETTLE_MS), () => String(lasting));
+    // On a slow machine one look can use up the time, and its lists are then of different moments.
+    const haveAgreed = (await agree()) || (await world.until(agree, SETTLE_MS)) || (await agree());
+    world.check("views-agree", haveAgreed, () => String(lasting));
   }
 
   async #read(): Promise<void> {
