@@ -185,6 +185,8 @@ function purgeRuns(runs: Runs): void {
         const keepMs = Math.min(1e13, Math.ceil(2 * (tx.now - run.endedAt)) + 1_000);
         if (runs.sagas.ancestryOf(run).isOpen) runs.change(id, run, () => (run.keepMs = keepMs));
         else runs.forget(id, run);
+        // Without access to the parent, this deadline and those that it sets would keep the run for ever.
+        if (run.parent) runs.handsOver({ prefix, id }, [run.parent.prefix]);
       }
       if (--left === 0 || jobs.isPageFull)
         return tx.setDeadline(tx.now, `${prefix}S`, purge, { prefix });

@@ -167,7 +167,7 @@ export class Runs implements JobOwner {
   ended(name: string, job: Job, tries: Tries, end: End): void {
     const [item, handOver] = [itemRefSchema.read(job.payload), handOverSchema.read(job.payload)];
     if (this.#cancelling !== undefined) this.#cancelling.tries = tries;
-    else if (handOver !== undefined) this.wake(handOver.target);
+    else if (handOver !== undefined) this.#takeOver(handOver.target);
     else if (item !== undefined) this.fanOuts.ended(item, name, job, tries, end);
     else
       this.#changeStep(name, job, (machine, step) => {
@@ -289,6 +289,19 @@ export class Runs implements JobOwner {
     const { failures = [] } = this.jobs.reporter ?? {};
     const own = failures.pop();
     if (own) failures.push({ ...own, job: { ...own.job, payload }, hasPayload: true });
+  }
+
+  #takeOver(target: Target): void {
+    const { tx, prefix } = this.jobs;
+    const run = target.prefix === prefix && !target.step ? this.read(target.id) : undefined;
+    if (run?.endedAt !== undefined)
+      tx.setDeadline(
+        Math.ceil(run.endedAt + run.keepMs),
+        `${prefix}S`,
+        this.sagas.deadlines.purge,
+        { prefix },
+      );
+    this.wake(target);
   }
 
   #handOverOf(payload: unknown): Assignment | undefined {

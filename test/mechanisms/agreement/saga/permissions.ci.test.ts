@@ -12,7 +12,7 @@ import { take } from "../../../support/shorthands.ts";
 import { rejects } from "./fixture.ts";
 
 const Parent = define.saga("parent", { runTimeoutMs: 10_000 });
-const [A, B] = [define.saga("a"), define.saga("b")];
+const [A, B] = [define.saga("a", { keepMs: 1_000 }), define.saga("b")];
 const [PARENT, OF_A, OF_B] = ["saga/parent/", "saga/a/", "saga/b/"];
 const step = { run: () => 1, compensate: () => {} };
 const parentOfA = steps(Parent).child("a", { saga: A, input: () => 1 });
@@ -60,6 +60,10 @@ for (const event of ["cancellation", "time limit", "signal"])
     else if (event === "cancellation") await clock.runUntil(runs.cancel("1"));
     else await clock.advance(10_000);
     assert.equal(await stateAfter(500), event === "signal" ? "done" : "compensated");
+    await clock.advance(2_000);
+    await clock.runUntil(runs.delete("1"));
+    await clock.advance(10_000);
+    assert.deepEqual(await clock.runUntil(take(children.list())), []);
   });
 
 test("[SAG-65] workers need no access to a sibling's saga, or to the locks of a child", async () => {
