@@ -32,7 +32,7 @@ import {
 import type { Assignment } from "./runs.ts";
 import type { StepContext } from "./step-types.ts";
 import type { StepCode, StepList } from "./steps.ts";
-import { readResults, readRun, readStepResult, SharedData } from "./stored-results.ts";
+import { itemBytesOf, readResults, readRun, readStepResult, SharedData } from "./stored-results.ts";
 
 export type WorkerSteps = Pick<StepList, "list" | "definition">;
 
@@ -76,7 +76,7 @@ export class Actions {
     try {
       const action = needsCode ? await this.#actionOf(assignment) : NOTHING;
       const data = await (item === undefined
-        ? this.#validate(assignment)
+        ? this.#validate(assignment, step.kind === "repeat")
         : this.#shared.get(`before ${nonce} ${step.name}`, () =>
             this.#dataBefore(id, nonce, step.name),
           ));
@@ -147,6 +147,9 @@ export class Actions {
     const steps = run?.steps.filter(({ name }) => !declared || schemaOf(declared, name)) ?? [];
     const value = run && (await readResults(on, { ...run, steps }));
     if (value === undefined) throw new Refusal(`${runText(child)} is missing`);
+    // The child's workers may have another version of its definition.
+    for (const [name, result] of Object.entries(value))
+      await accepted(`results.${name} of ${runText(child)}`, schemaOf(declared, name), result);
     const problem = sizeProblem(`the result of ${runText(child)}`, jsonBytes(value));
     const code = (): unknown => {
       if (problem === undefined) return value;
@@ -161,7 +164,7 @@ export class Actions {
     return objectOf({ commitment: this.#on.layer }, SAGA, name).unordered;
   }
 
-  async #dataBefore(id: string, nonce: string, step: string): Promise<Data> {
+  async #dataBefore(id: string, nonce: string, step: string): Promise<[Data, number]> {
     const run = await readRun(this.#on, id);
     if (run?.nonce !== nonce) throw new Refusal("its run is missing");
     const earlier = earlierOf(
@@ -170,21 +173,24 @@ export class Actions {
         run.steps.findIndex(({ name }) => name === step),
       ),
     );
-    return await this.#validate({ ...run, earlier });
+    const bytes = earlier.reduce((sum, each) => sum + itemBytesOf(each), run.bytes);
+    return [await this.#validate({ ...run, earlier }, true), bytes];
   }
 
-  async #validate({
-    input: stored,
-    nonce,
-    earlier,
-  }: Pick<Assignment, "input" | "nonce" | "earlier">): Promise<Data> {
+  /** Only items and rounds share data. Any other step gets a copy, which it may change. */
+  async #validate(
+    { input: stored, nonce, earlier }: Pick<Assignment, "input" | "nonce" | "earlier">,
+    isShared: boolean,
+  ): Promise<Data> {
     const input = await accepted("the input", this.#definition.input, stored);
     const results: Record<string, unknown> = {};
     for (const step of earlier) {
       const { name, kind, result, items } = step;
       const schema = kind === "signal" ? schemaOf(this.#definition.signals, name) : undefined;
-      if (items !== undefined) results[name] = await this.#resultsOfItems(nonce, step);
-      else results[name] = schema ? await accepted(`the signal ${name}`, schema, result) : result;
+      if (items !== undefined) {
+        const shared = await this.#resultsOfItems(nonce, step);
+        results[name] = isShared || !shared ? shared : JSON.parse(JSON.stringify(shared));
+      } else results[name] = schema ? await accepted(`the signal ${name}`, schema, result) : result;
     }
     return { input, results };
   }
@@ -193,7 +199,7 @@ export class Actions {
     return this.#shared.get(`of ${nonce} ${step.name}`, async () => {
       const found = await readStepResult(this.#on, nonce, step);
       if (found === undefined) throw new Refusal(`items of step ${step.name} are missing`);
-      return found.value;
+      return [found.value, itemBytesOf(step)];
     });
   }
 }

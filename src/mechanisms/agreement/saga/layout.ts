@@ -102,6 +102,10 @@ export interface Step extends PlannedStep {
   /** When a wait ends. `isOptional` is set if the run then continues without the signal. */
   until?: number | undefined;
   isOptional?: boolean | undefined;
+  /** Set if the wait for a lock starts anew when the lock has changed hands. */
+  isRenewed?: true | undefined;
+  /** An operator's skip of a loop, which waits for the round in progress. */
+  stop?: Step["skip"];
   /** When the run reached the step and when the step ended. A retry clears the end. */
   startedAt?: number | undefined;
   endedAt?: number | undefined;
@@ -114,6 +118,8 @@ export interface Step extends PlannedStep {
 export interface Lock {
   readonly name: string;
   ticket?: number | undefined;
+  /** The ticket of the holder when the run last looked. */
+  holder?: number | undefined;
 }
 
 export interface Run {
@@ -275,7 +281,11 @@ export const planSchema: is.Schema<readonly PlannedStep[]> = is.where(
 );
 
 export const locksSchema: is.Schema<readonly Lock[]> = is.list(
-  is.struct<Lock>({ name: lockName, ticket: is.optional(is.positive) }),
+  is.struct<Lock>({
+    name: lockName,
+    ticket: is.optional(is.positive),
+    holder: is.optional(is.positive),
+  }),
   LOCKS_MAX,
 );
 
@@ -301,6 +311,8 @@ const stepSchema = is.struct<Step>({
   rounds: is.optional(is.count),
   items: is.optional(progressSchema),
   hasAllItems: isSet,
+  isRenewed: isSet,
+  stop: is.optional(is.shape({ result: is.optional(is.json) })),
   skip: is.optional(is.shape({ result: is.optional(is.json) })),
   error: is.optional(is.text),
   until: is.optional(is.instantMs),

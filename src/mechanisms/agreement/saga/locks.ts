@@ -37,6 +37,7 @@ export class Locks {
       }
       const first = this.#end(lock, false);
       if (first === undefined || first.key === keyOf(lock)) return first !== undefined;
+      lock.holder = is.positive.read(jobNumber(first.key.slice(prefixOf(lock).length)));
       if (this.#isAbandoned(first)) this.#remove(lock, first.key);
       return false;
     });

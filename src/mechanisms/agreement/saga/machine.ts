@@ -218,6 +218,7 @@ export class Machine {
 
   /** Only workers have the schemas. So a step with a schema is skipped once one accepts `result`. */
   skip(step: Step, result: unknown): void {
+    step.stop = undefined;
     const fanOut = this.fanOutOf(step);
     if (fanOut !== undefined) return fanOut.skip("failed");
     if (step.items !== undefined) step.hasAllItems = true;
@@ -245,7 +246,10 @@ export class Machine {
       const stage = steps.slice(from, to);
       for (const step of stage)
         if (followsItems(step, this.run)) this.#followItems(step);
-        else if (step.state === "waiting") this.#checkWait(step);
+        else if (step.stop !== undefined && step.job === undefined) {
+          this.#endWait(step, "pending");
+          this.skip(step, step.stop.result);
+        } else if (step.state === "waiting") this.#checkWait(step);
       if (this.run.cause !== undefined) return this.#backward(this.run.cause.error);
       const failed = stage.find(({ state }) => state === "failed");
       if (failed !== undefined && !isPastPivot(this.run) && !followsItems(failed, this.run)) {
@@ -318,7 +322,7 @@ export class Machine {
       );
       step.state = "compensating";
     }
-    if (this.#effects.acquire(run.locks ?? [])) {
+    if (this.#acquire(step)) {
       this.#endWait(step, "done");
       run.formerLocks = undefined;
     } else if ((step.until ?? Infinity) <= this.#effects.now)
@@ -330,11 +334,22 @@ export class Machine {
     const { run } = this;
     // All runs take their locks in one order, so they cannot deadlock.
     run.locks = [...new Set(names)].toSorted().map((name) => ({ name }));
-    const limitMs = timeoutMs ?? (run.parent?.heldLocks.length ? NESTED_LOCK_MS : undefined);
-    if (limitMs !== undefined) this.#waitUntil(step, this.#effects.now + limitMs);
+    step.isRenewed = timeoutMs === undefined && run.parent?.heldLocks.length ? true : undefined;
+    if (timeoutMs !== undefined) this.#waitUntil(step, this.#effects.now + timeoutMs);
+  }
+
+  /** Returns true if the run has all its locks. A lock that changes hands is in no deadlock. */
+  #acquire(step: Step): boolean {
+    const { locks = [] } = this.run;
+    const before = JSON.stringify(locks);
+    if (this.#effects.acquire(locks)) return true;
+    if (step.isRenewed && JSON.stringify(locks) !== before)
+      this.#waitUntil(step, this.#effects.now + NESTED_LOCK_MS);
+    return false;
   }
 
   #waitUntil(step: Step, atMs: number): void {
+    if (step.until !== undefined) this.#effects.cancelDeadline(step.until);
     this.#effects.setDeadline((step.until = Math.ceil(atMs)));
   }
 
@@ -393,8 +408,7 @@ export class Machine {
       // A worker checks a signal before the next step. The last step needs a job of its own for that.
       return this.#endWait(step, step.hasSchema && step === run.steps.at(-1) ? "pending" : "done");
     }
-    if (step.kind === "lock" && this.#effects.acquire(run.locks ?? []))
-      return this.#endWait(step, "done");
+    if (step.kind === "lock" && this.#acquire(step)) return this.#endWait(step, "done");
     if (step.until === undefined || step.until > this.#effects.now) return;
     if (step.kind === "sleep") return this.#endWait(step, "done");
     if (step.isOptional === true) return this.#endWait(step, "skipped");

@@ -3,6 +3,7 @@
  * `machine.ts` and `runs.ts` list the invariants.
  */
 import type { Bytes } from "../../../base/bytes.ts";
+import { QuorateError } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { ExpireArgs, FoundJob, QueueArgs } from "../../assignment/queue/jobs.ts";
 import { afterInstant, instantOf, ranges } from "../../assignment/queue/layout.ts";
@@ -40,7 +41,7 @@ import {
   type RunReply,
   type RunRequest,
 } from "./requests.ts";
-import { type Assignment, BEGUN_PRIORITY, type Runs } from "./runs.ts";
+import { type Assignment, BEGUN_PRIORITY, isNewData, type Runs } from "./runs.ts";
 import { purgeSchema, type SagaDeadlines, Sagas } from "./sagas.ts";
 import { Versions, type WorkerVersion } from "./versions.ts";
 
@@ -66,13 +67,30 @@ export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
     workerStepFields,
   ),
   (tx, step) => {
+    const isFull = step.plan.some(({ kind }) => kind === "each") && refusesData(tx, step.prefix);
     tx.useReserve("work");
     const wakeUps = step.do === "turn" ? WAKE_UPS + WAKE_UPS_PER_REPORT * step.reports.length : 0;
-    return withRuns(tx, step, (runs) => applyTurn(runs, step), wakeUps);
+    return withRuns(tx, step, (runs) => applyTurn(runs, step, isFull), wakeUps);
   },
 );
 
-function applyTurn(runs: Runs, step: SagaTurn): TurnResult {
+const UNDO = new Error("undoes a trial write");
+
+/** Tries to add one byte to a key that each turn reads, and undoes that. Call it before `useReserve`. */
+function refusesData(tx: Tx, prefix: string): boolean {
+  const key = `${prefix}V` as Bytes;
+  try {
+    return tx.atomically(() => {
+      tx.atomically(() => tx.put(key, `${tx.get(key)?.value ?? ""} ` as Bytes));
+      throw UNDO;
+    });
+  } catch (error) {
+    if (error !== UNDO && !QuorateError.is(error, "QUOTA")) throw error;
+    return error !== UNDO;
+  }
+}
+
+function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {
   const { jobs } = runs;
   if (step.do === "claims")
     return withAssignments(runs, claimsOf(jobs, step.worker, step.knows), (name, id) =>
@@ -90,7 +108,10 @@ function applyTurn(runs: Runs, step: SagaTurn): TurnResult {
   const { lastNumber } = jobs;
   // The reply has its failures already, so further ones wait for any worker.
   jobs.reporter = undefined;
-  const result = withAssignments(runs, turn, (name, id) => runs.claim(name, id, step.plan));
+  const result = withAssignments(runs, turn, (name, id) => {
+    const claimed = runs.claim(name, id, step.plan);
+    return isFull && claimed && isNewData(claimed) ? { ...claimed, lacksRoom: true } : claimed;
+  });
   runs.sagas.drain();
   if (jobs.lastNumber === lastNumber || result.is === "lost") return result;
   // The claims have added jobs, such as parallel steps. A worker with room comes back for them at once.

@@ -217,6 +217,14 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
   const refused = unrunnable(runs, run);
   const withItems = run.steps.filter((step) => hasRefusedItem(runs, machine, step));
   const stuck = [...stuckSteps(run), ...refused.map(({ step }) => step), ...withItems];
+  // Nothing else can end a loop after the pivot.
+  const loop = run.steps.find((step) => step.kind === "repeat" && isActive(step));
+  const mayStop = stuck.length === 0 && run.cause === undefined && isPastPivot(run);
+  if (mayStop && request.do === "skip" && request.step === loop?.name) {
+    if (loop.stop !== undefined) return { is: "ok", duplicate: true };
+    skip(machine, [loop], request);
+    return { is: "ok" };
+  }
   if (stuck.length === 0 || run.steps.some((s) => s.job && !isSkipped(s) && !stuck.includes(s)))
     return refuse("not-stuck", `does not need attention: it is ${run.state}`);
   // An operator need not wait for these steps to fail by themselves. Those beside a skipped one
@@ -292,7 +300,8 @@ function skip(machine: Machine, stuck: readonly Step[], request: Skip): void {
   if (fanOut && !step.state.endsWith("failed")) return fanOut.skip("all");
   const used = bytes - jsonBytes(step.result);
   requireFits("saga", sizeProblem(`the result of ${name}`, jsonBytes(result), used));
-  machine.skip(step, result);
+  if (step.kind === "repeat" && isActive(step)) step.stop = { result };
+  else machine.skip(step, result);
 }
 
 function skipItem(fanOut: FanOut | undefined, { step, item: given, result }: Skip): void {

@@ -68,6 +68,15 @@ export interface Assignment extends Pick<Run, "input" | "nonce" | "traceparent">
   readonly item?: Pick<Item, "index" | "value" | "child"> & { hasChildren?: boolean | undefined };
   /** Why the worker must not begin the action. */
   readonly cancelled?: string | undefined;
+  /** Set if the worker must refuse the action, because the store is full. */
+  readonly lacksRoom?: boolean | undefined;
+}
+
+/** A long list must leave the reserve of a full store to other work, and to its own compensation. */
+export function isNewData({ action, item }: Assignment): boolean {
+  return (
+    item !== undefined && item.index >= PREFERRED_MAX && action !== "compensate" && !item.child
+  );
 }
 
 type Tenant = Pick<Run, "tenant" | "weight">;

@@ -43,6 +43,7 @@ export interface ItemContext<I, R, Item> extends StepContext<I, R> {
   readonly index: number;
 }
 
+/** The rounds in a worker share the results of `each` and `child` steps, so these are frozen. */
 export interface RoundContext<I, R, T> extends StepContext<I, R> {
   /** The result of the round before. Undefined in the first round. */
   readonly previous: JsonOf<T> | undefined;
@@ -168,8 +169,8 @@ export interface SagaLockOptions<I, R> extends Conditional<I, R> {
   /** Returns the names of up to 4 locks, such as `[["accounts", input.from]]`. */
   readonly names: Given<I, R, readonly Name[]>;
   /**
-   * After this many ms without all locks, the step fails. Default: no limit, or 60,000 in a child
-   * run whose ancestor holds a lock.
+   * After this many ms without all locks, the step fails. Default: no limit. A child run whose
+   * ancestor holds a lock fails by default once the same run has kept it waiting for 60 s.
    */
   readonly timeoutMs?: number | undefined;
 }
@@ -259,7 +260,7 @@ export interface Steps<
     options: RepeatOptions<I, R, T, Previous>,
   ): Steps<I, With<R, N, JsonOf<T> | undefined>, S, Results>;
   /**
-   * Adds a step that runs a function or a child run for each item of a list. Its result is a frozen
+   * Adds a step that runs a function or a child run for each item of a list. Its result is a
    * list in the order of the items, of up to 8 MiB. An item without a result has `null`. After a final
    * failure, no further item begins.
    */

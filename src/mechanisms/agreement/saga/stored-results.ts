@@ -1,5 +1,6 @@
 /** Reads the results of steps for a client or a worker. Those of items are stored apart from the run. */
 import { type Bytes, text } from "../../../base/bytes.ts";
+import { QuorateError } from "../../../base/errors.ts";
 import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
@@ -8,8 +9,9 @@ import { fanOutPart, type Item, itemRecord } from "./item-layout.ts";
 import { type Earlier, earlierOf, type Progress, type Run, runPart, runRecord } from "./layout.ts";
 
 const [PAGE_BYTES, PAGE_ITEMS] = [1_048_576, 1_000];
-/** A worker keeps the data of this many steps. */
-const CACHED_MAX = 32;
+/** A worker keeps the data of at least this many steps, and of more while their size allows it. */
+const CACHED_MIN = 32;
+const [CACHE_BYTES, ENTRY_BYTES] = [33_554_432, 4_096];
 
 /** Throws LAYOUT if the run is unreadable. `id` is in its stored form. */
 export async function readRun(
@@ -43,9 +45,17 @@ export async function readStepResult(
   if (resultBytes === 0 && (!collects || counts["done"] === count))
     all = Array.from({ length: count }, () => ({ state: "done" }));
   else {
-    const { part, paging } = itemRange(nonce, name, items);
-    for await (const { kvs } of readPages(on, part, call, paging))
-      for (const kv of kvs) all.push(itemRecord.decode(kv));
+    const read = async (largestBytes: number): Promise<void> => {
+      const { part, paging } = itemRange(nonce, name, { ...items, largestBytes });
+      all = [];
+      for await (const { kvs } of readPages(on, part, call, paging))
+        for (const kv of kvs) all.push(itemRecord.decode(kv));
+    };
+    // Try the average size first, so that one large item does not make all pages short.
+    await read(resultBytes / count).catch((error: unknown) => {
+      if (!QuorateError.is(error, "TOO_LARGE")) throw error;
+      return read(items.largestBytes);
+    });
   }
   if (all.length !== count) return undefined;
   if (kind === "child") return { value: all[0]?.result };
@@ -72,21 +82,46 @@ export async function readResults(
 /** Lets the items and rounds in one worker share data that no longer changes. It is frozen for that. */
 export class SharedData {
   readonly #on: PrimitiveObject;
-  readonly #cache = new Map<string, Promise<unknown>>();
+  readonly #cache = new Map<string, { data?: Promise<unknown>; bytes: number }>();
+  #bytes = 0;
 
   constructor(on: PrimitiveObject) {
     this.#on = on;
   }
 
-  get<T>(name: string, load: () => Promise<T>): Promise<T> {
+  /** `load` returns the data, and an estimate of its size. */
+  get<T>(name: string, load: () => Promise<readonly [T, number]>): Promise<T> {
     // After lost writes, a step may have run again with another result.
     const [cache, key] = [this.#cache, `${epochOf(this.#on.layer)} ${name}`];
-    const data = cache.get(key) ?? load().then(frozen);
-    if (!cache.delete(key)) data.catch(() => cache.delete(key));
-    cache.set(key, data);
-    if (cache.size > CACHED_MAX) cache.delete(cache.keys().next().value ?? "");
-    return data as Promise<T>;
+    const entry = cache.get(key) ?? { bytes: 0 };
+    cache.delete(key);
+    cache.set(key, entry);
+    for (const oldest of cache.keys()) {
+      if (cache.size <= CACHED_MIN || this.#bytes <= CACHE_BYTES) break;
+      this.#drop(oldest);
+    }
+    entry.data ??= load().then(
+      ([data, bytes]) => {
+        if (cache.get(key) === entry) this.#bytes += entry.bytes = ENTRY_BYTES + bytes;
+        return frozen(data);
+      },
+      (error: unknown) => {
+        this.#drop(key);
+        throw error;
+      },
+    );
+    return entry.data as Promise<T>;
   }
+
+  #drop(key: string): void {
+    this.#bytes -= this.#cache.get(key)?.bytes ?? 0;
+    this.#cache.delete(key);
+  }
+}
+
+/** Estimates the size of the results of a step's items. */
+export function itemBytesOf({ items }: Earlier): number {
+  return items ? items.resultBytes + 32 * items.count + 1_024 * (items.counts["failed"] ?? 0) : 0;
 }
 
 /** Leaves out instances of classes, which a schema may have created. */

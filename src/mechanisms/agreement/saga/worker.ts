@@ -96,6 +96,7 @@ class SagaSource extends JobSource<Call> {
   ): Promise<kit.Prepared<Call, JobData> | { readonly problem: string }> {
     const assignment = job.payload as Assignment | undefined;
     if (assignment === undefined) return { problem: "its run is missing or unreadable" };
+    if (assignment.lacksRoom) return { problem: "the store is full, so no further item begins" };
     // A stored failure has no claim. It goes to the listener, which needs no code of its step.
     const found = await this.#actions.prepare(assignment, job.claim !== 0);
     if ("problem" in found) return found;
