@@ -4,12 +4,20 @@
  */
 import assert from "node:assert/strict";
 import { median } from "../../tools/figures/rows.ts";
-import { type Product, type ProductContext, type ProductName, STEPS } from "../saga/product.ts";
+import {
+  ITEMS,
+  itemsOf,
+  type Product,
+  type ProductContext,
+  type ProductName,
+  STEPS,
+  type Workload,
+} from "../saga/product.ts";
 
 export type Commands = typeof commands;
 
 let product: Product;
-const tally = { runs: 0, steps: 0 };
+const tally = { runs: 0, steps: 0, dueSteps: 0 };
 const step = async (value: number): Promise<number> => (tally.steps++, value + 1);
 
 async function inParallel(length: number, caller: () => Promise<void>): Promise<void> {
@@ -23,13 +31,22 @@ const commands = {
   },
 
   /** Each caller does one run after another for `ms`. Returns the runs and their median latency. */
-  async call(callers: number, ms: number): Promise<{ runs: number; latencyMs: number }> {
+  async call(
+    callers: number,
+    ms: number,
+    workload: Workload,
+  ): Promise<{ runs: number; latencyMs: number }> {
     const end = performance.now() + ms;
     const latencies: number[] = [];
     await inParallel(callers, async () => {
       for (let began; (began = performance.now()) < end;) {
         const input = tally.runs++;
-        assert.equal(await product.run(input), input + STEPS);
+        const isFanOut = workload === "fanOut";
+        tally.dueSteps += isFanOut ? ITEMS : STEPS;
+        assert.deepEqual(
+          await product[workload]?.(input),
+          isFanOut ? itemsOf(input + 1) : input + STEPS,
+        );
         latencies.push(performance.now() - began);
       }
     });

@@ -72,6 +72,22 @@ function compare(
             : ([`${callers} callers ${where}`, "runs/s", "perSecond"] as const);
         report({ what, unit, ...beside(peer.name, pick(all, figure)) });
       }
+      if (peer.product !== "dbos") return;
+      const turns = { rounds, warmUps: 1 };
+      const fanOuts = await alternate([ours, theirs], turns, (side) =>
+        measure(side, 1, seconds, "fanOut"),
+      );
+      report({
+        what: `a fan-out of 1,000 ${where}`,
+        unit: "ms",
+        ...beside(peer.name, pick(fanOuts, "latencyMs")),
+      });
+      const { perSecond } = await measure(ours, 16, seconds, "locked");
+      report({
+        what: `16 callers with one semantic lock ${where}`,
+        unit: "runs/s",
+        ours: [perSecond],
+      });
     }),
   );
 }

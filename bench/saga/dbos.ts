@@ -3,7 +3,7 @@
  * process, and neither a queue nor the result is polled.
  */
 import { DBOS } from "@dbos-inc/dbos-sdk";
-import type { Product, ProductContext } from "./product.ts";
+import { itemsOf, type Product, type ProductContext } from "./product.ts";
 
 /** The connections of all processes together. The default is 10 for each process. */
 const CONNECTIONS = 64;
@@ -20,6 +20,11 @@ export async function open({ url, at, processes, step }: ProductContext): Promis
     },
     { name: "bench" },
   );
+  const fanOut = DBOS.registerWorkflow(
+    (input: number) =>
+      Promise.all(itemsOf(input).map((item) => DBOS.runStep(() => step(item), { name: "item" }))),
+    { name: "fan-out" },
+  );
   DBOS.setConfig({
     name: "bench",
     systemDatabaseUrl: url,
@@ -29,5 +34,5 @@ export async function open({ url, at, processes, step }: ProductContext): Promis
     logLevel: "error",
   });
   await DBOS.launch();
-  return { run: (input) => run(input) };
+  return { run: (input) => run(input), fanOut: (input) => fanOut(input) };
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { median } from "../../tools/figures/rows.ts";
 import type { Commands } from "../clients/saga.ts";
 import { startChild } from "../postgres/processes.ts";
-import { type ProductName, STEPS } from "./product.ts";
+import type { ProductName, Workload } from "./product.ts";
 
 export interface SagaProcess {
   readonly pid: number;
@@ -41,15 +41,18 @@ export async function measure(
   all: readonly SagaProcess[],
   inFlight: number,
   seconds: number,
+  workload: Workload = "run",
 ): Promise<Figures> {
   const active = all.slice(0, inFlight);
   const callers = Math.ceil(inFlight / active.length);
   const began = performance.now();
-  const calls = await Promise.all(active.map((p) => p.request(["call", callers, seconds * 1_000])));
+  const calls = await Promise.all(
+    active.map((p) => p.request(["call", callers, seconds * 1_000, workload])),
+  );
   const runs = calls.reduce((sum, each) => sum + each.runs, 0);
   const perSecond = (1_000 * runs) / (performance.now() - began);
   const tallies = await Promise.all(all.map((each) => each.request(["tally"])));
-  const extraSteps = tallies.reduce((sum, each) => sum + each.steps - STEPS * each.runs, 0);
+  const extraSteps = tallies.reduce((sum, each) => sum + each.steps - each.dueSteps, 0);
   assert.equal(extraSteps, 0, `${extraSteps} steps ran more than once`);
   return { perSecond, latencyMs: median(calls.map((each) => each.latencyMs)) };
 }
