@@ -85,6 +85,9 @@ export class SagaTrial {
       if (retries > 0 && result.error.endsWith(" is past its pivot")) {
         this.log.push(`${result.error}, and an operator lets it stand`);
         const item = Number(/^item (\d+)/.exec(result.error)?.[1] ?? 0);
+        // After an earlier skip, the parent passes on another only after a retry.
+        await this.#runs.retry(ID);
+        await this.#waitForResult();
         await this.#runs.skip(ID, result.step ?? "", { item });
       } else if (retries++ < retriesMax) {
         this.log.push("the run needs attention, and an operator retries it");

@@ -144,8 +144,7 @@ export class Actions {
   async #fetching(child: RunRef, { results: declared }: SagaDefinition): Promise<Action> {
     const on = this.#sagaNamed(queueOf(child));
     const run = await readRun(on, child.id);
-    const steps = run?.steps.filter(({ name }) => !declared || schemaOf(declared, name)) ?? [];
-    const value = run && (await readResults(on, { ...run, steps }));
+    const value = run && (await readResults(on, run));
     if (value === undefined) throw new Refusal(`${runText(child)} is missing`);
     // The child's workers may have another version of its definition.
     for (const [name, result] of Object.entries(value))
@@ -153,7 +152,7 @@ export class Actions {
     const problem = sizeProblem(`the result of ${runText(child)}`, jsonBytes(value));
     const code = (): unknown => {
       if (problem === undefined) return value;
-      throw new JobError(`${problem}. Give that saga schemas for only the results that you need.`, {
+      throw new JobError(`${problem}. Let its steps return less, such as ids.`, {
         retry: false,
       });
     };

@@ -40,6 +40,15 @@ export interface FanOutEffects extends Pick<Effects, "cancelJob"> {
 /** A deadline has room to start or cancel the jobs of this many items. */
 const PAGE = 6;
 
+/** Reports whether a child needs attention after a skip. A repeated call must not skip that failure too. */
+export function hasFailedAgain({ command, state, isSpent }: Item): boolean {
+  return (
+    command === "skip" &&
+    !isSpent &&
+    (state === "needs-attention" || state === "compensation-failed")
+  );
+}
+
 export class FanOut {
   readonly items: Items;
   readonly record: FanOutRecord;
@@ -245,7 +254,7 @@ export class FanOut {
   #skip(item: Item): undefined {
     if (item.state === "failed") item.state = "skipped";
     else if (item.child === undefined || item.isSpent) item.state = "compensation-skipped";
-    else {
+    else if (!hasFailedAgain(item)) {
       item.isKept = this.record.cause !== undefined || undefined;
       this.#command(item, "skip");
     }

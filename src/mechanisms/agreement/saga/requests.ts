@@ -7,7 +7,7 @@ import { type DefinedPolicy, policySchema } from "../../assignment/queue/policy.
 import { traceparentField } from "../../kit/diagnostics.ts";
 import { canonicalJson } from "../../kit/fingerprint.ts";
 import * as is from "../../kit/schema.ts";
-import type { FanOut } from "./fan-out.ts";
+import { type FanOut, hasFailedAgain } from "./fan-out.ts";
 import { OPEN_RANKS } from "./item-layout.ts";
 import {
   actionOf,
@@ -296,6 +296,12 @@ function skip(machine: Machine, stuck: readonly Step[], request: Skip): void {
       "Skip it without a result.",
     );
   const fanOut = machine.fanOutOf(step);
+  const first = fanOut?.items.get(item ?? fanOut.items.scan("o", 1)[0]?.index ?? 0);
+  if (first?.child !== undefined && hasFailedAgain(first))
+    throw invalid(
+      `${runText(first.child)} has failed again since the last skip`,
+      "Skip its step in that run.",
+    );
   if (item !== undefined || (fanOut && result !== undefined)) return skipItem(fanOut, request);
   if (fanOut && !step.state.endsWith("failed")) return fanOut.skip("all");
   const used = bytes - jsonBytes(step.result);
@@ -342,7 +348,13 @@ function remove(runs: Runs, id: string, ifFinished = false): RunReply {
     (ifFinished || run.state !== "needs-attention")
   )
     return refuse("open", `is ${run.state}: cancel it first`);
-  if (run?.parent !== undefined && runs.sagas.ancestryOf(run).isOpen)
+  // A parent no longer reads a child that it has seen compensated. Deleting those frees a full store.
+  const above = run?.parent && runs.sagas.ifAllowed("read", run.parent)?.fanOuts.get(run.parent);
+  if (
+    run?.parent &&
+    !above?.items.get(run.parent.index)?.isSpent &&
+    runs.sagas.ancestryOf(run).isOpen
+  )
     return refuse("open", `is kept for its parent, ${runText(run.parent)}`);
   runs.forget(id, run);
   if (run === undefined) for (const state of RUN_STATES) jobs.delete(STATE_PARTS[state] + id);

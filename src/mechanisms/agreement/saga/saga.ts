@@ -211,7 +211,7 @@ export interface SagaHandle<
   ): Promise<RunResolved>;
   /** Compensates a run that needs attention, even after its pivot. The pivots of it and its children stay. */
   compensate(id: string, options?: ReasonOptions): Promise<RunResolved>;
-  /** Deletes a run that has finished, needs attention or is unreadable. It compensates nothing. A child stays while an ancestor is open. */
+  /** Deletes a run that has finished, needs attention or is unreadable. It compensates nothing. A child that is not compensated stays while an ancestor is open. */
   delete(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
   /** Deletes the runs that are done or compensated, and returns their count. It is not atomic. */
   deleteAll(options?: BulkOptions): Promise<number>;
@@ -287,7 +287,9 @@ class Saga extends PolicyCalls implements SagaHandle {
       joining,
     ) => {
       const request = { do: "start", ...run, nonce, policy, traceparent } as const;
-      const result: StartedRun["result"] = (wait) => this.#result(id, wait, run);
+      // A run that has started without `tx` is not among the staged calls.
+      const result: StartedRun["result"] = (wait) =>
+        this.#result(id, wait, run, joining === undefined ? on.unordered : on);
       if (joining === undefined) {
         const reply = await this.#send(id, { ...request, mayRefuse: true }, left);
         if (reply.is === "ok") warnOfOtherPolicy(on, policy, reply.policy);
@@ -333,8 +335,9 @@ class Saga extends PolicyCalls implements SagaHandle {
     id: string,
     options: WaitOptions = {},
     started?: Pick<Run, "input">,
+    on: PrimitiveObject = this.#on,
   ): Promise<SagaRunResult> {
-    const ended = await waitForKey(this.#on, this.#keyOf(id), options, (kv) => {
+    const ended = await waitForKey(on, this.#keyOf(id), options, (kv) => {
       if (kv === undefined) return notFound(`run ${id}`);
       const run = runRecord.decode(kv);
       if (started !== undefined) requireSameInput(this.#on.object, id, run, started);

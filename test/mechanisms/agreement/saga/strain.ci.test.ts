@@ -127,3 +127,59 @@ for (const [when, atMs] of [
     await clock.advance(1_000);
     assert.deepEqual(log, ["round", 7]);
   });
+
+test("[SAG-54] a parent gets all results of its child, also those without a schema", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const Partial = define.saga("partial", { results: { a: z.number() } });
+  q.saga(Partial).work(
+    steps(Partial)
+      .step("a", { run: () => 1 })
+      .step("b", { run: () => 2 }),
+  );
+  q.saga(Parent).work(steps(Parent).child("one", { saga: Partial, input: () => null }));
+  const end = await clock.runUntil((await q.saga(Parent).start(null)).result());
+  assert.deepEqual(end, { ok: true, results: { one: { a: 1, b: 2 } } });
+});
+
+test("[SAG-59] a repeated skip does not skip the next failure of a child", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, runs, fails] = [world, world.q.saga(Parent), { run: rejects }];
+  q.saga(Child).work(
+    steps(Child)
+      .pivot("p", { run: () => {} })
+      .step("a", fails)
+      .step("b", fails),
+    quiet,
+  );
+  runs.work(steps(Parent).child("one", { saga: Child, input: () => null }), quiet);
+  const { id } = await runs.start(null);
+  await clock.advance(500);
+  await runs.skip(id, "one");
+  await clock.advance(500);
+  for (const item of [undefined, 0])
+    await assert.rejects(runs.skip(id, "one", { item }), /has failed again since the last skip/);
+  await q.saga(Child).skip((await runs.get(id))?.steps[0]?.child?.id ?? "", "b");
+  assert.equal((await clock.runUntil(runs.result(id))).ok, true);
+});
+
+test("[SAG-56] deleting the compensated children lets a parent finish on a full store", () =>
+  withSmallStore(300_000, async ({ connect, clock }) => {
+    const [{ q }, effects] = [await connect(), new Set<string>()];
+    const one = steps(Child).step("one", {
+      run: ({ key }) => (effects.add(key), "x".repeat(1_000)),
+      compensate: ({ key }) => effects.delete(key),
+    });
+    const all = { items: upTo(1_000), concurrency: 2, saga: Child, input: () => null };
+    q.saga(Child).work(one, quiet);
+    q.saga(Parent).work(steps(Parent).each("all", all), quiet);
+    const { id } = await q.saga(Parent).start(null);
+    await clock.sleep(10_000);
+    assert.equal(await q.saga(Child).deleteAll(), 0);
+    await q.saga(Parent).cancel(id);
+    await clock.sleep(10_000);
+    assert.ok(effects.size > 0);
+    await q.saga(Child).deleteAll();
+    await clock.sleep(20_000);
+    assert.equal(effects.size, 0);
+  }));

@@ -154,13 +154,13 @@ class Operator {
     const [isStuck, isKept] = [run.state === "needs-attention", this.#views.hasOpenAncestor(run)];
     const reasons: Readonly<Record<string, boolean>> = {
       "not-stuck": !isStuck,
-      invalid: !isStuck,
+      invalid: !isStuck || (!reply.ok && reply.why.includes("failed again") && decisions.includes("skip")),
       open: isKept || !(isStuck || run.endedAt),
       done: run.state === "done",
       pivot: run.steps.some(({ kind, state }) => kind === "pivot" && state !== "pending"),
       late: run.cause !== undefined || Number(run.dueAt) <= world.now(),
     };
-    const isTrue = reply.ok ? action !== "delete" || !isKept : reasons[reply.reason] === true;
+    const isTrue = reply.ok ? action !== "delete" || !isKept || run.state === "compensated" : reasons[reply.reason] === true;
     world.check(
       "replies-are-true",
       isTrue,
