@@ -149,18 +149,26 @@ class Operator {
     if (!reply.ok) decisions.pop();
     else if ((action === "cancel" || action === "compensate") && !turnedBack.has(id))
       turnedBack.set(id, world.now());
+    // The error of a second skip names the child in which to skip.
+    const named = reply.ok ? null : /run (\S+) of saga \S+ has failed again/.exec(reply.why);
+    if (named && decisions.includes("skip")) {
+      const child = await this.#views.sagaAt(aboveOf(run).length + 1).get(named[1] ?? "");
+      return child && (await this.#decide(decision, child));
+    }
     // On a real backend, the run goes on between two calls.
     if (!world.isExact) return;
     const [isStuck, isKept] = [run.state === "needs-attention", this.#views.hasOpenAncestor(run)];
     const reasons: Readonly<Record<string, boolean>> = {
       "not-stuck": !isStuck,
-      invalid: !isStuck || (!reply.ok && reply.why.includes("failed again") && decisions.includes("skip")),
+      invalid: !isStuck,
       open: isKept || !(isStuck || run.endedAt),
       done: run.state === "done",
       pivot: run.steps.some(({ kind, state }) => kind === "pivot" && state !== "pending"),
       late: run.cause !== undefined || Number(run.dueAt) <= world.now(),
     };
-    const isTrue = reply.ok ? action !== "delete" || !isKept || run.state === "compensated" : reasons[reply.reason] === true;
+    const isTrue = reply.ok
+      ? action !== "delete" || !isKept || run.state === "compensated"
+      : reasons[reply.reason] === true;
     world.check(
       "replies-are-true",
       isTrue,
