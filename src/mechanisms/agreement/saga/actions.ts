@@ -24,6 +24,7 @@ import {
   earlierOf,
   isFanOut,
   jsonBytes,
+  LACKS_CODE,
   mismatchText,
   type RunRef,
   runText,
@@ -98,7 +99,7 @@ export class Actions {
       return { code: () => check("the result that skip has given", schema, step.result) };
     if (action === "compensate") {
       if (code?.compensate !== undefined) return { code: code.compensate };
-      if (hasCompensation) throw new Refusal(`the worker has no compensation for the step ${name}`);
+      if (hasCompensation) throw new Refusal(`${LACKS_CODE} compensation for the step ${name}`);
       return NOTHING;
     }
     // `#validate` checks the signal.
@@ -107,7 +108,7 @@ export class Actions {
       return { code: ({ results }: Data) => check(`results.${name}`, schema, results[name]) };
     if (code === undefined)
       throw new Refusal(
-        `the worker has no ${isFanOut(step) || kind === "repeat" ? `${kind} step` : (kind ?? "step")} ${name}`,
+        `${LACKS_CODE} ${isFanOut(step) || kind === "repeat" ? `${kind} step` : (kind ?? "step")} ${name}`,
       );
     const { prepare, run = () => {}, pauseAfter, child } = code;
     if (item && child)

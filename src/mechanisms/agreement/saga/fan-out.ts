@@ -116,6 +116,16 @@ export class FanOut {
     return this.items.change(index, (item) => this.#setResult(item, result) ?? this.#skip(item));
   }
 
+  /** Takes the job from an item that no worker can run. Gives it a new one, or else fails it for a skip. */
+  dropJob(index: number, isRetry: boolean): void {
+    this.items.change(index, (item) => {
+      this.#effects.cancelJob(item.job ?? "", "");
+      const isUndoing = item.state === "compensating";
+      item.job = isRetry ? this.#effects.addJob(index) : undefined;
+      if (!isRetry) item.state = isUndoing ? "compensation-failed" : "failed";
+    });
+  }
+
   /** Records a claim. `cause` is set if an ancestor has turned back. */
   claimed(item: Item, cause: string | undefined): void {
     const { record } = this;
@@ -197,7 +207,10 @@ export class FanOut {
     if (undone >= begun || !(record.hasCompensation || record.hasChildren)) return undefined;
     const hasRoom = items.count("compensating", "compensation-failed") < concurrency;
     if (!hasRoom || items.count("running") > 0) return undefined;
-    return () => items.change(begun - (record.undone = undone + 1), (item) => this.#undo(item));
+    return () => {
+      record.undone = undone + 1;
+      items.change(begun - record.undone, (item) => this.#undo(item));
+    };
   }
 
   #startSweep(action: NonNullable<FanOutRecord["sweep"]>["do"]): void {

@@ -102,8 +102,8 @@ export interface Step extends PlannedStep {
   /** When a wait ends. `isOptional` is set if the run then continues without the signal. */
   until?: number | undefined;
   isOptional?: boolean | undefined;
-  /** Set if the wait for a lock starts anew when the lock has changed hands. */
-  isRenewed?: true | undefined;
+  /** The `timeoutMs` of a lock step. */
+  lockMs?: number | undefined;
   /** An operator's skip of a loop, which waits for the round in progress. */
   stop?: Step["skip"];
   /** When the run reached the step and when the step ended. A retry clears the end. */
@@ -311,7 +311,7 @@ const stepSchema = is.struct<Step>({
   rounds: is.optional(is.count),
   items: is.optional(progressSchema),
   hasAllItems: isSet,
-  isRenewed: isSet,
+  lockMs: is.optional(is.between(0, 1e13)),
   stop: is.optional(is.shape({ result: is.optional(is.json) })),
   skip: is.optional(is.shape({ result: is.optional(is.json) })),
   error: is.optional(is.text),
@@ -388,6 +388,9 @@ export function mismatchText(what: string): string {
   return `${what} does not match the worker's schema`;
 }
 
+/** The start of the error with which a worker refuses an action for which it has no code. */
+export const LACKS_CODE = "the worker has no";
+
 /** Returns the key of a run's index entry. */
 export function entryOf(id: string, { state, endedAt, keepMs }: Run): string {
   return STATE_PARTS[state] + (endedAt === undefined ? "" : encodeInstant(endedAt + keepMs)) + id;
@@ -432,7 +435,7 @@ export function runText(run: RunRef): string {
 }
 
 export function turnedBackText({ cause }: Run): string {
-  return `turned back ${cause?.step === undefined ? "" : `at ${cause.step}: `}${cause?.error}`;
+  return `turned back${cause?.step === undefined ? "" : ` at ${cause.step}`}: ${cause?.error}`;
 }
 
 /** Returns what the step's job does. */

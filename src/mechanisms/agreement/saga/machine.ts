@@ -314,11 +314,11 @@ export class Machine {
     if (step.state !== "compensating") {
       // If an ancestor now holds the lock, its descendants need only exclude each other.
       const nameOf = (name: string): string =>
-        held.includes(name) ? `shared-${definitionId([name, held])}` : name;
+        held.reduce((own, each) => (own === each ? `shared-${definitionId(own)}` : own), name);
       this.#setLocks(
         step,
         (run.formerLocks ?? []).map(({ name }) => nameOf(name)),
-        undefined,
+        step.lockMs,
       );
       step.state = "compensating";
     }
@@ -334,7 +334,7 @@ export class Machine {
     const { run } = this;
     // All runs take their locks in one order, so they cannot deadlock.
     run.locks = [...new Set(names)].toSorted().map((name) => ({ name }));
-    step.isRenewed = timeoutMs === undefined && run.parent?.heldLocks.length ? true : undefined;
+    step.lockMs = timeoutMs;
     if (timeoutMs !== undefined) this.#waitUntil(step, this.#effects.now + timeoutMs);
   }
 
@@ -343,7 +343,8 @@ export class Machine {
     const { locks = [] } = this.run;
     const before = JSON.stringify(locks);
     if (this.#effects.acquire(locks)) return true;
-    if (step.isRenewed && JSON.stringify(locks) !== before)
+    const isNested = step.lockMs === undefined && Boolean(this.run.parent?.heldLocks.length);
+    if (isNested && JSON.stringify(locks) !== before)
       this.#waitUntil(step, this.#effects.now + NESTED_LOCK_MS);
     return false;
   }

@@ -15,6 +15,7 @@ import {
   entryOf,
   isActive,
   jsonBytes,
+  LACKS_CODE,
   mismatchText,
   requireFits,
   type Run,
@@ -215,7 +216,13 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
   const { run } = machine;
   if (request.do === "skip" && isRepeated(runs, run, request)) return { is: "ok", duplicate: true };
   const refused = unrunnable(runs, run);
-  const withItems = run.steps.filter((step) => hasRefusedItem(runs, machine, step));
+  const active = run.steps.find(isActive);
+  const item = refusedItem(
+    runs,
+    active && machine.fanOutOf(active),
+    request.do === "skip" ? request.item : undefined,
+  );
+  const withItems = active && item ? [active] : [];
   const stuck = [...stuckSteps(run), ...refused.map(({ step }) => step), ...withItems];
   // Nothing else can end a loop after the pivot.
   const loop = run.steps.find((step) => step.kind === "repeat" && isActive(step));
@@ -235,7 +242,8 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
     machine.jobEnded(step, found?.tries ?? { count: 0 }, { is: "failed" });
   }
   if (request.do === "compensate") run.isForced = true;
-  if (request.do === "skip") skip(machine, stuck, request);
+  if (request.do === "retry") item?.fanOut.dropJob(item.index, true);
+  if (request.do === "skip") skip(machine, stuck, request, item);
   else if (request.do === "compensate" && run.cause === undefined)
     machine.turnBack(`compensated by an operator: ${request.reason}`);
   else for (const step of stuck) machine.retry(step);
@@ -244,28 +252,42 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
 
 type Skip = RunRequest & { readonly do: "skip" };
 
-function isRepeated(runs: Runs, run: Run, { id, step: name, item }: RunRef & Skip): boolean {
+function isRepeated(
+  runs: Runs,
+  run: Run,
+  { id, step: name, item, result }: RunRef & Skip,
+): boolean {
   const step = run.steps.find((each) => each.name === name);
   const fanOut = step?.items && runs.fanOutOf(id, run, step);
   if (step === undefined || fanOut === undefined) return step !== undefined && isSkipped(step);
-  if (item !== undefined) return fanOut.items.get(item)?.state.endsWith("skipped") === true;
+  const named = fanOut.items.get(item ?? 0);
+  const isAgain =
+    (item !== undefined || (step.kind === "child" && step.state === "done")) &&
+    named?.state === "skipped";
+  if (
+    isAgain &&
+    result !== undefined &&
+    canonicalJson(result) !== canonicalJson(named.result ?? null)
+  )
+    throw invalid(
+      `item ${named.index} of ${name} was skipped with another result`,
+      "Later steps may have seen that. Skip the step that needs the result, or let its code accept null.",
+    );
+  if (item !== undefined) return named?.state.endsWith("skipped") === true;
   const { skips, isSingle } = fanOut.record;
   const hasSkipped =
     skips !== undefined || (isSingle === true && fanOut.items.count("skipped") > 0);
-  const isStuck = step.state.endsWith("failed") || isRefused(runs, fanOut);
+  const isStuck = step.state.endsWith("failed") || refusedItem(runs, fanOut) !== undefined;
   return isSkipped(step) || (hasSkipped && !isStuck);
 }
 
-function hasRefusedItem(runs: Runs, machine: Machine, step: Step): boolean {
-  const fanOut = isActive(step) ? machine.fanOutOf(step) : undefined;
-  return fanOut !== undefined && isRefused(runs, fanOut);
-}
-
-/** Reports whether the workers refuse the first item that is in progress. */
-function isRefused({ jobs }: Runs, { items, record }: FanOut): boolean {
-  const [first] = record.sweep === undefined ? items.scan("o", 1, OPEN_RANKS.running) : [];
-  const job = first && items.get(first.index)?.job;
-  return job !== undefined && cannotRun(jobs.find(job));
+/** Returns the item `index`, or else the first that is in progress, if no worker can run it. */
+function refusedItem({ jobs }: Runs, fanOut: FanOut | undefined, given?: number) {
+  if (fanOut === undefined || fanOut.record.sweep !== undefined) return undefined;
+  const index = given ?? fanOut.items.scan("o", 1, OPEN_RANKS.running)[0]?.index ?? 0;
+  const job = fanOut.items.get(index)?.job;
+  const found = job === undefined ? undefined : jobs.find(job);
+  return job && cannotRun(found) ? { fanOut, index, error: found?.tries.error } : undefined;
 }
 
 function cannotRun(found: FoundJob | undefined): boolean {
@@ -281,7 +303,12 @@ function invalid(what: string, remedy: string): Error {
   return fail("INVALID", { object: "saga", what, remedy });
 }
 
-function skip(machine: Machine, stuck: readonly Step[], request: Skip): void {
+function skip(
+  machine: Machine,
+  stuck: readonly Step[],
+  request: Skip,
+  refused?: ReturnType<typeof refusedItem>,
+): void {
   const { step: name, item, result } = request;
   const step = stuck.find((each) => each.name === name);
   const { cause, bytes } = machine.run;
@@ -295,6 +322,7 @@ function skip(machine: Machine, stuck: readonly Step[], request: Skip): void {
       `${actionText(cause ? "compensate" : "run", name)} has no result`,
       "Skip it without a result.",
     );
+  if (refused !== undefined) return skipRefused(refused, request);
   const fanOut = machine.fanOutOf(step);
   const first = fanOut?.items.get(item ?? fanOut.items.scan("o", 1)[0]?.index ?? 0);
   if (first?.child !== undefined && hasFailedAgain(first))
@@ -303,11 +331,26 @@ function skip(machine: Machine, stuck: readonly Step[], request: Skip): void {
       "Skip its step in that run.",
     );
   if (item !== undefined || (fanOut && result !== undefined)) return skipItem(fanOut, request);
-  if (fanOut && !step.state.endsWith("failed")) return fanOut.skip("all");
   const used = bytes - jsonBytes(step.result);
   requireFits("saga", sizeProblem(`the result of ${name}`, jsonBytes(result), used));
   if (step.kind === "repeat" && isActive(step)) step.stop = { result };
   else machine.skip(step, result);
+}
+
+/** Only missing code concerns all items. Any other refusal may concern one alone. */
+function skipRefused(
+  { fanOut, index, error }: NonNullable<ReturnType<typeof refusedItem>>,
+  { item, result }: Skip,
+): void {
+  if (item !== undefined || fanOut.record.isSingle) {
+    fanOut.dropJob(index, false);
+    requireFits("saga", fanOut.skipItem(index, result));
+  } else if (result === undefined && error?.startsWith(LACKS_CODE)) fanOut.skip("all");
+  else
+    throw invalid(
+      `the workers refuse item ${index}: ${error ?? "its job is missing"}`,
+      "Give item, to skip that one.",
+    );
 }
 
 function skipItem(fanOut: FanOut | undefined, { step, item: given, result }: Skip): void {

@@ -26,7 +26,6 @@ import {
   handOverSchema,
   type ItemRef,
   itemRefSchema,
-  isWait,
   jsonBytes,
   OVERDUE,
   type PlannedStep,
@@ -112,7 +111,7 @@ export class Runs implements JobOwner {
     return this.#known.set(id, kv && runRecord.read(kv)).get(id);
   }
 
-  /** Returns a finished run between two others, without its data. No request could parse 8 full runs. */
+  /** Returns a finished run that has a parent and children, without its data. No request could parse 8 full runs. */
   outlineOf(nonce: string): Run | undefined {
     const kv = this.jobs.get(fanOutsPart(nonce));
     return kv && runRecord.read(kv);
@@ -225,7 +224,11 @@ export class Runs implements JobOwner {
       // This worker's code may have an effect that the code of the run's first worker had not.
       const planned = plannedAs(step.name, step.rounds);
       step.hasCompensation ??= planned?.hasCompensation;
-      if (!isWait(step) && planned?.kind === "pivot" && actionOf(step) === "run")
+      if (
+        (step.kind ?? "pivot") === "pivot" &&
+        planned?.kind === "pivot" &&
+        actionOf(step) === "run"
+      )
         step.isFinal = true;
       return assignmentOf(id, run, step);
     });

@@ -1,6 +1,6 @@
 /**
- * The sagas that one request or deadline touches. A run, a fan-out and a child never change each
- * other's records. They wake each other, and the one that wakes reads what it needs.
+ * The sagas that one request or deadline touches. No run changes the record of another.
+ * Runs and fan-outs wake each other, and the one that is woken reads what it needs.
  *
  * Invariants:
  * - I1 A wake-up carries no data, so it is harmless if it comes late, twice or out of order.

@@ -183,3 +183,49 @@ test("[SAG-56] deleting the compensated children lets a parent finish on a full 
     await clock.sleep(20_000);
     assert.equal(effects.size, 0);
   }));
+
+test("[SAG-59] one refused item can be skipped alone, and never takes the others with it", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, runs] = [world, world.q.saga(Parent)];
+  const Strict = define.saga("child", { results: { a: z.number().min(1) } });
+  q.saga(Child).work(steps(Child).step("a", { run: ({ input }) => input }));
+  runs.work(
+    steps(Parent).each("all", {
+      items: upTo(3),
+      concurrency: 1,
+      saga: Strict,
+      input: ({ item }) => item,
+    }),
+  );
+  const { id } = await runs.start(null);
+  await clock.advance(200);
+  await assert.rejects(runs.skip(id, "all"), /the workers refuse item 0/);
+  await runs.skip(id, "all", { item: 0 });
+  await assert.rejects(runs.skip(id, "all", { item: 0, result: 1 }), /skipped with another result/);
+  const end = await clock.runUntil(runs.result(id));
+  assert.deepEqual(end, { ok: true, results: { all: [null, { a: 1 }, { a: 2 }] } });
+});
+
+test("[SAG-57] cousins exclude each other while they are compensated below the holder of their lock", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, Middle, log] = [world, define.saga("middle"), new Array<string>()];
+  const shared = { names: () => ["shared"], timeoutMs: 500_000 };
+  const compensate = async () => (log.push("in"), await clock.sleep(130_000), log.push("out"));
+  q.saga(Child).work(
+    steps(Child)
+      .lock("l", shared)
+      .step("a", { run: () => {}, compensate, timeoutMs: 200_000 }),
+  );
+  q.saga(Middle).work(
+    steps(Middle)
+      .lock("l", { names: ({ id }) => [id] })
+      .child("c", { saga: Child, input: () => null }),
+  );
+  const all = { items: upTo(2), saga: Middle, input: () => null };
+  q.saga(Parent).work(
+    steps(Parent).each("all", all).lock("l", shared).step("z", { run: rejects }),
+    quiet,
+  );
+  await clock.runUntil((await q.saga(Parent).start(null)).result());
+  assert.deepEqual(log, ["in", "out", "in", "out"]);
+});

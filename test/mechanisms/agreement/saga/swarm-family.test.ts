@@ -47,9 +47,11 @@ class Operator {
       await world.wait(action.do, this.#decide(action, run));
     } else if (action.do === "wait") await world.advance(action.ms);
     else if (action.do === "start") await world.wait("start", this.#start(action));
-    else if (action.do === "deleteAll")
+    else if (action.do === "deleteAll") {
+      await this.#views.observe(false);
       await world.wait("deleteAll", this.#views.sagaAt(action.level).deleteAll());
-    else if (action.do === "work") {
+      await world.wait("the deleted runs", this.#views.noteDeleted(action.level));
+    } else if (action.do === "work") {
       await workers.start(action.version);
       for (const each of action.replaces ? alive : alive.slice(1)) workers.disturb(each, "stop");
     } else if (action.do === "outage")
@@ -149,6 +151,7 @@ class Operator {
     if (!reply.ok) decisions.pop();
     else if ((action === "cancel" || action === "compensate") && !turnedBack.has(id))
       turnedBack.set(id, world.now());
+    if (action === "delete") await this.#views.noteDeleted(aboveOf(run).length);
     // The error of a second skip names the child in which to skip.
     const named = reply.ok ? null : /run (\S+) of saga \S+ has failed again/.exec(reply.why);
     if (named && decisions.includes("skip")) {
