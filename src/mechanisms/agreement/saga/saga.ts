@@ -122,14 +122,17 @@ export type RunResolved = Accepted | Refused<"not-found" | "not-stuck">;
 
 type DeclaredInput<S extends NamedSchemas, N> = N extends keyof S ? InputOf<S[N]> : unknown;
 
-export interface SkipStepOptions<Result = unknown> extends CallOptions {
+export interface SkipStepOptions<
+  Result = unknown,
+  Index extends number = number,
+> extends CallOptions {
   /** What later steps see as the step's result or signal. Default: `undefined`. */
   readonly result?: Result | undefined;
   /**
    * The index of one failed item of an `each` step. `result` is then that item's. Default: each item of
    * the step that has failed or will fail.
    */
-  readonly item?: number | undefined;
+  readonly item?: Index | undefined;
 }
 
 export interface RunListOptions extends ListOptions<RunState>, TenantOptions {
@@ -202,12 +205,13 @@ export interface SagaHandle<
    * If it refuses the result, the step has failed again. If a child needs attention, this skips what
    * has failed in the child. After the pivot, it also ends a loop that has not failed.
    */
-  skip<N extends string>(
+  skip<N extends string, Index extends number = never>(
     id: string,
     step: N,
-    options?:
-      | SkipStepOptions<DeclaredInput<S, N> & DeclaredInput<Results, N>>
-      | (SkipStepOptions & { readonly item: number }),
+    options?: SkipStepOptions<
+      [Index] extends [never] ? DeclaredInput<S, N> & DeclaredInput<Results, N> : unknown,
+      Index
+    >,
   ): Promise<RunResolved>;
   /** Compensates a run that needs attention, even after its pivot. The pivots of it and its children stay. */
   compensate(id: string, options?: ReasonOptions): Promise<RunResolved>;
