@@ -144,6 +144,8 @@ export const MISTAKES: readonly (readonly [line: string, message: RegExp])[] = [
   [`q.saga(Orders).signal("a", "ok", 5)`, /parameter of type 'boolean'/],
   [`steps(Orders).signal("typo")`, /'"typo"' is not assignable/],
   [`steps(Bills).step("pay", { run: () => 1 })`, NOT_A_STRING],
+  [`steps(Orders).child("a", { saga: Bills, input: () => 1 })`, NOT_A_STRING],
+  [`steps(Orders).each("a", { items: () => [1], saga: Bills, input: () => 1 })`, /No overload/],
   [`steps(Bills).parallel({ pay: { run: () => 1 } })`, NOT_A_STRING],
   [`q.saga(Bills).work(steps(Bills).step("pai", { run: () => "1" }))`, /'pay' is missing/],
   [

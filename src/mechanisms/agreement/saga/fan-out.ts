@@ -59,8 +59,7 @@ export class FanOut {
   }
 
   get status(): FanOutStatus {
-    const [{ items }, { cause, hasChildren, isDamaged }] = [this, this.record];
-    if (isDamaged) return "damaged";
+    const [{ items }, { cause, hasChildren }] = [this, this.record];
     if (this.#next() !== undefined || items.count("running", "waiting", "compensating") > 0)
       return cause !== undefined ? "compensating" : hasChildren ? "waiting" : "running";
     if (cause === undefined)
@@ -132,7 +131,7 @@ export class FanOut {
     if (cause !== undefined) this.undo(cause);
     if (item.state !== "running") return;
     // Such an item is pending again, until the sweep that follows an operator's decision.
-    const isHeld = this.#isHalted && record.sweep === undefined && !item.claims && !item.child;
+    const isHeld = this.#isHalted && !item.claims && !item.child;
     if (isHeld || record.cause !== undefined)
       this.#effects.cancelJob(item.job ?? "", record.cause ?? "another item has failed");
     item.claims = (item.claims ?? 0) + 1;
@@ -146,9 +145,11 @@ export class FanOut {
       return this.#fail(item, tries.error ?? "its job has ended", stack && shortened(stack));
     }
     const problem = action === "run" ? this.#setResult(item, end.result) : undefined;
-    if (action === "compensate")
+    if (action === "compensate") {
       item.state = end.is === "done" ? "compensated" : "compensation-skipped";
-    else if (end.is === "cancelled" || (action === "prepare" && record.cause !== undefined)) {
+      // The record then does not grow, so a list that has filled the store can be undone.
+      item.claims = undefined;
+    } else if (end.is === "cancelled" || (action === "prepare" && record.cause !== undefined)) {
       const held = record.skips === "all" ? "skipped" : "pending";
       item.state = record.cause === undefined ? held : "cancelled";
       if (item.state === "pending" && !this.#isHalted) this.#start(item);
@@ -197,7 +198,8 @@ export class FanOut {
   #next(): (() => void) | undefined {
     const { items, record } = this;
     const { sweep, begun, undone = 0, concurrency } = record;
-    if (record.isDamaged) return undefined;
+    if (record.damaged !== undefined)
+      return () => items.hasMetDamage || items.replaceDamaged((item) => this.#failLost(item));
     if (sweep !== undefined) return () => this.#sweepOne(sweep);
     if (record.cause === undefined) {
       const hasRoom = items.count("running", "waiting", "needs-attention") < concurrency;
@@ -253,14 +255,27 @@ export class FanOut {
 
   #undo(item: Item): void {
     if (item.state.startsWith("compensat")) return;
-    if (item.child !== undefined && !item.isSpent) this.#command(item, "undo");
+    if (item.isLost) this.#failLost(item);
+    else if (item.child !== undefined && !item.isSpent) this.#command(item, "undo");
     else if (!this.record.hasChildren && RULES.mayHaveRun(item)) this.#start(item);
   }
 
+  /** The job or child of such an item may still run, so only an operator can have it compensated. */
+  #failLost(item: Item): void {
+    if (this.record.cause !== undefined && item.claims) item.state = "compensating";
+    const remedy = this.#canRepeat(item) ? "" : ". Do or undo its work by hand, and skip it";
+    this.#fail(item, `its record is missing or unreadable${remedy}`);
+  }
+
+  #canRepeat({ isLost, value }: Item): boolean {
+    return !isLost || (value !== undefined && !this.record.hasChildren);
+  }
+
   #retry(item: Item): void {
+    if (!this.#canRepeat(item)) return;
     if (item.child !== undefined && item.state !== "failed") return this.#command(item, "retry");
     if (item.isSpent) item.child = item.isSpent = item.command = item.commands = undefined;
-    item.error = item.stack = undefined;
+    item.error = item.stack = item.isLost = undefined;
     this.#start(item);
   }
 

@@ -111,7 +111,7 @@ export class FanOuts {
   /** To a backend that discovers reads on an empty cache, items seem damaged. It must not fetch the run. */
   #wakeRun(ref: FanOutRef): void {
     const fanOut = this.get(ref);
-    this.#runs.sagas.wake({ prefix: ref.prefix, id: ref.id }, !fanOut || fanOut.record.isDamaged);
+    this.#runs.sagas.wake({ prefix: ref.prefix, id: ref.id }, fanOut?.items.hasMetDamage ?? true);
   }
 
   #open({ id, nonce, step }: FanOutRef, items: Items | undefined): void {
@@ -119,7 +119,8 @@ export class FanOuts {
     const ref = { prefix: jobs.prefix, id, nonce, step };
     if (items === undefined) return void this.#known.set(fanOutPart(ref), undefined);
     const fanOut: FanOut = new FanOut(items, {
-      addJob: (index) => runs.addJob({ ...ref, index }, items.record, index),
+      addJob: (index) =>
+        runs.addJob({ ...ref, index }, items.record, index, items.record.concurrency),
       cancelJob: (name, reason) => runs.cancelJob(name, reason),
       startChild: (index, start) => this.#startChild({ ...ref, index }, items, start),
       readChild: (child) => sagas.of(child.prefix).read(child.id),

@@ -5,8 +5,10 @@
  * - No further part: the counts and settings of the fan-out.
  * - `p<index>`: a page of the list. The index is that of its last item.
  * - `i<index>`: an item that has begun.
- * - `o<rank><index>`: an item that has not come to rest. Those that need attention sort first.
+ * - `o<rank><index>`: an item that has not come to rest. The value is its state. Those that
+ *   need attention sort first.
  * - `f<index>`: an item that has failed.
+ * - `x<index>`: the unreadable record of an item.
  */
 import { utf8 } from "../../../base/bytes.ts";
 import { jobName, tenantFields } from "../../assignment/queue/layout.ts";
@@ -67,6 +69,8 @@ export const itemRecord = record(
     commands: count,
     /** Set if an operator lets a child stand that is past its pivot. */
     isKept: flag,
+    /** Set if the item replaces a record that was missing or unreadable. */
+    isLost: flag,
   }),
 );
 export type Item = Mutable<RecordOf<typeof itemRecord>>;
@@ -98,8 +102,8 @@ export const fanOutRecord = record(
     sweep: is.optional(
       is.shape({ do: is.oneOf("stop", "retry", "skip", "resume"), after: is.bytes }),
     ),
-    /** Set once an item was missing or unreadable. */
-    isDamaged: flag,
+    /** The items that were missing or unreadable, until they are replaced. */
+    damaged: is.optional(is.list(index)),
   }),
 );
 export type FanOutRecord = Mutable<RecordOf<typeof fanOutRecord>>;

@@ -15,6 +15,7 @@ import {
   type FanOutRecord,
   fanOutRecord,
   type Item,
+  ITEM_STATES,
   itemPart,
   itemRecord,
   type ItemState,
@@ -28,6 +29,8 @@ const pageSchema = is.list(is.json);
 
 export class Items {
   readonly record: FanOutRecord;
+  /** To a backend that discovers reads on an empty cache, every item seems damaged. It must read no more. */
+  hasMetDamage = false;
   readonly #jobs: Jobs;
   readonly #part: string;
   #stored: Bytes | undefined;
@@ -86,15 +89,35 @@ export class Items {
   begin(start: (item: Item) => void): void {
     const index = this.record.begun++;
     const item: Item = { index, state: "pending", value: this.#valueAt(index) };
-    if (item.value === undefined) this.record.isDamaged = true;
-    else this.#update(item, [], start);
+    if (item.value !== undefined) return this.#update(item, [], start);
+    for (const entry of this.#entriesOf(item)) this.#jobs.put(this.#part + entry, item.state);
+    this.#noteDamage(index);
   }
 
   change<R>(index: number, change: (item: Item) => R): R | undefined {
     const item = this.get(index);
     if (item !== undefined) return this.#update(item, this.#entriesOf(item), change);
-    this.record.isDamaged = true;
-    return undefined;
+    return this.#noteDamage(index);
+  }
+
+  /** Sets the record of the first damaged item aside, and stores what `fail` makes of its replacement. */
+  replaceDamaged(fail: (item: Item) => void): void {
+    const [[index = 0, ...others] = [], jobs] = [this.record.damaged, this.#jobs];
+    this.record.damaged = others.length > 0 ? others : undefined;
+    const kv = jobs.get(this.#part + itemPart(index));
+    if (kv !== undefined) jobs.put(`${this.#part}x${jobName(index)}`, kv.value);
+    const entries = [...new Set(Object.values(OPEN_RANKS))].map(
+      (rank) => jobs.get(`${this.#part}o${rank}${jobName(index)}`)?.value,
+    );
+    const state = ITEM_STATES.find((each) => entries.includes(each as Bytes)) ?? "done";
+    const claims = state === "pending" ? 0 : 1;
+    const item: Item = { index, state, claims, value: this.#valueAt(index), isLost: true };
+    this.#update(item, this.#entriesOf(item), fail);
+  }
+
+  #noteDamage(index: number): undefined {
+    this.record.damaged = [...new Set(this.record.damaged).add(index)];
+    this.hasMetDamage = true;
   }
 
   #update<R>(item: Item, before: readonly string[], change: (item: Item) => R): R {
@@ -108,7 +131,9 @@ export class Items {
     record.largestBytes = Math.max(record.largestBytes, value.length);
     if (item.error !== undefined) record.hasFailures = true;
     for (const entry of before) if (!after.includes(entry)) jobs.delete(this.#part + entry);
-    for (const entry of after) if (!before.includes(entry)) jobs.put(this.#part + entry, "");
+    for (const entry of after)
+      if (!before.includes(entry) || (entry.startsWith("o") && item.state !== state))
+        jobs.put(this.#part + entry, entry.startsWith("o") ? item.state : "");
     return result;
   }
 
@@ -119,7 +144,7 @@ export class Items {
   }
 
   #valueAt(index: number): unknown {
-    if (this.#page === undefined || index >= this.#page.first + this.#page.values.length) {
+    if (this.#page?.values[index - this.#page.first] === undefined) {
       const after = index === 0 ? undefined : jobName(index - 1);
       const [page] = this.#jobs.scan(`${this.#part}p`, 1, undefined, after);
       const values = (page && readJson(page.value, pageSchema)) ?? [];

@@ -58,7 +58,7 @@ export interface Effects {
   fanOut(step: Step): FanOut | undefined;
 }
 
-export type FanOutStatus = Exclude<StepState, "pending" | "skipped" | "cancelled"> | "damaged";
+export type FanOutStatus = Exclude<StepState, "pending" | "skipped" | "cancelled">;
 
 /**
  * A family takes its locks in no fixed order, so two families can wait for each other. This default
@@ -204,8 +204,7 @@ export class Machine {
 
   /** Returns the fan-out that decides the state of a step, unless it is damaged. */
   fanOutOf(step: Step): FanOut | undefined {
-    const fanOut = followsItems(step, this.run) ? this.#effects.fanOut(step) : undefined;
-    return fanOut?.record.isDamaged ? undefined : fanOut;
+    return followsItems(step, this.run) ? this.#effects.fanOut(step) : undefined;
   }
 
   retry(step: Step): void {
@@ -292,13 +291,15 @@ export class Machine {
   #followItems(step: Step): void {
     const [{ run }, fanOut] = [this, this.#effects.fanOut(step)];
     const status = fanOut?.status;
-    if (fanOut === undefined || status === undefined || status === "damaged") {
+    if (fanOut === undefined || status === undefined) {
       step.state = run.cause === undefined ? "failed" : "compensation-failed";
       step.error = "a record of its items is missing or unreadable";
       return;
     }
     const { cause } = fanOut.record;
     if (cause !== undefined) this.turnBack(cause, step);
+    // The run has the text now. A copy for each child would make a large family grow.
+    if (status === "compensated") fanOut.record.cause = "undone";
     step.items = progressSchema.read(fanOut.record);
     step.error = status.endsWith("failed") ? fanOut.error : undefined;
     if (status === "done") step.hasAllItems = true;

@@ -67,7 +67,7 @@ export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
     workerStepFields,
   ),
   (tx, step) => {
-    const isFull = step.plan.some(({ kind }) => kind === "each") && refusesData(tx, step.prefix);
+    const isFull = refusesData(tx, step.prefix);
     tx.useReserve("work");
     const wakeUps = step.do === "turn" ? WAKE_UPS + WAKE_UPS_PER_REPORT * step.reports.length : 0;
     return withRuns(tx, step, (runs) => applyTurn(runs, step, isFull), wakeUps);
@@ -96,6 +96,7 @@ function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {
     return withAssignments(runs, claimsOf(jobs, step.worker, step.knows), (name, id) =>
       runs.assignment(name, id),
     );
+  runs.sagas.isFull = isFull;
   const versions = new Versions(jobs);
   const version = versions.arrive(step.plan);
   const priority = versions.isNewest(version) ? undefined : BEGUN_PRIORITY;

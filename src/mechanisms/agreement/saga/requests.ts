@@ -391,13 +391,7 @@ function remove(runs: Runs, id: string, ifFinished = false): RunReply {
     (ifFinished || run.state !== "needs-attention")
   )
     return refuse("open", `is ${run.state}: cancel it first`);
-  // A parent no longer reads a child that it has seen compensated. Deleting those frees a full store.
-  const above = run?.parent && runs.sagas.ifAllowed("read", run.parent)?.fanOuts.get(run.parent);
-  if (
-    run?.parent &&
-    !above?.items.get(run.parent.index)?.isSpent &&
-    runs.sagas.ancestryOf(run).isOpen
-  )
+  if (run?.parent && runs.sagas.ancestryOf(run).isOpen)
     return refuse("open", `is kept for its parent, ${runText(run.parent)}`);
   runs.forget(id, run);
   if (run === undefined) for (const state of RUN_STATES) jobs.delete(STATE_PARTS[state] + id);

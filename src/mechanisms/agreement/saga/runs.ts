@@ -48,7 +48,7 @@ import { Versions } from "./versions.ts";
 
 /** Runs that have begun go before new ones, whose first job has no priority. */
 export const BEGUN_PRIORITY = 1;
-/** Later rounds and items take turns with new runs, which a long step would otherwise keep out. */
+/** After this many rounds or items, a step waits for the new runs, which it would otherwise keep out. */
 const PREFERRED_MAX = 32;
 /** A step fails when it has lost this many claims. Its attempts are up to the worker's policy. */
 const LOST_CLAIMS_MAX = 5;
@@ -145,6 +145,7 @@ export class Runs implements JobOwner {
     machine.advance();
     if (run.isOverdue && !isOverdue) this.jobs.put(OVERDUE + id, "");
     if (run.endedAt !== undefined) this.#endTimeLimit(id, run);
+    if (this.sagas.isFull && run.parent && run.state === "compensated") dropHistory(run);
     this.#store(id, run, entry);
     if (run.parent !== undefined && newsOf(run) !== news) this.wake(run.parent);
     return result;
@@ -278,8 +279,10 @@ export class Runs implements JobOwner {
     payload: string | ItemRef | HandOver,
     { tenant, weight }: Tenant,
     number: number | "first",
+    concurrency = 1,
   ): string {
-    const priority = number === "first" || this.#takesTurns(number) ? undefined : BEGUN_PRIORITY;
+    const waits = number === "first" || this.#takesTurns(number % (PREFERRED_MAX + concurrency));
+    const priority = waits ? undefined : BEGUN_PRIORITY;
     const job = { payload, priority, tenant, weight, retry: [LOST_CLAIMS_MAX], keep: [] };
     return this.jobs.create(job, { delayMs: 0 });
   }
@@ -414,6 +417,18 @@ export class Runs implements JobOwner {
       fanOut: (step) => this.fanOutOf(id, run, step),
     };
   }
+}
+
+/** Frees more room than the compensation of a child has taken, so that a family of any size can be undone. */
+function dropHistory(run: Run): void {
+  run.history = undefined;
+  if (run.cause?.error.startsWith("its parent,")) run.cause = { error: "its parent turned back" };
+  for (const step of run.steps)
+    step.startedAt =
+      step.endedAt =
+      step.compensationStartedAt =
+      step.compensationEndedAt =
+        undefined;
 }
 
 function parentText(parent: ItemRef, cause: string): string {

@@ -215,7 +215,7 @@ export interface SagaHandle<
   ): Promise<RunResolved>;
   /** Compensates a run that needs attention, even after its pivot. The pivots of it and its children stay. */
   compensate(id: string, options?: ReasonOptions): Promise<RunResolved>;
-  /** Deletes a run that has finished, needs attention or is unreadable. It compensates nothing. A child that is not compensated stays while an ancestor is open. */
+  /** Deletes a run that has finished, needs attention or is unreadable. It compensates nothing. A child stays while an ancestor is open. */
   delete(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
   /** Deletes the runs that are done or compensated, and returns their count. It is not atomic. */
   deleteAll(options?: BulkOptions): Promise<number>;

@@ -36,6 +36,8 @@ const REPEATS_MAX = 3;
 export class Sagas {
   readonly tx: Tx;
   readonly deadlines: SagaDeadlines;
+  /** Set in a worker's turn while the store refuses new data. */
+  isFull = false;
   readonly #runs = new Map<string, Runs>();
   readonly #due = new Map<string, Target>();
   readonly #repeats = new Map<string, number>();

@@ -163,26 +163,27 @@ test("[SAG-59] a repeated skip does not skip the next failure of a child", async
   assert.equal((await clock.runUntil(runs.result(id))).ok, true);
 });
 
-test("[SAG-56] deleting the compensated children lets a parent finish on a full store", () =>
-  withSmallStore(300_000, async ({ connect, clock }) => {
-    const [{ q }, effects] = [await connect(), new Set<string>()];
-    const one = steps(Child).step("one", {
-      run: ({ key }) => (effects.add(key), "x".repeat(1_000)),
-      compensate: ({ key }) => effects.delete(key),
-    });
-    const all = { items: upTo(1_000), concurrency: 2, saga: Child, input: () => null };
-    q.saga(Child).work(one, quiet);
-    q.saga(Parent).work(steps(Parent).each("all", all), quiet);
-    const { id } = await q.saga(Parent).start(null);
-    await clock.sleep(10_000);
-    assert.equal(await q.saga(Child).deleteAll(), 0);
-    await q.saga(Parent).cancel(id);
-    await clock.sleep(10_000);
-    assert.ok(effects.size > 0);
-    await q.saga(Child).deleteAll();
-    await clock.sleep(20_000);
-    assert.equal(effects.size, 0);
-  }));
+for (const levels of [2, 3])
+  test(`[SAG-63] a family of ${levels} levels that fills the store is compensated without an operator`, () =>
+    withSmallStore(300_000, async ({ connect, clock }) => {
+      const [{ q }, effects, Middle] = [await connect(), new Set<string>(), define.saga("middle")];
+      const one = steps(Child).step("one", {
+        run: ({ key }) => void effects.add(key),
+        compensate: ({ key }) => effects.delete(key),
+      });
+      const [below, input] = [levels === 2 ? Child : Middle, () => null];
+      const all = { items: upTo(1_000), concurrency: 2, saga: below, input };
+      q.saga(Child).work(one, quiet);
+      q.saga(Middle).work(steps(Middle).child("one", { saga: Child, input }), quiet);
+      q.saga(Parent).work(steps(Parent).each("all", all), quiet);
+      const { id } = await q.saga(Parent).start(null);
+      await clock.sleep(10_000);
+      assert.match((await q.saga(Parent).explain()).trouble ?? "", /the store is full/);
+      const children = effects.size;
+      await q.saga(Parent).cancel(id, { reason: "x".repeat(200) });
+      await clock.sleep(20_000);
+      assert.deepEqual([effects.size, (await q.saga(Child).explain()).compensated], [0, children]);
+    }));
 
 test("[SAG-59] one refused item can be skipped alone, and never takes the others with it", async () => {
   await using world = await virtual();

@@ -24,7 +24,6 @@ export class Views {
   /** The latest state of every run that was ever listed. */
   readonly #seen = new Map<string, RunInfo>();
   readonly #workers: Workers;
-  readonly #deleted = new Set<string>();
   #looks = 0;
 
   constructor(workers: Workers) {
@@ -33,16 +32,6 @@ export class Views {
 
   sagaAt(level: number): SagaHandle {
     return this.#workers.world.q.saga(`s${level}`);
-  }
-
-  /** Call after a deletion at this level. Only that may remove a compensated child of an open run. */
-  async noteDeleted(level: number): Promise<void> {
-    for (const [id, run] of this.#seen) {
-      // On a real backend, the run may have been compensated since the last look.
-      const mayGo = run.state === "compensated" || !this.#workers.world.isExact;
-      if (mayGo && aboveOf(run).length === level && !(await this.sagaAt(level).get(id)))
-        this.#deleted.add(id);
-    }
   }
 
   hasOpenAncestor({ parent }: RunInfo): boolean {
@@ -187,7 +176,7 @@ export class Views {
   /** Yields each statement of a run that its relatives or the clock contradict. */
   *#disagreements(): Generator<string> {
     for (const [id, run] of this.#seen)
-      if (!this.runs.has(id) && !this.#deleted.has(id) && this.hasOpenAncestor(run))
+      if (!this.runs.has(id) && this.hasOpenAncestor(run))
         yield `run ${id} is gone below an open ancestor`;
     for (const run of this.runs.values()) {
       const { id, why, state, parent, cause, endedAt } = run;

@@ -50,7 +50,6 @@ class Operator {
     else if (action.do === "deleteAll") {
       await this.#views.observe(false);
       await world.wait("deleteAll", this.#views.sagaAt(action.level).deleteAll());
-      await world.wait("the deleted runs", this.#views.noteDeleted(action.level));
     } else if (action.do === "work") {
       await workers.start(action.version);
       for (const each of action.replaces ? alive : alive.slice(1)) workers.disturb(each, "stop");
@@ -151,7 +150,6 @@ class Operator {
     if (!reply.ok) decisions.pop();
     else if ((action === "cancel" || action === "compensate") && !turnedBack.has(id))
       turnedBack.set(id, world.now());
-    if (action === "delete") await this.#views.noteDeleted(aboveOf(run).length);
     // The error of a second skip names the child in which to skip.
     const named = reply.ok ? null : /run (\S+) of saga \S+ has failed again/.exec(reply.why);
     if (named && decisions.includes("skip")) {
@@ -169,9 +167,7 @@ class Operator {
       pivot: run.steps.some(({ kind, state }) => kind === "pivot" && state !== "pending"),
       late: run.cause !== undefined || Number(run.dueAt) <= world.now(),
     };
-    const isTrue = reply.ok
-      ? action !== "delete" || !isKept || run.state === "compensated"
-      : reasons[reply.reason] === true;
+    const isTrue = reply.ok ? action !== "delete" || !isKept : reasons[reply.reason] === true;
     world.check(
       "replies-are-true",
       isTrue,

@@ -1,0 +1,134 @@
+/** Damages items, and interleaves claims with wake-ups that are still under way. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { z } from "zod";
+import { keysOf, upTo } from "../../../support/shorthands.ts";
+import { fails } from "./fixture.ts";
+import { type Held, PREFIX, SagaStore } from "./store.ts";
+import { virtualSagas } from "./virtual-sagas.ts";
+
+type World = Awaited<ReturnType<typeof virtualSagas>>;
+
+async function damage({ q }: World, end: string, value: string | undefined): Promise<void> {
+  const key = (await keysOf(q, `${PREFIX}E`)).find((each) => each.endsWith(end)) ?? assert.fail();
+  await (value === undefined ? q.kv.delete(key) : q.kv.put(key, value));
+}
+
+for (const value of ["{", undefined])
+  for (const isRunning of [false, true])
+    test(`[SAG-66] a ${value ? "damaged" : "missing"} item that ${isRunning ? "runs" : "is done"} fails alone, and retry undoes it`, async () => {
+      await using world = await virtualSagas();
+      const [{ log, logged, clock }, saga] = [world, world.make("s")];
+      const list = saga.steps.step("a", logged).each("i", {
+        items: () => ["x", "y", "z"],
+        run: () => clock.sleep(isRunning ? 1_000 : 0),
+        compensate: ({ item }) => log.push(item),
+      });
+      saga.work(list.signal("never"));
+      await saga.start();
+      await damage(world, "/ia1", value);
+      if (isRunning) await clock.advance(1_000);
+      else await saga.runs.cancel("1");
+      assert.match((await saga.get()).why, /item 1: its record is missing or unreadable/);
+      assert.deepEqual(log.splice(0), ["a", "z", "x"]);
+      await saga.runs.retry("1");
+      assert.deepEqual([await saga.state(), log], ["compensated", ["y", "undo a"]]);
+    });
+
+test("[SAG-66] an item that has lost the link to its child is never called compensated", async () => {
+  await using world = await virtualSagas();
+  const [saga, child] = [world.make("s"), world.make("child")];
+  child.work(child.steps.step("a", world.logged));
+  saga.work(saga.steps.each("i", { items: () => upTo(3), ...child.asChild }).signal("never"));
+  await saga.start();
+  await damage(world, "/ia1", "{");
+  await saga.runs.cancel("1");
+  await saga.get();
+  await saga.runs.retry("1");
+  assert.match((await saga.get()).why, /by hand, and skip it/);
+  await saga.runs.skip("1", "i", { item: 1 });
+  assert.equal((await saga.get()).steps[0]?.state, "compensation-skipped");
+  assert.equal((await child.runs.explain()).compensated, 2);
+});
+
+test("[SAG-66] a damaged list fails the next item, and those before it are undone", async () => {
+  await using world = await virtualSagas();
+  const [{ log, note, clock }, saga] = [world, world.make("s")];
+  const run = () => clock.sleep(700);
+  saga.work(saga.steps.each("i", { items: () => upTo(3), concurrency: 1, run, compensate: note }));
+  await saga.start();
+  await damage(world, "/pa2", "{");
+  assert.deepEqual([await saga.state(), log], ["compensated", ["undo i0"]]);
+});
+
+test("[SAG-18] a schema keeps the null of a skipped item from the later steps", async () => {
+  await using world = await virtualSagas();
+  const saga = world.make("s", { results: { i: z.array(z.number()) } });
+  saga.work(
+    saga.steps
+      .pivot("p", { run: () => {} })
+      .each("i", { items: () => upTo(2), run: ({ item }) => item || fails() })
+      .step("next", { run: ({ results }) => world.log.push(results.i.join()) }),
+  );
+  await saga.start();
+  await saga.runs.skip("1", "i");
+  assert.match((await saga.get()).why, /results.i does not match/);
+  await saga.runs.skip("1", "i", { result: [7, 1] });
+  assert.deepEqual([await saga.state(), world.log], ["done", ["7,1"]]);
+});
+
+/** Returns a store with 40 items that wait for a worker. It leaves all wake-ups to deadlines. */
+function withItems(kind: "pivot" | undefined) {
+  const store = new SagaStore([
+    { name: "first", kind },
+    { name: "i", kind: "each" },
+  ]);
+  const claim = (): Held => store.claim() ?? assert.fail("no job");
+  store.start("1");
+  store.report(claim(), { is: "done" });
+  store.report(claim(), { is: "done", value: { list: { values: upTo(40), concurrency: 40 } } });
+  store.pass(1);
+  store.defers = true;
+  return { store, claim };
+}
+
+test("[SAG-58] a claim is cancelled although the cancellation has not reached its item yet", () => {
+  const { store, claim } = withItems(undefined);
+  store.request("1", { do: "cancel", reason: "no" });
+  assert.equal(claim().cancelled, "cancelled: no");
+});
+
+test("[SAG-52] no item begins after a failure, also while a retry is under way", () => {
+  const { store, claim } = withItems("pivot");
+  const failure = { is: "failed", error: "no", retry: [1] } as const;
+  store.report(claim(), failure);
+  for (let held = store.claim(); held; held = store.claim())
+    store.report(held, { is: "release", isUnstarted: true });
+  store.pass(1);
+  store.defers = false;
+  assert.equal(store.request("1", { do: "retry" }), "ok");
+  store.defers = true;
+  store.report(claim(), failure);
+  assert.equal(claim().cancelled, "another item has failed");
+});
+
+test("[SAG-59] retry gives a new job to an item whose job is missing", () => {
+  const { store, claim } = withItems("pivot");
+  const { job } = claim();
+  for (const key of store.keys(`${PREFIX}j${job}`)) store.kvs.delete(key);
+  assert.equal(store.request("1", { do: "retry" }), "ok");
+  assert.ok(upTo(40).some(() => claim().item?.index === 0));
+});
+
+test("[SAG-60] a long loop waits for the new runs once in 33 rounds", () => {
+  const store = new SagaStore([{ name: "poll", kind: "repeat" }]);
+  const waited: number[] = [];
+  store.start("long");
+  for (let held = store.claim(), round = 0; held && round < 80;) {
+    const isLong = held.id === "long";
+    if (isLong) store.start(String(++round));
+    else if (!waited.includes(round)) waited.push(round);
+    held = store.report(held, { is: "done", value: isLong ? { delayMs: 0 } : {} }, 1);
+  }
+  assert.deepEqual(waited, [32, 65]);
+});
