@@ -1,5 +1,6 @@
 /** The fields that the explanation of every object has, whatever its kind. */
 import type { PrimitiveObject } from "./object.ts";
+import type { Activity } from "./stats.ts";
 
 /** A process or caller that holds an object, or waits for it. */
 export interface Party {
@@ -31,6 +32,10 @@ export interface Explanation<
   readonly since?: Date | undefined;
   /** What needs a person, such as `312 failed, no worker`. Absent if nothing does. */
   readonly trouble?: string | undefined;
+  /** The longest present wait of a due job, a waiter or an event. Beyond `slowMs`, it is `trouble`. */
+  readonly wait?: { readonly longestMs: number; readonly slowMs: number } | undefined;
+  /** For a queue, an outbox, a saga or a topic that has done anything in the last 30 minutes. */
+  readonly activity?: Activity | undefined;
   readonly holders: readonly Holder[];
   readonly waiters: readonly Waiter[];
 }
@@ -51,7 +56,14 @@ export function explanationOf<Kind extends string>(
 }
 
 /** The fields that change as time passes, even if nothing happens. */
-const AGING: ReadonlySet<string> = new Set(["summary", "trouble", "sinceMs", "etaMs"]);
+const AGING: ReadonlySet<string> = new Set([
+  "summary",
+  "trouble",
+  "sinceMs",
+  "etaMs",
+  "wait",
+  "activity",
+]);
 
 /** Returns a text that changes when the state changes or trouble begins or ends. */
 export function stateOf(explanation: Explanation): string {
