@@ -47,6 +47,11 @@ export interface SharedOptions {
   readonly redact?: readonly string[] | undefined;
   /** Members whose meshes the console shows, to callers who are not confined to a namespace. */
   readonly meshes?: readonly MeshSource[] | undefined;
+  /**
+   * Abort it when your server begins to stop. Streams and long polls then end with SHUTDOWN. Other
+   * requests still work, and each response closes its HTTP connection.
+   */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface AppOptions extends SharedOptions {
@@ -56,7 +61,7 @@ export interface AppOptions extends SharedOptions {
   readonly login?:
     | ((user: string, password: string, client?: Client) => Promise<string>)
     | undefined;
-  /** Ends long polls and streams when it aborts. */
+  /** Ends long polls, streams and calls of the keyspace when it aborts. */
   readonly stopping: AbortSignal;
   readonly logger: CommitmentLayer["logger"];
 }
@@ -66,7 +71,7 @@ export type App = Hono<Env>;
 
 /** Throws CONFIG for an invalid origin or base path. */
 export function createApp(options: AppOptions): App {
-  const { allowOrigins = [], redact = [], login } = options;
+  const { allowOrigins = [], redact = [], login, signal } = options;
   requireOrigins(allowOrigins);
   requireMeshes(options.meshes ?? []);
   const root = parseBasePath(options.basePath) || "/";
@@ -74,6 +79,12 @@ export function createApp(options: AppOptions): App {
   const [serialize, redacts] = [redacting(redact), redact.length > 0];
   const route = (respond: Respond): Route => routeOf(options, { serialize, redacts }, respond);
 
+  if (signal !== undefined)
+    app.use(async (c, next) => {
+      await next();
+      // A closed server still serves its open connections, so a caller that polls would keep it alive.
+      if (signal.aborted) c.res.headers.set("connection", "close");
+    });
   if (allowOrigins.length > 0) app.use(cors({ origin: [...allowOrigins], credentials: true }));
   app.use(async ({ req }, next) => {
     // The console's files are public, and a browser names its origin when it loads the script.
@@ -150,7 +161,12 @@ function routeOf(
           if (grant.tenant) await load.turn();
           return parseJson(body, hold);
         },
-        untilGone: () => grant.commitment.anySignal([env.signal(), options.stopping]),
+        untilGone: ({ waits }) =>
+          grant.commitment.anySignal([
+            env.signal(),
+            options.stopping,
+            waits ? options.signal : undefined,
+          ]),
       });
       if (typeof response !== "string") return response;
       load.holdOnly(response.length);

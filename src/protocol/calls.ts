@@ -76,7 +76,7 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
   const { waitMs = 0 } = input;
   if (waitMs > 0) load.beginStream();
   const run = async (): Promise<object> => {
-    const left = waitMs > 0 ? exchange.untilGone() : undefined;
+    const left = waitMs > 0 ? exchange.untilGone({ waits: true }) : undefined;
     const options = left && { signal: left.signal, timeoutMs: waitMs + TIMEOUT_MS };
     const target = { commitment, name, options: options ?? {}, isTenant: on.tenant !== undefined };
     return await method.call(target, input).catch(asShutdown).finally(left?.stop);

@@ -41,7 +41,7 @@ export async function streamEvents(exchange: Exchange): Promise<Response> {
   const subject = validate("events", eventsInput, parametersOf(exchange.query));
   const { commitment } = exchange.grant;
   const cancelled = new AbortController();
-  const gone = exchange.untilGone();
+  const gone = exchange.untilGone({ waits: true });
   const { signal } = commitment.anySignal([gone.signal, cancelled.signal]);
   let cancelTimer = (): void => {};
   const stop = (): void => (cancelled.abort(), gone.stop(), cancelTimer());

@@ -28,6 +28,9 @@ export interface Exchange {
   readonly countWatch: (ended: AbortSignal) => void;
   /** Reads the body, once. Throws INVALID, TOO_LARGE or OVERLOADED. */
   json(): Promise<unknown>;
-  /** Returns a signal that aborts when the caller disconnects or the server stops. */
-  untilGone(): ReturnType<CommitmentLayer["anySignal"]>;
+  /**
+   * Returns a signal that aborts when the caller disconnects or the server stops. A request that
+   * `waits` for changes also ends with the handler's option `signal`.
+   */
+  untilGone(request: { readonly waits: boolean }): ReturnType<CommitmentLayer["anySignal"]>;
 }

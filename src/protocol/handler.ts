@@ -26,6 +26,7 @@ const OPTIONS = {
   readOnly: true,
   redact: true,
   meshes: true,
+  signal: true,
 };
 
 /** Returns the application for a connection. Throws INVALID or CONFIG for an invalid option. */
@@ -57,7 +58,7 @@ export function handlerOf(app: App): Handler {
 
 /**
  * Returns a handler that serves the HTTP protocol over a connection, under `/v1`. Any instance
- * can take the next request. Closing the connection ends its long polls and streams.
+ * can take the next request. Its long polls and streams end with `signal`, or with the connection.
  *
  * Throws INVALID or CONFIG for an invalid option.
  */

@@ -46,7 +46,7 @@ export async function serveKeyspace(exchange: Exchange): Promise<Response> {
   }
   if (message.kind === "watch") return stream(exchange, message);
   const { request } = message;
-  const { signal, stop } = exchange.untilGone();
+  const { signal, stop } = exchange.untilGone({ waits: false });
   const timeoutMs = Math.max(1, Math.min(message.timeoutMs, CALL_MS_MAX));
   try {
     const response = await new ConfinedCall(grant, { signal, timeoutMs }).perform(request);
@@ -77,7 +77,7 @@ function eventsOf(message: ServerMessage, { keyspace }: CommitmentLayer): string
 function stream(exchange: Exchange, { request }: ClientMessage & { kind: "watch" }): Response {
   const { commitment } = exchange.grant;
   const cancelled = new AbortController();
-  const gone = exchange.untilGone();
+  const gone = exchange.untilGone({ waits: true });
   const { signal } = commitment.anySignal([gone.signal, cancelled.signal]);
   const messages = watchMessages(exchange, request, signal);
   const encoder = new TextEncoder();

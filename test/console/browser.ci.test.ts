@@ -2,6 +2,7 @@
 import { after, before, describe } from "node:test";
 import type { Browser } from "playwright-core";
 import { findProgram, launch, Tab } from "./browser.ts";
+import { guest } from "./guest.ts";
 import { hostileValues } from "./hostile-values.ts";
 import { meshPage } from "./mesh-page.ts";
 import { mounts } from "./mounts.ts";
@@ -19,4 +20,5 @@ describe("the console in a browser", { skip }, () => {
   after(() => browser.close());
   for (const suite of [onCall, hostileValues, mounts, proxies, meshPage, runPage])
     suite((options) => Tab.open(browser, options));
+  guest(() => browser.newContext());
 });

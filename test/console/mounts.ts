@@ -13,12 +13,13 @@ import { connect } from "../../src/sdk/index.ts";
 import { onPostgres } from "../backends/postgres/fixture.ts";
 import { Shell } from "../cli/shell.ts";
 import { serverWithUsers } from "../protocol/secured.ts";
+import { until } from "../support/until.ts";
 import type { OpenTab, Tab } from "./browser.ts";
 import { nginxMissing, startNginx } from "./nginx.ts";
 
 /**
- * Changes a latch just after the page has polled it. The next poll is 3 s away, so only the event
- * stream can be faster. The page rests after a slow request, so a busy machine needs several tries.
+ * Changes a latch just after the page has polled it, which is the worst moment. The page rests after
+ * a slow request, so a busy machine needs several tries.
  */
 async function assertLive(tab: Tab, countDown: () => Promise<number>): Promise<void> {
   const tookMs: number[] = [];
@@ -26,7 +27,12 @@ async function assertLive(tab: Tab, countDown: () => Promise<number>): Promise<v
     await tab.page.waitForResponse(/v1\/latch\?/);
     const count = await countDown();
     const beganMs = performance.now();
-    await tab.page.locator("dd").getByText(String(count), { exact: true }).waitFor();
+    const shown = tab.page.locator("dd").getByText(String(count), { exact: true });
+    // `waitFor` would look only twice a second.
+    await until(
+      () => shown.isVisible(),
+      () => `the count ${count}`,
+    );
     tookMs.push(performance.now() - beganMs);
   }
   assert.ok(Math.min(...tookMs) < 1_000, `a change showed after ${tookMs.join(", ")} ms`);

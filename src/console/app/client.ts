@@ -68,21 +68,6 @@ export class Client {
     return (await this.#send(path, {}, request)).json();
   }
 
-  /**
-   * Calls `changed` whenever the object's event stream sends a state, until the stream ends. It
-   * uses `fetch`, because `EventSource` cannot send a token.
-   */
-  async follow(object: Query, changed: () => void, signal: AbortSignal): Promise<void> {
-    const { body } = await this.#send("/events", object, { signal });
-    const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
-    let unfinished = "";
-    for (let part = await reader?.read(); part?.done === false; part = await reader?.read()) {
-      const lines = (unfinished + part.value).split("\n");
-      unfinished = lines.pop() ?? "";
-      if (lines.some((line) => /^event: ?state/.test(line))) changed();
-    }
-  }
-
   async #send(path: string, query: Query, request: RequestInit): Promise<Response> {
     const parameters = new URLSearchParams(this.#namespace.map((part) => ["namespace", part]));
     for (const [name, value] of Object.entries(query))

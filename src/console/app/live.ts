@@ -2,9 +2,10 @@
  * Keeps the data of a view current.
  *
  * Invariants:
- * - I1 A hidden tab sends no requests and holds no connection.
+ * - I1 A hidden tab sends no requests.
  * - I2 A slow request is repeated less often, so that the console never adds much to an overload.
  * - I3 After an error, the last data stays, and the view says that it is old.
+ * - I4 A view polls, and holds no stream. Over HTTP/1.1, all windows share six connections.
  */
 import { useEffect, useRef, useState, useSyncExternalStore } from "react";
 import { news, Problem } from "./client.ts";
@@ -23,15 +24,13 @@ interface Options {
   readonly everyMs?: number;
   /** When this changes, the data loads again. Unlike with a new key, the old data stays meanwhile. */
   readonly size?: number;
-  /** Calls `changed` when there is something new to load. It is called again if it ends. */
-  readonly follow?: (changed: () => void, signal: AbortSignal) => Promise<void>;
 }
 
 /** Calls `load` now, periodically and after each action. Starts afresh when `key` changes. */
 export function useLive<T>(
   key: readonly unknown[],
   load: (signal: AbortSignal) => Promise<T>,
-  { everyMs = EVERY_MS, size, follow }: Options = {},
+  { everyMs = EVERY_MS, size }: Options = {},
 ): Live<T> {
   const id = JSON.stringify(key);
   const [live, setLive] = useState<Live<T> & { readonly id?: string }>({});
@@ -44,10 +43,9 @@ export function useLive<T>(
     const { signal } = stop;
     let dueMs = 0;
     let restedMs = 0;
-    const changed = (): void => void (dueMs = 0);
     // Only the person's own action cuts the rest after a slow request short.
     news.addEventListener("changed", () => void (dueMs = restedMs = 0), { signal });
-    void repeat(GAP_MS_MIN, signal, async () => {
+    void repeat(signal, async () => {
       const beganMs = performance.now();
       if (beganMs < Math.max(dueMs, restedMs)) return;
       dueMs = restedMs = Infinity;
@@ -62,17 +60,15 @@ export function useLive<T>(
       dueMs = Math.min(dueMs, nowMs + pauseMs);
       restedMs = Math.min(restedMs, nowMs + REST_FACTOR * (nowMs - beganMs));
     });
-    // The periodic load reports errors, and covers the time without a stream.
-    if (follow) void repeat(everyMs, signal, () => follow(changed, signal).catch(() => {}));
     return () => stop.abort();
   }, [id, size, isHidden]);
   return live.id === id ? live : {};
 }
 
-async function repeat(gapMs: number, signal: AbortSignal, work: () => Promise<void>) {
+async function repeat(signal: AbortSignal, work: () => Promise<void>) {
   while (!signal.aborted) {
     await work();
-    await new Promise((resolve) => setTimeout(resolve, gapMs));
+    await new Promise((resolve) => setTimeout(resolve, GAP_MS_MIN));
   }
 }
 

@@ -23,17 +23,17 @@ export interface Subject {
   readonly name: string;
 }
 
+/** With this pause, a page shows a change within a second. */
+const OBJECT_EVERY_MS = 700;
+
 /** Follows an object's explanation. The data is null while the object does not exist. */
-export function useObject<T = AnyObject>(
-  { primitive: { kind }, name }: Subject,
-  everyMs = 3_000,
-): Live<T | null> {
+export function useObject<T = AnyObject>({ primitive: { kind }, name }: Subject): Live<T | null> {
   const { client } = useSession();
   return useLive(
     [kind, name],
     async (signal) =>
       (await client.get<{ object?: T }>(`/${kind}`, { name }, signal)).object ?? null,
-    { everyMs, follow: (changed, signal) => client.follow({ kind, name }, changed, signal) },
+    { everyMs: OBJECT_EVERY_MS },
   );
 }
 

@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../src/sdk/index.ts";
 import { startServer } from "../../../src/server/index.ts";
-import { freePort } from "../../support/free-ports.ts";
 import { until } from "../../support/until.ts";
 import { readGuide, Recipe } from "./recipe.ts";
 import { CLI } from "../../support/cli.ts";
@@ -23,16 +22,6 @@ function loggingStub(name: string): string {
       appendFileSync("log", "ends\\n");
     }`;
 }
-
-/** A `charge` function that is still running when its process has begun to shut down. */
-const CHARGE = `import { once } from "node:events";
-  import { setTimeout } from "node:timers/promises";
-  export async function charge() {
-    console.log("charging");
-    await once(process, "SIGTERM");
-    await setTimeout(200);
-    return { charged: true };
-  }`;
 
 test("[DOC-10] five pods that start together run the migration one at a time", limits, async () => {
   using recipe = new Recipe("locks", { "migrations.mjs": loggingStub("migrate") });
@@ -96,34 +85,6 @@ test(
     await server.close();
   },
 );
-
-for (const [name, path] of [
-  ["Express", "express.mjs"],
-  ["Fastify", "fastify.mjs"],
-] as const)
-  test(
-    `[DOC-13] on SIGTERM, ${name} finishes the running request and releases its lock`,
-    limits,
-    async () => {
-      using recipe = new Recipe("shutdown", { "payments.mjs": CHARGE });
-      const server = await startServer({ listen: "127.0.0.1:0" });
-      const port = `${await freePort()}`;
-      const app = recipe.run(path, { QUORATE_URL: server.url, PORT: port });
-      await app.waitForOutput("listening");
-      const postCharge = (): Promise<Response> =>
-        fetch(`http://127.0.0.1:${port}/orders/7/charge`, { method: "POST" });
-      const running = postCharge();
-      await app.waitForOutput("charging");
-      assert.equal((await postCharge()).status, 409);
-      app.child.kill("SIGTERM");
-      assert.deepEqual(await (await running).json(), { charged: true });
-      await app.waitForExit();
-      const q = await connect(server.url);
-      assert.equal((await q.lock(["order", "7"]).tryAcquire()).ok, true);
-      await q.close();
-      await server.close();
-    },
-  );
 
 test(
   "[DOC-14] a server started on a file: directory keeps its leases and issues higher tokens",

@@ -21,7 +21,7 @@ type Queue = Wire<QueueExplanation>;
 const STATES = ["failed", "ready", "running", "delayed", "parked", "blocked"] as const;
 
 export function QueuePage({ subject }: { readonly subject: Subject }) {
-  const live = useObject<Queue>(subject, 1_000);
+  const live = useObject<Queue>(subject);
   const { error, tenant } = useRoute();
   const noun = nounOf(subject);
   const filter =
