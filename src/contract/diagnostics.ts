@@ -59,27 +59,35 @@ export type Channels = {
 
 /** One attempt of a handler, as a tracer sees it. */
 export interface TracedAttempt extends DiagnosticSubject {
-  /** The id of the job, the message or the run of a saga. */
+  /** The id of the job, the message, the event or the run of a saga. A batch has none. */
   readonly id: string | undefined;
   /** The step of a saga, such as `charge` or `compensate charge`. */
   readonly step: string | undefined;
-  readonly attempt: number;
-  /** The trace context that was stored with the work. */
+  /** The consumer group that handles an event. */
+  readonly group: string | undefined;
+  /** A batch has none. */
+  readonly attempt: number | undefined;
+  /** The number of jobs or events, if there are several. */
+  readonly batchSize: number | undefined;
+  /** The context of the parent span. Without it, the span starts a new trace. */
   readonly traceparent: string | undefined;
+  /** The trace contexts that were stored with the work, each once. */
+  readonly links: readonly string[];
 }
 
 /** Carries traces from producers to handlers. `quorate/otel` implements this for OpenTelemetry. */
 export interface Tracer {
   /** Returns the context of the current span as a W3C `traceparent`, if there is such a span. */
   traceparent(): string | undefined;
-  /** Calls `send` in a new span. `operation` is `add`, `publish` or `start`. */
-  send<R extends { readonly id: string } | readonly unknown[]>(
+  /** Calls `send` in a new span. `operation` is the method, such as `add` or `publishMany`. */
+  send<R extends object>(
     to: DiagnosticSubject & { readonly operation: string },
     send: () => Promise<R>,
   ): Promise<R>;
-  /** Calls `handler` in a new span, which continues the stored trace. */
+  /** Calls `handler` in a new span. */
   process(attempt: TracedAttempt, handler: () => unknown): unknown;
 }
 
-/** Matches version 00 of a W3C `traceparent`, which has 55 characters. */
+/** Matches version 00 of a W3C `traceparent`. */
 export const TRACEPARENT: RegExp = /^00-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2}$/;
+export const TRACEPARENT_LENGTH = 55;

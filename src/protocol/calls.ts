@@ -14,7 +14,7 @@ import type { Method } from "../mechanisms/kit/method.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
 import { requireWrite } from "./access.ts";
 import type { Exchange } from "./exchange.ts";
-import { keyBytesOf } from "./growth.ts";
+import { keyBytesOf, traceBytesOf } from "./growth.ts";
 import { claimFieldOf, isRepetition, runOnce } from "./idempotency.ts";
 import { parametersOf, validate } from "./input.ts";
 import type { Growth } from "./ledger.ts";
@@ -82,7 +82,8 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     return await method.call(target, input).catch(asShutdown).finally(left?.stop);
   };
   const key = method.access === "write" ? request.headers.get("idempotency-key") : null;
-  const bytes = load.bytes + (method.storesBytes ?? 0);
+  const traceBytes = commitment.tracer === undefined ? 0 : traceBytesOf(input as object);
+  const bytes = load.bytes + traceBytes + (method.storesBytes ?? 0);
   const growth: Growth<object> = (result) =>
     bytes + keyBytesOf(commitment.prefix, name, input as object, result);
   const first = (): Promise<object> =>

@@ -1,4 +1,5 @@
 /** Estimates the keys that a call adds. Each key repeats the namespace and the name of its object. */
+import { TRACEPARENT_LENGTH } from "../contract/diagnostics.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import { scheduleState } from "../mechanisms/assignment/schedule/state.ts";
 import { prefixOf } from "../mechanisms/kit/name.ts";
@@ -44,6 +45,11 @@ export function keyBytesOf(
   for (const child of [...children, ...jobs]) bytes += keyBytesOf(prefix, queue, child);
   for (const lock of locks) bytes += keyBytesOf(prefix, lock);
   return bytes;
+}
+
+/** Returns the bytes of a trace context, which a request has once and each of its events repeats. */
+export function traceBytesOf({ events = [] }: Items): number {
+  return events.length * (TRACEPARENT_LENGTH + 1);
 }
 
 /** Returns the bytes of the next job, if `kv` is a schedule. No request will ask for that room. */

@@ -26,7 +26,7 @@ const PARAMETERS = {
   traceparent: {
     name: "traceparent",
     in: "header",
-    description: "A W3C trace context. It is stored with the job, message or run that is added.",
+    description: "A W3C trace context. It is stored with each new job, message, run or event.",
     schema: inputSchema(z.string()),
   },
   idempotencyKey: {

@@ -5,6 +5,7 @@
  * Source: OpenTelemetry's semantic conventions for messaging spans; W3C Trace Context.
  */
 import {
+  type Attributes,
   context,
   type Exception,
   isSpanContextValid,
@@ -25,10 +26,10 @@ export type { Tracer } from "../contract/diagnostics.ts";
  * Returns a tracer for `connect(url, { tracer: openTelemetry() })`.
  *
  * `add`, `publish` and `start` each record a producer span, and store its `traceparent` with the
- * work. Each attempt of a handler runs in a consumer span, which is a child of that span. Work
- * without a stored context starts a new trace. Baggage and `tracestate` are not carried.
+ * work. Each attempt of a handler runs in a consumer span, which links to that span. It is also its
+ * child, unless it handles a batch or starts over a minute later. Baggage and `tracestate` are not carried.
  *
- * Cost: 72 bytes per job or run, and no round trip.
+ * Cost: under 100 bytes per job, run or event, and no round trip.
  */
 export function openTelemetry(): Tracer {
   const tracer = trace.getTracer("quorate");
@@ -39,20 +40,21 @@ export function openTelemetry(): Tracer {
       return tracer.startActiveSpan(`${operation} ${to.name}`, options, (span) =>
         endAfter(span, async () => {
           const sent = await send();
-          if ("id" in sent) span.setAttribute("messaging.message.id", sent.id);
-          else span.setAttribute("messaging.batch.message_count", sent.length);
+          span.setAttributes(attributesOfSent(sent));
           return sent;
         }),
       );
     },
-    process: ({ id, step, attempt, traceparent, ...from }, handler) => {
+    process: ({ id, step, group, attempt, batchSize, traceparent, links, ...from }, handler) => {
       const producer = parseTraceparent(traceparent);
       const options = {
         kind: SpanKind.CONSUMER,
-        links: producer === undefined ? [] : [{ context: producer }],
+        links: links.flatMap((link) => parseTraceparent(link) ?? []).map((to) => ({ context: to })),
         attributes: {
           ...attributesOf(from, "process", "process"),
           "messaging.message.id": id,
+          "messaging.batch.message_count": batchSize,
+          "messaging.consumer.group.name": group,
           "messaging.quorate.attempt": attempt,
           "messaging.quorate.step": step,
         },
@@ -77,6 +79,17 @@ function attributesOf(
     "messaging.destination.name": name,
     "messaging.quorate.kind": kind,
   };
+}
+
+/** An event in an SQL transaction has no position yet. */
+function attributesOfSent(sent: {
+  id?: string;
+  partition?: number;
+  position?: number;
+}): Attributes {
+  if (Array.isArray(sent)) return { "messaging.batch.message_count": sent.length };
+  const { id, partition, position } = sent;
+  return { "messaging.message.id": position === undefined ? id : `${partition}/${position}` };
 }
 
 /** Calls `work`, records what it throws, and ends the span. */

@@ -15,7 +15,7 @@ import { upTo } from "../support/shorthands.ts";
 import { until } from "../support/until.ts";
 
 /** The request, the job and a poll of the tab all run until after SIGTERM. The job ends last. */
-const SHOP = `import { once } from "node:events";
+const PAYMENTS = `import { once } from "node:events";
   import { setTimeout } from "node:timers/promises";
   const stopping = once(process, "SIGTERM");
   let isCharging = false;
@@ -66,7 +66,7 @@ export function guest(openProfile: () => Promise<BrowserContext>): void {
 
   for (const program of ["express.mjs", "fastify.mjs"])
     test(`[FRW-9] [DOC-13] at SIGTERM, ${program} finishes a request and a job, and exits beside an open tab`, async (t) => {
-      using recipe = new Recipe("shutdown", { "shop.mjs": SHOP });
+      using recipe = new Recipe("shutdown", { "payments.mjs": PAYMENTS });
       const server = await startServer({ listen: "127.0.0.1:0" });
       t.after(() => server.close());
       await using q = await connect(server.url);

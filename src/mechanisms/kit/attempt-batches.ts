@@ -10,6 +10,8 @@
 import type { Attempt } from "./attempt.ts";
 import { callBatch } from "./batch-results.ts";
 import type { Claim } from "./claim.ts";
+import { traceProcess } from "./diagnostics.ts";
+import type { PrimitiveObject } from "./object.ts";
 import type { Task } from "./work-source.ts";
 
 export interface Batching<J> {
@@ -23,12 +25,13 @@ export interface Batching<J> {
 export class AttemptBatches<T extends Task, J, D> {
   /** Until this monotonic time, the worker leaves new work in the backend. */
   restsUntil = 0;
+  readonly #on: PrimitiveObject;
   readonly #batching: Batching<J>;
   readonly #concurrency: number;
   #running: (readonly Attempt<T, J, D>[])[] = [];
 
-  constructor(batching: Batching<J>, concurrency: number) {
-    [this.#batching, this.#concurrency] = [batching, concurrency];
+  constructor(on: PrimitiveObject, batching: Batching<J>, concurrency: number) {
+    [this.#on, this.#batching, this.#concurrency] = [on, batching, concurrency];
   }
 
   /** Returns how many more attempts fit into the next batch. */
@@ -60,11 +63,16 @@ export class AttemptBatches<T extends Task, J, D> {
     await Promise.all(all.map((attempt) => attempt.prepare(claim)));
     const batch = all.filter((attempt) => attempt.confirmStart());
     const given = batch.map((attempt) => attempt.argument as J);
+    // Each attempt has a span for its outcome. The handler of several belongs to none of their traces.
+    const traced = (work: readonly J[]): unknown =>
+      batch.length === 1
+        ? handler(work)
+        : traceProcess(this.#on, { events: batch.map(({ task }) => task) }, () => handler(work));
     let results: Promise<readonly unknown[]> | undefined;
     for (const [at, attempt] of batch.entries())
       void attempt.call(async () => {
         try {
-          const result = (await (results ??= callBatch(handler, given)))[at];
+          const result = (await (results ??= callBatch(traced, given)))[at];
           if (result instanceof Error) throw result;
           return result;
         } catch (thrown) {

@@ -13,7 +13,7 @@ import type { DiagnosticEvents } from "../../contract/diagnostics.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { type Failure, LOST_ERROR } from "./attempt-history.ts";
 import { type Claim, HandlerSignal } from "./claim.ts";
-import { subjectOf } from "./diagnostics.ts";
+import { subjectOf, traceProcess } from "./diagnostics.ts";
 import { errorText } from "./error-text.ts";
 import { warn } from "./warn.ts";
 import type { PrimitiveObject } from "./object.ts";
@@ -209,12 +209,9 @@ export class Attempt<T extends Task, J, D> {
 
   #callHandler(handler: (work: J) => unknown, argument: J): unknown {
     const { on } = this.#context;
-    const { channels, clock, tracer } = on.layer;
+    const { channels, clock } = on.layer;
     if (channels?.attempt.hasSubscribers === true) this.#beganAt = clock.monotonicMs();
-    if (tracer === undefined) return handler(argument);
-    const { id, step, attempt, traceparent } = this.task;
-    const traced = { ...subjectOf(on), id, step, attempt, traceparent };
-    return tracer.process(traced, () => handler(argument));
+    return traceProcess(on, this.task, () => handler(argument));
   }
 
   #publish(ended: Outcome<D>, beganAt: number): void {

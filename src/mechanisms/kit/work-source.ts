@@ -4,10 +4,11 @@
  * data that a successful attempt stores.
  */
 import type { Bytes } from "../../base/bytes.ts";
+import type { Traceable } from "./diagnostics.ts";
 import type { Outcome } from "./outcome.ts";
 
 /** One claim on a piece of work. */
-export interface Task {
+export interface Task extends Traceable {
   /** Identifies the work. It is the same for all claims on that work, and for no other work. */
   readonly key: string;
   /** Names the work in messages, such as `job #17`. */
@@ -32,10 +33,6 @@ export interface Task {
   readonly addedAt?: number | undefined;
   /** Further fields for the log lines about this work. */
   readonly fields?: object | undefined;
-  /** These describe the work to a tracer. See `TracedAttempt`. */
-  readonly id?: string | undefined;
-  readonly step?: string | undefined;
-  readonly traceparent?: string | undefined;
 }
 
 /** Work that has failed for good. The backend keeps this until a turn has its id in `told`. */

@@ -151,7 +151,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     this.#on = on;
     this.#clock = idle(on.layer.clock);
     this.#concurrency = concurrency;
-    this.#batches = batching && new AttemptBatches(batching, concurrency);
+    this.#batches = batching && new AttemptBatches(on, batching, concurrency);
     this.#ended = new PendingOutcomes(this.#clock);
     const onEnd = (attempt: Attempt<T, J, D>): void => {
       this.#waiting.delete(attempt);

@@ -72,6 +72,8 @@ declare module "*/orders.mjs" {
 }
 declare module "*/payments.mjs" {
   function charge(orderId: string, options: Cancellable): Promise<object>;
+  function sendReceipt(job: Cancellable): Promise<void>;
+  const authorize: import("quorate/console").Authorize;
 }
 declare module "*/report.mjs" {
   function buildReport(plannedAt?: Date, options?: Cancellable): Promise<void>;

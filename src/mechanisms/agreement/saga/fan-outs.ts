@@ -38,11 +38,11 @@ export class FanOuts {
   }
 
   create(ref: FanOutRef, run: Run, step: Step, { values, ...settings }: List): void {
-    const { tenant, weight, traceparent, parent } = run;
+    const { tenant, weight, traceparent, tracedAt, parent } = run;
     const items = new Items(this.#runs.jobs, ref, {
       ...settings,
       ...{ count: values.length, counts: { pending: values.length }, begun: 0 },
-      ...{ resultBytes: 0, largestBytes: 0, tenant, weight, traceparent, parent },
+      ...{ resultBytes: 0, largestBytes: 0, tenant, weight, traceparent, tracedAt, parent },
       depth: (parent?.depth ?? 0) + 1,
       heldLocks: heldLocksOf(run),
       hasCompensation: step.hasCompensation,
@@ -134,7 +134,8 @@ export class FanOuts {
   #startChild(ref: ItemRef, { record }: Items, given: unknown): RunRef | string {
     const start = childStartSchema.read(given);
     if (start === undefined) return "its worker sent invalid arguments";
-    const [{ prefix, id, input, policy }, { depth, heldLocks, traceparent }] = [start, record];
+    const { prefix, id, input, policy } = start;
+    const { depth, heldLocks, traceparent, tracedAt } = record;
     const runs = this.#runs.sagas.ifAllowed("write", start);
     if (depth >= DEPTH_MAX) return `runs cannot be nested deeper than ${DEPTH_MAX} levels`;
     if (runs === undefined) return `its worker has no permission to start ${runText(start)}`;
@@ -143,18 +144,19 @@ export class FanOuts {
     if (problem !== undefined) return problem;
     const { tenant, weight } = start.tenant === undefined ? record : start;
     const parent = { ...ref, depth, heldLocks, isSingle: record.isSingle };
-    runs.create(id, { input, nonce: id, traceparent, tenant, weight, parent }, { policy });
+    const child = { input, nonce: id, traceparent, tracedAt, tenant, weight, parent };
+    runs.create(id, child, { policy });
     record.childPrefix = prefix;
     return { prefix, id };
   }
 }
 
 function assignmentOf({ id, nonce, step }: FanOutRef, { record }: FanOut, item: Item): Assignment {
-  const { hasChildren, hasCompensation, traceparent } = record;
+  const { hasChildren, hasCompensation, traceparent, tracedAt } = record;
   const { index, value, child, result } = item;
   const kind = record.isSingle ? "child" : "each";
   return {
-    ...{ id, nonce, traceparent, action: itemActionOf(item, hasChildren), earlier: [] },
+    ...{ id, nonce, traceparent, tracedAt, action: itemActionOf(item, hasChildren), earlier: [] },
     step: { name: step, kind, hasCompensation: hasCompensation || undefined, result },
     item: { index, value, child, hasChildren },
   };

@@ -82,6 +82,7 @@ export const fanOutRecord = record(
     ...tenantFields,
     ...familyFields,
     traceparent: traceparentField,
+    tracedAt: is.optional(is.instantMs),
     concurrency: is.integerBetween(1, CONCURRENCY_MAX),
     /** The items below this index have begun. */
     begun: index,

@@ -131,6 +131,8 @@ export interface Run {
   readonly nonce: string;
   /** The trace context of the call that started the run. */
   readonly traceparent?: string | undefined;
+  /** When that call was made. A child has the context and the time of its parent. */
+  readonly tracedAt?: number | undefined;
   readonly startedAt: number;
   endedAt?: number | undefined;
   /** It grows while the run is kept for an open ancestor. */
@@ -341,6 +343,7 @@ export const runRecord: StoredRecord<Run> = record(
     ...tenantFields,
     nonce: is.shortText,
     traceparent: traceparentField,
+    tracedAt: is.optional(is.instantMs),
     startedAt: is.instantMs,
     endedAt: is.optional(is.instantMs),
     keepMs: is.durationMs,

@@ -113,7 +113,8 @@ export function applyRequest(runs: Runs, request: RunRef & RunRequest): RunReply
     }
     const { input, nonce, policy, traceparent, tenant, weight } = request;
     requireFits("saga", sizeProblem("the input", jsonBytes(input)));
-    runs.create(id, { input, nonce, traceparent, tenant, weight }, request);
+    const tracedAt = traceparent === undefined ? undefined : runs.jobs.tx.now;
+    runs.create(id, { input, nonce, traceparent, tracedAt, tenant, weight }, request);
     return { is: "ok", policy: policy && runs.jobs.stored.otherThan(policy) };
   }
   if (run === undefined) return { is: "none" };

@@ -54,7 +54,7 @@ const PREFERRED_MAX = 32;
 const LOST_CLAIMS_MAX = 5;
 
 /** What a worker needs for one action. That of an item has neither `input` nor `earlier`. */
-export interface Assignment extends Pick<Run, "input" | "nonce" | "traceparent"> {
+export interface Assignment extends Pick<Run, "input" | "nonce" | "traceparent" | "tracedAt"> {
   readonly id: string;
   readonly action: StepAction;
   /** Set if the job only passes a wake-up on. With `problem`, this worker cannot do that. */
@@ -119,7 +119,7 @@ export class Runs implements JobOwner {
 
   create(
     id: string,
-    given: Tenant & Pick<Run, "input" | "nonce" | "traceparent" | "parent">,
+    given: Tenant & Pick<Run, "input" | "nonce" | "traceparent" | "tracedAt" | "parent">,
     { policy, mayRefuse }: Pick<JobRequest, "policy" | "mayRefuse">,
   ): void {
     const [{ jobs }, { tx, prefix }] = [this, this.jobs];
@@ -444,7 +444,7 @@ function newsOf(run: Run): string {
 }
 
 function assignmentOf(id: string, run: Run, found: Step): Assignment {
-  const { input, nonce, traceparent, steps } = run;
+  const { input, nonce, traceparent, tracedAt, steps } = run;
   const { name, kind, hasCompensation, rounds = 0, claims = 0 } = found;
   const action = actionOf(found);
   const result = action === "skip" ? found.skip?.result : found.result;
@@ -454,5 +454,5 @@ function assignmentOf(id: string, run: Run, found: Step): Assignment {
   const step = { name, kind, hasCompensation, result };
   const last = Math.max(1, action === "compensate" && claims === 0 ? rounds : rounds + 1);
   const round = kind === "repeat" ? last : undefined;
-  return { id, input, nonce, traceparent, action, step, earlier, round };
+  return { id, input, nonce, traceparent, tracedAt, action, step, earlier, round };
 }

@@ -81,6 +81,7 @@ class SagaSource extends JobSource<Call> {
       ...task,
       retry,
       traceparent,
+      tracedAt: assignment.tracedAt,
       cancelled,
       id: text(id as Bytes),
       step: action === "run" ? step.name : `${action} ${step.name}`,

@@ -136,6 +136,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
         timeoutMs: job.timeoutMs,
         addedAt: job.addedAt,
         traceparent: job.traceparent,
+        tracedAt: job.addedAt,
         aloneMs,
         claimIsStart,
         cancelled: this.#cancelled.get(name),

@@ -4,13 +4,14 @@ import { fail } from "../../../base/errors.ts";
 import { formatValue } from "../../../contract/call-options.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { dateOf } from "../../kit/date-of.ts";
+import { currentTraceparent } from "../../kit/diagnostics.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
 import { type Mismatch, withSchemas } from "../../kit/typed-values.ts";
 import type { TopicDefinition } from "./definition.ts";
 import { partitionNumber } from "./layout.ts";
 import type { EventLines } from "./log.ts";
-import { encodeEvent, EVENT_BYTES_MAX, type StoredEvent } from "./segment.ts";
+import { encodeEvent, EVENT_BYTES_MAX, type StoredEvent, withTraceparent } from "./segment.ts";
 
 /** Where an event goes. Without both, the topic chooses a partition. */
 export interface EventRouting {
@@ -35,6 +36,8 @@ export interface TopicEvent<T = unknown> {
   readonly publishedAt: Date;
   /** How many events directly before this one were removed before this reader reached them. */
   readonly missed: number;
+  /** The W3C trace context of the publisher, if it has one. */
+  readonly traceparent?: string | undefined;
 }
 
 /** An event in a listing, which goes on after an event that the schema refuses. */
@@ -52,13 +55,14 @@ const KEY_LENGTH_MAX = 1_024;
  * synchronous, which saves a promise per event.
  */
 export function prepareEvent<Out>(
-  on: Named,
+  on: PrimitiveObject,
   definition: TopicDefinition<unknown, Out>,
   given: unknown,
   { key: givenKey, partition }: EventRouting = {},
 ): EventLines | Promise<EventLines> {
   const copy = toJsonData(given, "payload");
   if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
+  const traceparent = currentTraceparent(on.layer);
   const encode = (parsed: Out): EventLines => {
     const key = givenKey === undefined ? definition.key?.(parsed) : givenKey;
     const needsKey = key !== undefined || definition.key !== undefined;
@@ -68,7 +72,10 @@ export function prepareEvent<Out>(
         "Give text of at most 1,024 characters.",
       );
     requirePartitionNumber(on, partition);
-    return { lines: requireSize(on, encodeEvent(key, copy.value)), partition };
+    const line = encodeEvent(key, copy.value);
+    const traced = withTraceparent(line, traceparent);
+    // A tracer must not make a call fail, so the largest events go without their context.
+    return { lines: fits(traced) ? traced : requireSize(on, line), partition };
   };
   if (definition.payload === undefined) return encode(copy.value as Out);
   return validateWithSchema(definition.payload, copy.value).then((parsed) => {
@@ -84,9 +91,13 @@ export function requirePartitionNumber(on: Named, given: unknown): void {
   throw on.invalid(`partition is ${formatValue(given)}`, "Give a whole number from 0 to 1,023.");
 }
 
-function requireSize({ object }: Named, line: string): string {
+function fits(line: string): boolean {
   // A UTF-16 code unit takes at most three bytes.
-  if (3 * line.length <= EVENT_BYTES_MAX || utf8(line).length <= EVENT_BYTES_MAX) return line;
+  return 3 * line.length <= EVENT_BYTES_MAX || utf8(line).length <= EVENT_BYTES_MAX;
+}
+
+function requireSize({ object }: Named, line: string): string {
+  if (fits(line)) return line;
   throw fail("TOO_LARGE", {
     object,
     what: `the event has ${Math.ceil(utf8(line).length / 1_024)} KiB; the limit is 256 KiB`,
@@ -111,14 +122,15 @@ export function joinEvents(events: readonly EventLines[]): EventLines[] {
  */
 export function parseEvent(
   partition: number,
-  { position, timeMs, keyJson, payloadJson }: StoredEvent,
+  { position, timeMs, keyJson, payloadJson, traceparent }: StoredEvent,
   expected: number,
 ): TopicEvent | undefined {
   try {
     const key = keyJson === "" ? undefined : String(JSON.parse(keyJson));
     const payload: unknown = payloadJson === "" ? undefined : JSON.parse(payloadJson);
     const missed = position - expected;
-    return { partition, position, key, payload, publishedAt: dateOf(timeMs), missed };
+    const event = { partition, position, key, payload, publishedAt: dateOf(timeMs), missed };
+    return traceparent === undefined ? event : { ...event, traceparent };
   } catch {
     return undefined;
   }

@@ -46,6 +46,7 @@ const event = {
   key: z.string().optional(),
   payload: is.userValue.optional(),
   publishedAt: is.instant,
+  traceparent: z.string().optional().describe("the W3C trace context of the publisher"),
 };
 
 const missed = is.count.describe("how many events directly before this one have been removed");

@@ -11,6 +11,7 @@ import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
 import { deferCall, type JoinedTransaction } from "../../../contract/sql.ts";
 import { requireId } from "../../kit/arguments.ts";
 import { inCallOrder } from "../../kit/call-order.ts";
+import { traceSend } from "../../kit/diagnostics.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
 import type { TxOptions } from "../../kit/sql-transaction.ts";
 import { type TopicDefinition, topicRefOf } from "./definition.ts";
@@ -82,20 +83,31 @@ export class Producer {
     this.#options = named === undefined ? OPTIONS : NAMED_OPTIONS;
   }
 
-  async publish(payload: unknown, options: TopicPublishOptions & TxOptions = {}): Promise<unknown> {
+  publish(payload: unknown, options: TopicPublishOptions & TxOptions = {}): Promise<unknown> {
+    return traceSend(this.#on, "publish", () => this.#publish(payload, options));
+  }
+
+  publishMany(
+    given: readonly EventToPublish<unknown>[],
+    options: TxOptions = {},
+  ): Promise<unknown> {
+    return traceSend(this.#on, "publishMany", () => this.#publishMany(given, options));
+  }
+
+  async #publish(payload: unknown, options: TopicPublishOptions & TxOptions): Promise<object> {
     requireCallOptions(this.#on.object, options, this.#options.one);
     const events = (): Prepared => {
       const event = prepareEvent(this.#on, this.#definition, payload, options);
       return event instanceof Promise ? event.then((each) => [each]) : [event];
     };
     if (options.tx !== undefined) return await this.#stage(events, options);
-    return (await this.#publisher().send(this.#topic, events(), options))[0];
+    return must((await this.#publisher().send(this.#topic, events(), options))[0], "a result");
   }
 
-  async publishMany(
+  async #publishMany(
     given: readonly EventToPublish<unknown>[],
-    options: TxOptions = {},
-  ): Promise<unknown> {
+    options: TxOptions,
+  ): Promise<object> {
     const on = this.#on;
     requireCallOptions(on.object, options, this.#options.many);
     if (!Array.isArray(given))

@@ -5,11 +5,13 @@
  *     @120 1766734000000        a mark: the position of the next line, and the time of the lines
  *     "user-7"<TAB>{"total":5}  an event with a key
  *     <TAB>{"total":9}          an event without one
+ *     <TAB>9<TAB>00-4bf9…-01    an event with a trace context
  *
  * Invariants:
  * - I1 JSON contains no raw tab or newline, so these two characters delimit safely.
  * - I2 A segment starts with a mark. So two segments, joined, are a segment.
  */
+import { TRACEPARENT, TRACEPARENT_LENGTH } from "../../../contract/diagnostics.ts";
 import { hashKey, indexBelow } from "../../../structures/hash.ts";
 import { parseNumbers } from "../../kit/numbers.ts";
 
@@ -30,11 +32,21 @@ export interface StoredEvent {
   readonly keyJson: string;
   /** The payload as JSON, or the empty string for undefined. */
   readonly payloadJson: string;
+  readonly traceparent?: string | undefined;
 }
 
 /** Returns the line of an event. `payload` must be JSON data. */
 export function encodeEvent(key: string | undefined, payload: unknown): string {
   return `${key === undefined ? "" : JSON.stringify(key)}\t${JSON.stringify(payload) ?? ""}\n`;
+}
+
+/** Adds a trace context to the line of an event. */
+export function withTraceparent(line: string, traceparent: string | undefined): string {
+  return traceparent === undefined ? line : `${line.slice(0, -1)}\t${traceparent}\n`;
+}
+
+export function lineOf({ keyJson, payloadJson, traceparent }: StoredEvent): string {
+  return withTraceparent(`${keyJson}\t${payloadJson}\n`, traceparent);
 }
 
 /** Returns the partition of an event's key, or undefined if it has no key. */
@@ -53,7 +65,7 @@ export function encodeSegment(events: readonly StoredEvent[]): string {
   for (const event of events) {
     if (previous?.position !== event.position - 1 || previous.timeMs !== event.timeMs)
       segment += encodeMark(event.position, event.timeMs);
-    segment += `${event.keyJson}\t${event.payloadJson}\n`;
+    segment += lineOf(event);
     previous = event;
   }
   return segment;
@@ -79,12 +91,21 @@ export function decodeSegment(segment: string, from: number, end: number): Store
     const tab = position >= least && position < end ? line.indexOf("\t") : -1;
     if (tab >= 0) {
       const [keyJson, payloadJson] = [line.slice(0, tab), line.slice(tab + 1)];
-      events.push({ position, timeMs, keyJson, payloadJson });
+      events.push(splitTraceparent({ position, timeMs, keyJson, payloadJson }));
       least = position + 1;
     }
     position++;
   }
   return events;
+}
+
+/** A trace context has a fixed length, so no payload is searched for it. */
+function splitTraceparent(event: StoredEvent): StoredEvent {
+  const { payloadJson: rest } = event;
+  const tab = rest.length - TRACEPARENT_LENGTH - 1;
+  if (tab < 0 || rest[tab] !== "\t") return event;
+  const [payloadJson, traceparent] = [rest.slice(0, tab), rest.slice(tab + 1)];
+  return TRACEPARENT.test(traceparent) ? { ...event, payloadJson, traceparent } : event;
 }
 
 /** Returns the time of a segment's last event, or 0 if it cannot be read. */

@@ -15,6 +15,7 @@ import {
   encodeMark,
   encodeSegment,
   lastTimeOf,
+  lineOf,
   type StoredEvent,
 } from "./segment.ts";
 
@@ -69,9 +70,10 @@ export function trim(at: Partition, head: Head, settings: Settings): Retained {
 /** Returns as many of the last events as fit into a segment of `bytesMax`. */
 function newestWithin(events: readonly StoredEvent[], bytesMax: number): readonly StoredEvent[] {
   let bytes = 0;
-  const tooMuch = events.findLastIndex(({ position, timeMs, keyJson, payloadJson }, at) => {
+  const tooMuch = events.findLastIndex((event, at) => {
+    const { position, timeMs } = event;
     const mark = encodeMark(position, timeMs).length;
-    bytes += keyJson.length + payloadJson.length + "\t\n".length;
+    bytes += lineOf(event).length;
     if (bytes + mark > bytesMax) return true;
     const previous = events[at - 1];
     if (previous?.position !== position - 1 || previous.timeMs !== timeMs) bytes += mark;

@@ -5,7 +5,7 @@ import { topic, type TopicHandle } from "../../../../src/mechanisms/ordering/top
 import { define } from "../../../../src/sdk/index.ts";
 import { upTo } from "../../../support/shorthands.ts";
 import { losingReplies, wrapped } from "../../../support/wrapped.ts";
-import { eventsOf, payloadsOf } from "./topics.ts";
+import { eventsOf, inTrace, payloadsOf, traceparentOf } from "./topics.ts";
 import { until } from "../../../support/until.ts";
 import { isLong } from "../../../support/effort.ts";
 import { variants } from "../../../conformance/variants.ts";
@@ -176,6 +176,27 @@ async function untilStored(log: TopicHandle, bytesMax: number): Promise<void> {
 }
 
 function retention(test: Test): void {
+  test("[MON-12] events that share a request keep their own trace contexts through a compaction", async ({
+    a,
+    b,
+  }) => {
+    const contexts = [traceparentOf(0), traceparentOf(1), undefined, traceparentOf(3)];
+    const payloads = ["old", "é", `\t${traceparentOf(2)}`, undefined];
+    await Promise.all(
+      ["a", "a", "b", "c"].map((key, at) =>
+        inTrace(a, contexts[at]).topic("traced", LATEST).publish(payloads[at], { key }),
+      ),
+    );
+    await until(
+      async () => (await eventsOf(b.topic("traced"))).length === 3,
+      () => "nothing was removed",
+    );
+    assert.deepEqual(
+      (await eventsOf(b.topic("traced"))).map(({ payload, traceparent }) => [payload, traceparent]),
+      [1, 2, 3].map((at) => [payloads[at], contexts[at]]),
+    );
+  });
+
   for (const gap of [3, isLong ? 100_000 : 3_000])
     test(`[TOP-8] [TOP-10] a reader that stopped before ${gap} replaced events continues with the next event that exists`, async ({
       a,

@@ -12,9 +12,11 @@ import {
   encodeEvent,
   encodeSegment,
   type StoredEvent,
+  withTraceparent,
 } from "../../../../src/mechanisms/ordering/topic/segment.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { fc } from "../../../support/properties.ts";
+import { traceparentOf } from "./topics.ts";
 
 const prefix = "t/a/";
 /** After this time, the upkeep has caught up with everything that was due before. */
@@ -52,13 +54,22 @@ class Run {
   }
 
   publish(events: readonly { readonly key: string; readonly payload: unknown }[]): void {
-    const lines = events.map(({ key, payload }) => encodeEvent(key, payload)).join("");
+    const traced = this.all.length % 3 === 0 ? {} : { traceparent: traceparentOf(this.all.length) };
+    const lines = events
+      .map(({ key, payload }) => withTraceparent(encodeEvent(key, payload), traced.traceparent))
+      .join("");
     const topic = { prefix, retention: this.#retention };
     const { firsts } = this.store.run(publish, { topic, events: [{ lines }], spread: 0 });
     assert.deepEqual(firsts, [[0, this.all.length]]);
     for (const { key, payload } of events) {
       const [keyJson, payloadJson] = [JSON.stringify(key), JSON.stringify(payload)];
-      this.all.push({ position: this.all.length, timeMs: this.store.now, keyJson, payloadJson });
+      this.all.push({
+        position: this.all.length,
+        timeMs: this.store.now,
+        keyJson,
+        payloadJson,
+        ...traced,
+      });
     }
   }
 
@@ -114,7 +125,7 @@ class Run {
   }
 }
 
-test("[TOP-9] [TOP-10] [TOP-11] the log keeps what its retention says, unchanged, and soon nothing else", () => {
+test("[TOP-9] [TOP-10] [TOP-11] [MON-12] the log keeps what its retention says, unchanged, and soon nothing else", () => {
   const property = fc.property(
     retentions,
     fc.array(step, { maxLength: 12 }),

@@ -170,6 +170,7 @@ export class Group {
     const [world, { payload, signal }] = [this.#world, event];
     const { id, failures = 0, sleepMs, delayMs, transact, includeEarlier } = payload;
     const history = this.historyOf(payload);
+    world.check("trace-stays", event.traceparent === payload.traceparent, () => `event ${id}`);
     if (sleepMs !== undefined && !this.#healed.aborted)
       await call.worker.process.sleep(sleepMs, payload.ignoresSignal ? undefined : signal);
     if (++history.runs <= failures && !this.#healed.aborted) {

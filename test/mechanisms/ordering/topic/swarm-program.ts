@@ -1,5 +1,6 @@
 /** The features of the topic's swarm, and the programs that use them. */
 import type { Draw } from "../../swarm/draw.ts";
+import { traceparentOf } from "./topics.ts";
 
 export const FEATURES = [
   ...["partitions", "two groups", "more attempts", "timeoutMs", "dead-letter", "schema"],
@@ -17,7 +18,7 @@ export const FEATURES = [
   ...["transact", "unawaited", "includeEarlier", "throw after"],
   ...["redrive", "discard", "retry", "skip", "reset", "deleteGroup"],
   ...["stop", "kill", "pause"],
-  ...["releases", "setPolicy", "by name", "shared topic"],
+  ...["releases", "setPolicy", "by name", "shared topic", "traces"],
 ];
 
 export const DAY_MS = 86_400_000;
@@ -33,6 +34,8 @@ export const RELEASES = [
 
 /** What a handler does with an event. */
 export interface Behaviour {
+  /** The handler expects this trace context, which the publisher has. */
+  readonly traceparent?: string | undefined;
   /** The number of runs that fail, in each group. */
   readonly failures?: number | undefined;
   readonly isFinal?: true | undefined;
@@ -147,6 +150,7 @@ export function generate(draw: Draw<string>): TopicProgram {
       inTx,
       release: release(),
       byName: flag("by name"),
+      traceparent: flag("traces") && traceparentOf(draw.pick([1, 2, 3])),
       ...(!isBacklog && behaviour),
     };
     return { do: "publish", key: draw.pick(["ann", "bob", "eve"]), count, options };

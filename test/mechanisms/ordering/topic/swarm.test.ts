@@ -16,7 +16,7 @@ import {
   type Step,
   type TopicProgram,
 } from "./swarm-program.ts";
-import { eventsOf } from "./topics.ts";
+import { eventsOf, inTrace } from "./topics.ts";
 
 /** A handler, a pause of its process, a session, a drain and a retry's pause may follow each other. */
 const SETTLE_MS = 10 * LONGEST_MS;
@@ -114,10 +114,8 @@ class Run {
   }
 
   async #publish({ key, count, options }: Publish): Promise<void> {
-    const [{ transaction, q }, { inTx = 0, release, byName, ...behaviour }] = [
-      this.#world,
-      options,
-    ];
+    const { inTx = 0, release, byName, ...behaviour } = options;
+    const [{ transaction }, q] = [this.#world, inTrace(this.#world.q, options.traceparent)];
     const topic = byName
       ? (q.topic<Payload>("t") as TopicHandle<Payload>)
       : q.topic(definitionOf(this.#options, false, release));

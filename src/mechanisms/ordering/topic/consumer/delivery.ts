@@ -75,6 +75,7 @@ class Running<T> implements RunningEvent<T> {
   readonly attempt: number;
   readonly token: FencingToken;
   readonly transact: RunningEvent["transact"];
+  declare readonly traceparent?: string;
   declare readonly signal: AbortSignal;
   readonly #signal: () => AbortSignal;
 
@@ -92,6 +93,7 @@ class Running<T> implements RunningEvent<T> {
     this.payload = event.payload;
     this.publishedAt = event.publishedAt;
     this.missed = event.missed;
+    if (event.traceparent !== undefined) this.traceparent = event.traceparent;
     this.attempt = delivery.attempt;
     this.token = delivery.cursor.fence.token;
     this.transact = delivery.span.transactFor(event, signal);

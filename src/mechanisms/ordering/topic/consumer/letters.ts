@@ -12,6 +12,7 @@
 import { type Bytes, utf8 } from "../../../../base/bytes.ts";
 import type { Tx } from "../../../../contract/procedure.ts";
 import { historySchema } from "../../../kit/attempt-history.ts";
+import { traceparentField } from "../../../kit/diagnostics.ts";
 import { keyPart, prefixEnd } from "../../../kit/name.ts";
 import { record, type RecordOf } from "../../../kit/record.ts";
 import * as is from "../../../kit/schema.ts";
@@ -31,6 +32,7 @@ export const storedEvent: is.Schema<StoredEvent> = is.struct<StoredEvent>({
   timeMs: is.instantMs,
   keyJson: is.text,
   payloadJson: is.text,
+  traceparent: traceparentField,
 });
 
 export const letterRecord = record(

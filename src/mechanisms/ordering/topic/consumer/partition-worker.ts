@@ -358,6 +358,8 @@ export class PartitionWorker<T> {
       isLastClaim: hasLostTooMany(lost + 1, policy.attempts),
       timeoutMs: policy.timeoutMs,
       addedAt,
+      tracedAt: addedAt,
+      group,
       cursor,
       events,
       span: new Span(subscription.on, cursor, position, isLetter),
