@@ -206,6 +206,9 @@ export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
     get tokenBase() {
       return tx.tokenBase;
     },
+    get room() {
+      return tx.room;
+    },
     skips: tx.skips,
     writeBytesMax: tx.writeBytesMax,
     may: (access, key) => tx.may(access, within(key)),

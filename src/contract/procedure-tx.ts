@@ -136,6 +136,10 @@ export class ProcedureTx implements Tx {
     return this.#source.writeBytesMax ?? WRITE_BYTES_MAX;
   }
 
+  get room(): Tx["room"] {
+    return "ample";
+  }
+
   /** Runs `procedure` with the JSON `args` and within its budget, on the keys below `prefix`. */
   run(procedure: Procedure<never, unknown>, args: Bytes, prefix: Bytes): unknown {
     return withBudget(this.#object(), () => {

@@ -83,6 +83,11 @@ export interface Tx {
   readonly skips: Skips;
   /** The size of the keys and values that this backend accepts in one transaction. */
   readonly writeBytesMax: number;
+  /**
+   * The store's room for new data, after the writes so far. It is "scarce" shortly before new data is
+   * refused. On PostgreSQL and etcd, it is always "ample".
+   */
+  readonly room: "ample" | "scarce" | "none";
   /** Reports whether the caller may use `key`. A denied access fails the run, even if it is caught. */
   may(access: "read" | "write", key: Bytes): boolean;
   /**

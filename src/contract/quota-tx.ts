@@ -1,13 +1,15 @@
 /** The transaction of a procedure on a nearly full store. It refuses each step that does not fit. */
 import type { Bytes } from "../base/bytes.ts";
 import { ProcedureTx, type ReadSource, type Write } from "./procedure-tx.ts";
-import type { Procedure, Reserve } from "./procedure.ts";
+import type { Procedure, Reserve, Tx } from "./procedure.ts";
 
 export type Purpose = "data" | Reserve;
 
 export interface Room {
   /** Throws QUOTA unless `growth` more bytes fit into the share of `purpose`. */
   require(growth: number, purpose: Purpose): void;
+  /** Returns the room for new data after `growth` more bytes. */
+  after(growth: number): Tx["room"];
   /** Returns the size of `key` after `write`, or its stored size if there is no write. */
   bytesOf(key: Bytes, write: Write | undefined): number;
 }
@@ -29,6 +31,10 @@ export class QuotaTx extends ProcedureTx {
     const writes = super.writes;
     this.#check(0);
     return writes;
+  }
+
+  override get room(): Tx["room"] {
+    return this.#room.after(this.#growth);
   }
 
   override useReserve(reserve: Reserve): void {

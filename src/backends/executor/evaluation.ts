@@ -206,6 +206,7 @@ export class Evaluation implements ReadSource {
     if (requireRoom === undefined) return new ProcedureTx(this, procedure, this.#now);
     return new QuotaTx(this, procedure, this.#now, {
       require: (_growth, purpose) => requireRoom(purpose),
+      after: () => "none",
       bytesOf: (key, write) => {
         const entry = write ?? this.#lookUp(key);
         return entry !== undefined && "value" in entry ? key.length + entry.value.length : 0;

@@ -31,6 +31,8 @@ export async function printResult(
     const { reason, why } = result as Refused<string>;
     terminal.note(escapeText(reason === "not-found" ? `${subject}: ${why}` : why));
   } else if ("items" in result) await printPage(terminal, result as Page<Fields>);
+  else if ("periods" in result)
+    await printPage(terminal, { ok: true, items: result.periods as Fields[] });
   else terminal.line(formatResult(result));
   return result.ok ? EXIT.ok : EXIT.no;
 }

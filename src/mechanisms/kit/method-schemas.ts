@@ -104,6 +104,19 @@ export const attempt: {
   stack: z.string().optional(),
 };
 
+export const wait = object({ longestMs: durationMs, slowMs: durationMs })
+  .optional()
+  .describe("the longest present wait, and from when on that is trouble");
+
+export const activity = object({
+  addedPerMin: z.number().describe("the mean of about 5 minutes"),
+  endedPerMin: z.number(),
+  ended: z.array(count).describe("for each of the last 30 minutes, oldest first"),
+  etaMs: durationMs.optional().describe("how long the backlog needs to drain, if it shrinks"),
+})
+  .optional()
+  .describe("absent if nothing has happened for 30 minutes");
+
 /** The fields of every explanation. */
 export const explanation: {
   readonly kind: z.ZodString;
@@ -111,6 +124,8 @@ export const explanation: {
   readonly summary: z.ZodString;
   readonly since: Optional<typeof instant>;
   readonly trouble: Optional<z.ZodString>;
+  readonly wait: typeof wait;
+  readonly activity: typeof activity;
   readonly holders: z.ZodArray<Strict<typeof party>>;
   readonly waiters: z.ZodArray<Strict<typeof party>>;
 } = {
@@ -119,6 +134,8 @@ export const explanation: {
   summary: z.string().describe("the state in one line"),
   since: instant.optional().describe("when the object entered this state"),
   trouble: z.string().optional().describe("what needs a person; absent if nothing does"),
+  wait,
+  activity,
   holders: z.array(object(party)),
   waiters: z.array(object(party)),
 };

@@ -13,8 +13,9 @@ import type { OnCommitment } from "../../contract/layer.ts";
 import type { BulkOptions } from "./bulk.ts";
 import type { Descriptor } from "./descriptor.ts";
 import type { Explanation } from "./explanation.ts";
-import { accepted, count, object, ok, refused } from "./method-schemas.ts";
+import { accepted, count, durationMs, instant, object, ok, refused } from "./method-schemas.ts";
 import type { Refused } from "./object.ts";
+import type { PeriodStats, StatsOptions } from "./stats.ts";
 
 /** The object that a method is called on. Pass it to a primitive as its connection. */
 export interface Target extends OnCommitment {
@@ -156,6 +157,31 @@ export function bulkDeletion(
     call: async (at) => ({
       ok: true,
       count: await handle(at).deleteAll({ onProgress: at.onProgress, ...at.options }),
+    }),
+  });
+}
+
+/** Describes `stats`. `input` has the fields besides `by`. */
+export function statsMethod(
+  handle: (target: Target) => { stats(options: StatsOptions): Promise<PeriodStats[]> },
+  input: z.ZodRawShape = {},
+): Method {
+  const by = z.enum(["minute", "hour"]).optional().describe("default: minute");
+  const period = object({
+    at: instant.describe("the start of the period"),
+    ...{ added: count, done: count, failed: count, cancelled: count },
+    started: count.describe("the attempts that have begun"),
+    waitedMs: durationMs.describe("how long those had waited in all since they were due"),
+    attempts: count.describe("the attempts that have ended"),
+    workedMs: durationMs.describe("how long those had run in all"),
+  });
+  return read({
+    summary: "show the counts of each minute for 6 hours, or of each hour for 7 days",
+    input: { ...input, by },
+    result: ok({ periods: z.array(period).describe("oldest first, without the empty ones") }),
+    call: async (at, given) => ({
+      ok: true,
+      periods: await handle(at).stats({ ...given, ...at.options }),
     }),
   });
 }

@@ -15,3 +15,4 @@ export type { InputOf, StandardSchema } from "./standard-schema.ts";
 export type { WaitOptions } from "./follow.ts";
 export type { TxOptions } from "./sql-transaction.ts";
 export type { Mismatch } from "./typed-values.ts";
+export type { Activity, Counts, PeriodStats, StatsOptions } from "./stats.ts";

@@ -2,24 +2,29 @@
  * Stores what an object has done: by the minute for 6 hours, and by the hour for 7 days.
  *
  * Keys, after the `base` that the primitive chooses. Each value has one line for each period.
- * - `c<lane>`: the latest minute of one lane. Writers that must not conflict use different lanes.
+ * - `c<lane>`: the latest minutes of one lane, newest first, and after a tab its note. Most often it has
+ *   one minute. Writers that must not conflict use different lanes.
  * - `m<slot>`: the earlier minutes of one hour. `h<slot>`: the hours of one day. Slots are reused.
  *
  * Invariants:
  * - I1 A count commits with the change that it counts. Nothing here sets a deadline.
  * - I2 A minute is in its lane or in the pages, never in both.
  * - I3 The size is bounded. An unreadable line counts as absent.
+ * - I4 While room is scarce, nothing is counted, and writers delete all keys after their `base`.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { requireCallOptions } from "../../contract/call-options.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { Tx } from "../../contract/procedure.ts";
+import type { RangeRequest, ResponseOf } from "../../contract/requests.ts";
 import { dateOf } from "./date-of.ts";
 import { prefixEnd } from "./name.ts";
+import { parseNumbers } from "./numbers.ts";
 import type { PrimitiveObject } from "./object.ts";
 
 /** What has happened to the jobs, runs or events of an object. */
 export interface Counts {
+  /** Includes those that had ended, and were opened again by a retry. */
   readonly added: number;
   readonly done: number;
   /** Failed for good. */
@@ -73,24 +78,71 @@ const SCALES = {
 } as const;
 type Scale = (typeof SCALES)[keyof typeof SCALES];
 const [RATE_MINUTES, SHOWN_MINUTES] = [5, 30];
+const KEYS_MAX = 24;
+const LINES_MAX = 600;
+/** A line has at least 20 bytes. */
+const LANE_BYTES_MAX = 10_000;
 
 /** The minute at which a period starts, and then its `FIELDS`. */
 type Line = readonly [minute: number, ...counts: number[]];
 
-/** Adds to the counts of this minute. Cost: one key, and two more for the first call in a minute. */
-export function addCounts(tx: Tx, base: string, lane: string, counts: Partial<Counts>): void {
-  const [key, minute] = [`${base}c${lane}` as Bytes, Math.floor(tx.now / MINUTE_MS)];
-  const [before] = linesOf(tx.get(key)?.value);
-  const sums = before?.[0] === minute ? before : undefined;
-  const after = FIELDS.map((name, at) => (sums?.[at + 1] ?? 0) + Math.round(counts[name] ?? 0));
-  tx.put(key, `${minute} ${after.join(" ")}` as Bytes);
-  if (before === undefined || before === sums) return;
+interface LaneOptions {
+  /** Set if the transaction may be near its limit of keys. Only a very long lane then touches other keys. */
+  readonly isBrief?: boolean;
+  /** Changes a short text of the caller, which is stored with the lane and so costs no key. */
+  readonly note?: ((before: string) => string) | undefined;
+}
+
+/**
+ * Adds to the counts of this minute. Call it after the step's other writes. Cost: one key, and two more
+ * for the first call in a minute.
+ */
+export function addCounts(
+  tx: Tx,
+  base: string,
+  lane: string,
+  counts: Partial<Counts>,
+  { isBrief = false, note }: LaneOptions = {},
+): void {
+  if (tx.room !== "ample") return isBrief ? undefined : dropStats(tx, base);
+  const [key, now] = [`${base}c${lane}` as Bytes, Math.floor(tx.now / MINUTE_MS)];
+  const [all, noted] = cutAt("\t", tx.get(key)?.value ?? "");
+  const [first, others] = cutAt("\n", all);
+  const latest = lineOf(first);
+  // The clock of another writer may be a little ahead.
+  const sums = latest?.[0] === now || latest?.[0] === now + 1 ? latest : undefined;
+  let [value, earlier] = [String(sums?.[0] ?? now), sums ? others : all];
+  FIELDS.forEach((name, at) => {
+    value += ` ${(sums?.[at + 1] ?? 0) + Math.max(0, Math.round(counts[name] ?? 0))}`;
+  });
+  if (earlier.length > (isBrief ? LANE_BYTES_MAX : 0))
+    earlier = moveToPages(tx, base, now, earlier);
+  tx.put(key, `${value}${earlier && "\n"}${earlier}\t${note?.(noted) ?? noted}` as Bytes);
+}
+
+/** Moves the oldest hour of a lane's earlier minutes to the pages, and returns the others. */
+function moveToPages(tx: Tx, base: string, now: number, earlier: string): string {
+  const lines = linesOf(earlier);
+  const [oldest] = lines.at(-1) ?? [now];
+  const moves = ([minute]: Line): boolean => Math.floor(minute / 60) === Math.floor(oldest / 60);
   for (const scale of Object.values(SCALES)) {
-    const page = (base + pageOf(scale, before[0])) as Bytes;
-    const lines = merged(scale, minute, [...linesOf(tx.get(page)?.value), before]);
-    if (lines.length === 0) tx.delete(page);
-    else tx.put(page, lines.map((line) => line.join(" ")).join("\n") as Bytes);
+    const page = (base + pageOf(scale, oldest)) as Bytes;
+    const kept = merged(scale, now, [...linesOf(tx.get(page)?.value), ...lines.filter(moves)]);
+    if (kept.length === 0) tx.delete(page);
+    else tx.put(page, textOf(kept));
   }
+  return textOf(lines.filter((line) => !moves(line)));
+}
+
+/** Deletes the keys after `base`. Cost: one read, and up to 24 writes. */
+export function dropStats(tx: Tx, base: string): void {
+  for (const { key } of tx.range(base as Bytes, prefixEnd(base as Bytes), { limit: KEYS_MAX }))
+    tx.delete(key);
+}
+
+/** Returns the note in the value of a lane. */
+export function noteOf(value: string): string {
+  return cutAt("\t", value)[1];
 }
 
 /** Returns the periods in which anything has happened, oldest first. Cost: one round trip. */
@@ -102,7 +154,8 @@ export async function readStats(
   requireCallOptions(on.object, options, { by: true });
   const { by = "minute", ...call } = options;
   if (!Object.hasOwn(SCALES, by)) throw on.invalidValue("by", by, 'Give "minute" or "hour".');
-  return await read(on, bases, SCALES[by], [SCALES[by].part], call);
+  const responses = await readRanges(on, rangesOf(on, bases, ["c", SCALES[by].part]), call);
+  return periodsIn(on, SCALES[by], responses);
 }
 
 /** Returns undefined if nothing has happened for 30 minutes. Cost: one round trip. */
@@ -112,17 +165,25 @@ export async function readActivity(
   backlog: number,
   call: CallOptions,
 ): Promise<Activity | undefined> {
-  const [scale, now] = [SCALES.minute, on.layer.clock.wallMs() / MINUTE_MS];
-  const pages = new Set([now - SHOWN_MINUTES, now].map((minute) => pageOf(scale, minute)));
+  return activityIn(on, await readRanges(on, activityRanges(on, bases), call), backlog);
+}
+
+/** The reads of `readActivity`, for a request that reads other keys too. `activityIn` takes their responses. */
+export function activityRanges(on: PrimitiveObject, bases: readonly string[]): RangeRequest[] {
+  const now = on.layer.clock.wallMs() / MINUTE_MS;
+  const pages = new Set([now - SHOWN_MINUTES, now].map((minute) => pageOf(SCALES.minute, minute)));
+  return rangesOf(on, bases, ["c", ...pages]);
+}
+
+export function activityIn(
+  on: PrimitiveObject,
+  responses: Responses,
+  backlog: number,
+): Activity | undefined {
+  const now = on.layer.clock.wallMs() / MINUTE_MS;
   const ended = Array.from({ length: SHOWN_MINUTES }, () => 0);
   let [adds, ends, oldest] = [0, 0, -1];
-  for (const { at, added, done, failed, cancelled } of await read(
-    on,
-    bases,
-    scale,
-    [...pages],
-    call,
-  )) {
+  for (const { at, added, done, failed, cancelled } of periodsIn(on, SCALES.minute, responses)) {
     const age = Math.max(0, Math.floor(now) - Number(at) / MINUTE_MS);
     if (age >= SHOWN_MINUTES) continue;
     oldest = Math.max(oldest, age);
@@ -136,17 +197,27 @@ export async function readActivity(
   return { ...rates, ended: ended.toReversed(), ...(backlog > 0 && ends > adds && { etaMs }) };
 }
 
-async function read(
+export function rangesOf(
   on: PrimitiveObject,
   bases: readonly string[],
-  scale: Scale,
-  pages: readonly string[],
+  parts: readonly string[],
+): RangeRequest[] {
+  return bases
+    .flatMap((base) => parts.map((part) => on.withNamespace((base + part) as Bytes)))
+    .map((key) => ({ kind: "range", key, end: prefixEnd(key), skipCount: true }));
+}
+
+type Responses = ResponseOf["txn"]["responses"];
+
+export async function readRanges(
+  on: PrimitiveObject,
+  success: readonly RangeRequest[],
   call: CallOptions,
-): Promise<PeriodStats[]> {
-  const success = bases
-    .flatMap((base) => ["c", ...pages].map((part) => on.withNamespace((base + part) as Bytes)))
-    .map((key) => ({ kind: "range", key, end: prefixEnd(key), skipCount: true }) as const);
-  const { responses } = await on.call({ kind: "txn", compare: [], success, failure: [] }, call);
+): Promise<Responses> {
+  return (await on.call({ kind: "txn", compare: [], success, failure: [] }, call)).responses;
+}
+
+function periodsIn(on: PrimitiveObject, scale: Scale, responses: Responses): PeriodStats[] {
   const kvs = responses.flatMap((each) => (each.kind === "range" ? each.kvs : []));
   const lines = kvs.flatMap(({ value }) => linesOf(value));
   return merged(scale, on.layer.clock.wallMs() / MINUTE_MS, lines).map(([minute, ...counts]) => ({
@@ -174,9 +245,25 @@ function merged({ period, page, pages }: Scale, now: number, lines: readonly Lin
 }
 
 function linesOf(value = ""): Line[] {
-  return value.split("\n", SCALES.minute.page + 1).flatMap((text): Line[] => {
-    const [minute = 0, ...counts] = text.split(" ", FIELDS.length + 1).map(Number);
-    const isValid = [minute, ...counts].every((each) => Number.isSafeInteger(each) && each >= 0);
-    return isValid && counts.length === FIELDS.length && minute < 1e11 ? [[minute, ...counts]] : [];
-  });
+  return cutAt("\t", value)[0]
+    .split("\n", LINES_MAX)
+    .map(lineOf)
+    .filter((line) => line !== undefined);
+}
+
+function lineOf(text: string): Line | undefined {
+  const line = parseNumbers(text, FIELDS.length + 1) as Line | undefined;
+  const isWhole = line?.length === FIELDS.length + 1 && line[0] < 1e9;
+  return isWhole && line.every((each) => Number.isSafeInteger(each) && each >= 0)
+    ? line
+    : undefined;
+}
+
+function textOf(lines: readonly Line[]): Bytes {
+  return lines.map((line) => line.join(" ")).join("\n") as Bytes;
+}
+
+function cutAt(sign: string, text: string): readonly [before: string, after: string] {
+  const at = text.indexOf(sign);
+  return at < 0 ? [text, ""] : [text.slice(0, at), text.slice(at + 1)];
 }

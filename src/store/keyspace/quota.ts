@@ -12,7 +12,7 @@
  *   to fit, so they never cause a refusal.
  */
 import { fail } from "../../base/errors.ts";
-import { WRITE_BYTES_MAX } from "../../contract/procedure.ts";
+import { type Tx, WRITE_BYTES_MAX } from "../../contract/procedure.ts";
 import type { Purpose, Room } from "../../contract/quota-tx.ts";
 import type { RangeSource } from "../../contract/range.ts";
 import type { Base } from "./base.ts";
@@ -33,6 +33,8 @@ const REFUSED: Readonly<Record<Purpose, string>> = {
 };
 /** The store reports NOSPACE from here on, just before it refuses new data. */
 const ALARM_SHARE = 0.84;
+/** Room is scarce from the alarm on, and at least this early. That covers what one step adds to stored counts. */
+const SCARCE_BYTES_MIN: number = 32 << 10;
 /** History is trimmed when it brings the store above this share. */
 const TRIM_SHARE = 0.98;
 /** This share is always available for caller ids. Without an id, a client cannot even delete. */
@@ -89,7 +91,16 @@ export class Quota {
 
   /** Whether any single transaction fits, so that its steps need no accounting. */
   get hasAmpleRoom(): boolean {
-    return this.#fits(WRITE_BYTES_MAX, "data");
+    return this.#roomAfter(WRITE_BYTES_MAX) === "ample";
+  }
+
+  #roomAfter(growth: number): Tx["room"] {
+    const margin = Math.max(
+      (SHARES.data - ALARM_SHARE) * this.#options.quotaBytes,
+      SCARCE_BYTES_MIN,
+    );
+    if (this.#fits(growth + margin, "data")) return "ample";
+    return this.#fits(growth + 1, "data") ? "scarce" : "none";
   }
 
   get #usedBytes(): number {
@@ -130,6 +141,7 @@ export class Quota {
   roomFor(stored: RangeSource): Room {
     return {
       require: (growth, purpose) => this.require(growth, purpose),
+      after: (growth) => this.#roomAfter(growth),
       bytesOf: (key, write) => {
         if (write !== undefined) return write.kind === "put" ? changeBytes(write) : 0;
         return this.countsEveryPut ? 0 : liveBytes(stored.get(key));

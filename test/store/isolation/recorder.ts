@@ -39,6 +39,7 @@ function record(name: string, tx: Tx, args: unknown, run: (tx: Tx) => unknown): 
   const result = run({
     now: tx.now,
     tokenBase: tx.tokenBase,
+    room: tx.room,
     skips: tx.skips,
     writeBytesMax: tx.writeBytesMax,
     may: (access, key) => tx.may(access, key),

@@ -10,6 +10,7 @@ import {
 } from "../../assignment/queue/tenant-views.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
+import { readActivity } from "../../kit/stats.ts";
 import { handOverSchema, itemRefSchema, STATE_PARTS } from "./layout.ts";
 import { survey, type Survey } from "./procedures.ts";
 import type { WorkerVersion } from "./versions.ts";
@@ -45,7 +46,15 @@ export async function explainSaga(
     delayed: STATE_LETTERS.delayed,
   };
   const counts = await on.countEach({ ...STATE_PARTS, ...jobs }, call);
-  const surveyed = await on.step(survey, { prefix: on.prefix }, call);
+  const [surveyed, activity] = await Promise.all([
+    on.step(survey, { prefix: on.prefix }, call),
+    readActivity(
+      on.unordered,
+      [on.key(ranges.history)],
+      counts.running + counts.compensating,
+      call,
+    ),
+  ]);
   const { versions, refused: job, stuck, overdue, policy, override } = surveyed;
   const { "needs-attention": needsAttention, refused: steps, ready, delayed, ...runs } = counts;
   const workers = versions.reduce((sum, each) => sum + each.workers, 0);
@@ -77,7 +86,7 @@ export async function explainSaga(
   const shared = {
     ...explanationOf("saga", on, summary, trouble),
     ...largest,
-    ...withoutUndefined({ policy, override }),
+    ...withoutUndefined({ policy, override, activity }),
   };
   return { ...shared, ...runs, needsAttention, ...(refused && { refused }), workers, versions };
 }

@@ -9,6 +9,7 @@
  * - `L<id>`: the semantic locks of a run. See `locks.ts`.
  * - `O<id>`: a run that is open after its time limit.
  * - `E<nonce>/`: the outline of a run (see `runs.ts`), and below it the items (see `item-layout.ts`).
+ * - `H…`: the counts over time, as in a queue.
  * - `V`: the versions of the workers' code. See `versions.ts`.
  */
 import { type Bytes, text as textOf, utf8 } from "../../../base/bytes.ts";

@@ -9,6 +9,7 @@ import {
   explains,
   itemDeletion,
   read,
+  statsMethod,
   stream,
   type Target,
   write,
@@ -293,6 +294,7 @@ export const sagaApi: Api = {
       input: { id },
       call: (at, { id }) => handle(at).delete(id, at.options),
     }),
+    stats: statsMethod(handle),
     ...policyMethods(policy, handle),
     deleteAll: bulkDeletion(
       "delete all runs that are done or compensated",

@@ -3,7 +3,6 @@
  * `machine.ts` and `runs.ts` list the invariants.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import { QuorateError } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { ExpireArgs, FoundJob, QueueArgs } from "../../assignment/queue/jobs.ts";
 import { afterInstant, instantOf, ranges } from "../../assignment/queue/layout.ts";
@@ -67,28 +66,12 @@ export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
     workerStepFields,
   ),
   (tx, step) => {
-    const isFull = refusesData(tx, step.prefix);
+    const isFull = tx.room === "none";
     tx.useReserve("work");
     const wakeUps = step.do === "turn" ? WAKE_UPS + WAKE_UPS_PER_REPORT * step.reports.length : 0;
     return withRuns(tx, step, (runs) => applyTurn(runs, step, isFull), wakeUps);
   },
 );
-
-const UNDO = new Error("undoes a trial write");
-
-/** Tries to add one byte to a key that each turn reads, and undoes that. Call it before `useReserve`. */
-function refusesData(tx: Tx, prefix: string): boolean {
-  const key = `${prefix}V` as Bytes;
-  try {
-    return tx.atomically(() => {
-      tx.atomically(() => tx.put(key, `${tx.get(key)?.value ?? ""} ` as Bytes));
-      throw UNDO;
-    });
-  } catch (error) {
-    if (error !== UNDO && !QuorateError.is(error, "QUOTA")) throw error;
-    return error !== UNDO;
-  }
-}
 
 function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {
   const { jobs } = runs;
@@ -224,7 +207,7 @@ function withRuns<R>(
 ): R {
   const sagas = new Sagas(tx, { ripen, settle, expire, wake, purge }, defers ? 0 : wakeUps);
   const result = work(sagas.of(prefix));
-  sagas.finish(prefix);
+  sagas.finish(prefix, wakeUps === 0 || defers === true);
   return result;
 }
 

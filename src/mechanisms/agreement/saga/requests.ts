@@ -394,6 +394,10 @@ function remove(runs: Runs, id: string, ifFinished = false): RunReply {
     return refuse("open", `is ${run.state}: cancel it first`);
   if (run?.parent && runs.sagas.ancestryOf(run).isOpen)
     return refuse("open", `is kept for its parent, ${runText(run.parent)}`);
+  const isOpen = run
+    ? run.endedAt === undefined
+    : RUN_STATES.some((state) => jobs.get(STATE_PARTS[state] + id));
+  if (isOpen) jobs.history.count("cancelled");
   runs.forget(id, run);
   if (run === undefined) for (const state of RUN_STATES) jobs.delete(STATE_PARTS[state] + id);
   else jobs.delete(entryOf(id, run));

@@ -129,6 +129,7 @@ export class Runs implements JobOwner {
     if (dueAt !== undefined)
       tx.setDeadline(dueAt, prefix + OVERDUE + id, this.sagas.deadlines.wake, { prefix, id });
     const [firstJob, bytes] = [this.addJob(id, given, "first"), jsonBytes(given.input)];
+    jobs.history.count("added");
     const times = { startedAt: tx.now, keepMs, dueAt };
     this.#store(
       id,
@@ -140,9 +141,12 @@ export class Runs implements JobOwner {
   /** Records an event with `change`, advances the run and stores it. */
   change<R>(id: string, run: Run, change: (machine: Machine) => R): R {
     const [entry, machine] = [entryOf(id, run), new Machine(run, this.#effectsOf(id, run))];
-    const [news, { isOverdue }] = [run.parent && newsOf(run), run];
+    const [news, { isOverdue, state, endedAt }] = [run.parent && newsOf(run), run];
     const result = change(machine);
     machine.advance();
+    // A child that is done opens again when its parent turns back.
+    if (run.state !== state && endedAt !== undefined) this.jobs.history.count("added");
+    if (run.state !== state && run.endedAt !== undefined) this.jobs.history.count(endOf(run));
     if (run.isOverdue && !isOverdue) this.jobs.put(OVERDUE + id, "");
     if (run.endedAt !== undefined) this.#endTimeLimit(id, run);
     if (this.sagas.isFull && run.parent && run.state === "compensated") dropHistory(run);
@@ -429,6 +433,11 @@ function dropHistory(run: Run): void {
       step.compensationStartedAt =
       step.compensationEndedAt =
         undefined;
+}
+
+function endOf({ cause }: Run): "done" | "failed" | "cancelled" {
+  if (cause === undefined) return "done";
+  return /^(cancelled:|its parent,) /.test(cause.error) ? "cancelled" : "failed";
 }
 
 function parentText(parent: ItemRef, cause: string): string {

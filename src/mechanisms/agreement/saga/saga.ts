@@ -15,7 +15,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { scopeOf } from "../../../contract/sql.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { PAGING } from "../../assignment/queue/job-info.ts";
-import { afterInstant } from "../../assignment/queue/layout.ts";
+import { afterInstant, ranges } from "../../assignment/queue/layout.ts";
 import { splitTenant, type TenantOptions } from "../../assignment/queue/tenant-views.ts";
 import type { Selection } from "../../kit/pages.ts";
 import { partOf, tenantFor } from "../../assignment/queue/producer.ts";
@@ -92,6 +92,7 @@ import { startSagaWorker } from "./worker.ts";
 import { fromName, policyOf } from "../../assignment/queue/policy.ts";
 import { PolicyCalls, type PolicyMethods } from "../../assignment/queue/policy-calls.ts";
 import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
+import { type PeriodStats, readStats, type StatsOptions } from "../../kit/stats.ts";
 
 /**
  * With `tx`, the run starts about 50 ms after the commit. `duplicate` is always false. If the id has
@@ -237,6 +238,12 @@ export interface SagaHandle<
    * shows the attempts, items and child of a step that is still in progress. Cost: one round trip and one watch.
    */
   follow(id: string, options?: CallOptions): AsyncGenerator<RunInfo<Out>, void>;
+  /**
+   * Returns the counts of each minute or hour in which anything has happened, oldest first. They count runs,
+   * and the attempts of their steps. A compensated run has failed, unless `cancel` or its parent turned it
+   * back. A run that needs attention has not ended. A nearly full store drops the counts.
+   */
+  stats(options?: StatsOptions): Promise<PeriodStats[]>;
   /** Counts the runs in each state, and the workers. Cost: two round trips, or three with tenants. */
   explain(options?: CallOptions): Promise<SagaExplanation>;
   /** Yields the explanation now and after each change, at most once a second. */
@@ -530,6 +537,10 @@ class Saga extends PolicyCalls implements SagaHandle {
       last = current;
       if (info.endedAt !== undefined) return;
     }
+  }
+
+  stats(options?: StatsOptions): Promise<PeriodStats[]> {
+    return readStats(this.#on, [this.#on.key(ranges.history)], options);
   }
 
   async explain(options: CallOptions = {}): Promise<SagaExplanation> {

@@ -81,8 +81,8 @@ export class Sagas {
     }
   }
 
-  /** Ends a request to the saga with `prefix`. */
-  finish(prefix: string): void {
+  /** Ends a request to the saga with `prefix`. `isTight` is true if it cannot be made smaller. */
+  finish(prefix: string, isTight: boolean): void {
     this.drain();
     for (const [key, target] of this.#due)
       this.tx.setDeadline(
@@ -92,6 +92,8 @@ export class Sagas {
         target,
       );
     for (const runs of this.#runs.values()) runs.fanOuts.store();
+    const all = [...this.#runs.values()].map(({ jobs }) => jobs);
+    this.of(prefix).jobs.history.store(all, isTight);
   }
 
   /**

@@ -2,6 +2,7 @@
 import {
   aloneMsOf,
   claimText,
+  dueAtOf,
   holderOf,
   type Job,
   keys,
@@ -191,6 +192,8 @@ function storeClaim(jobs: Jobs, by: Wanted, name: string, job: Job, tries: Tries
   jobs.addClaim(keys.claim(by.worker ?? holderOf(name), name), claimText(job, tries, tx.now));
   tenants.track(job.tenant, name, STATE_LETTERS.running, STATE_LETTERS.ready);
   tenants.charge(job.tenant);
+  jobs.history.count("started");
+  jobs.history.count("waitedMs", tx.now - dueAtOf(job, tries));
   const salt = jobs.salt(by.worker ?? by.waiter);
   return claimedJob(name, job, tx.commitRevision, tries.count + 1, tries, salt);
 }

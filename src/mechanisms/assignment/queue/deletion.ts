@@ -6,10 +6,11 @@
  * - I2 The queue is paused meanwhile. The value of that key is the deletion's mark, which begins with
  *   the number of the last job to delete. Without a mark, a step changes nothing.
  * - I3 No call is refused for a deletion. The jobs that are added after its mark stay.
- * - I4 Other keys are deleted only while no job was added. The job counter and the policy go last.
+ * - I4 Other keys are deleted only while no job was added. The counters, the history and the policy go last.
  * - I5 A pause or a policy that is set meanwhile stays. Its key follows the mark, after a `/`.
  */
 import { fail } from "../../../base/errors.ts";
+import { dropStats } from "../../kit/stats.ts";
 import { deleteEnding } from "./endings.ts";
 import { detachChildren } from "./flows.ts";
 import type { Jobs } from "./jobs.ts";
@@ -73,7 +74,11 @@ export function sweep(jobs: Jobs, { mark, range, rest = "" }: SweepStep, remove:
   else if (range === undefined) finish(jobs, isUnused, kept);
   else if (!isUnused) return { is: "swept", next: "range" };
   else if (rest.startsWith(ranges.workers)) dropWorker(jobs, rest.slice(ranges.workers.length));
-  else if (![keys.paused, keys.policy, ...COUNTERS].includes(rest)) jobs.delete(rest);
+  else if (
+    ![keys.paused, keys.policy, ...COUNTERS].includes(rest) &&
+    !rest.startsWith(ranges.history)
+  )
+    jobs.delete(rest);
   return { is: "swept", next: "key" };
 }
 
@@ -101,6 +106,7 @@ function endWithoutMark(jobs: Jobs, mark: string): Swept {
 
 function finish(jobs: Jobs, isUnused: boolean, kept: readonly string[]): void {
   for (const key of [keys.paused, ...(isUnused ? COUNTERS : [])]) jobs.delete(key);
+  if (isUnused) dropStats(jobs.tx, jobs.prefix + ranges.history);
   if (kept.includes(keys.paused)) jobs.put(keys.paused, "");
   // The policy's record counts the workers that have registered again.
   if (isUnused && !kept.includes(keys.policy) && jobs.scan(ranges.workers, 1).length === 0)

@@ -17,6 +17,7 @@ import {
 import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { count } from "../../kit/schema.ts";
+import { type Activity, activityIn, activityRanges, readRanges } from "../../kit/stats.ts";
 import type { JobInfo } from "./job-info.ts";
 import {
   isCaller,
@@ -67,7 +68,9 @@ export interface QueueExplanation<Kind extends string = "queue">
    * The oldest job that is ready or running. With many tenants or priorities, it is the oldest of the
    * first 256 jobs in each of these states.
    */
-  readonly oldest?: Pick<JobInfo, "id" | "state" | "addedAt" | "startedAt" | "by"> | undefined;
+  readonly oldest?:
+    | (Pick<JobInfo, "id" | "state" | "addedAt" | "startedAt" | "by"> & { readonly dueAt: Date })
+    | undefined;
   /**
    * The calls of `work`, plus the processes that use `claim`. One that died while it was idle still
    * counts for up to 90 s.
@@ -122,7 +125,7 @@ export async function explainQueue<Kind extends string>(
   get: (number: string) => Promise<JobInfo | undefined>,
   call: CallOptions,
 ): Promise<QueueExplanation<Kind>> {
-  const found = await readAll(on, call);
+  const [found, activity] = await readAll(on, call);
   const counts = {
     ready: found.ready.count,
     delayed: found.delayed.count,
@@ -147,7 +150,7 @@ export async function explainQueue<Kind extends string>(
   const pausedTenants = found.pausedTenants.entries.map(
     ({ rest }) => partText(tenantAt(rest)) ?? "",
   );
-  const waitedMs = oldest?.state === "ready" && on.layer.clock.wallMs() - Number(oldest.addedAt);
+  const waitedMs = oldest?.state === "ready" && on.layer.clock.wallMs() - Number(oldest.dueAt);
   const waits =
     waitedMs !== false &&
     (waitedMs < 1_000 ? `${counts.ready} ready` : `oldest waits ${formatDuration(waitedMs)}`);
@@ -187,28 +190,30 @@ export async function explainQueue<Kind extends string>(
     paused,
     ...largest,
     ...(pausedTenants.length > 0 && { pausedTenants }),
-    ...withoutUndefined({ policy, override }),
+    ...withoutUndefined({ policy, override, activity }),
   };
 }
 
-/** Makes all `READS` at one revision. */
+/** Makes all `READS` and reads the activity, at one revision. */
 async function readAll(
   on: PrimitiveObject,
   call: CallOptions,
-): Promise<Record<keyof typeof READS, Found>> {
+): Promise<[Record<keyof typeof READS, Found>, Activity | undefined]> {
   const success = Object.values(READS).map(([part, range]): RangeRequest => {
     const key = on.withNamespace(on.key(part));
     return { kind: "range", key, end: prefixEnd(key), ...range };
   });
-  const request = { kind: "txn", compare: [], success, failure: [] } as const;
-  const { responses } = await on.call(request, call);
+  const recent = activityRanges(on, [on.key(ranges.history)]);
+  const responses = await readRanges(on, [...success, ...recent], call);
   const found = Object.keys(READS).map((name, at) => {
     const [response, length] = [responses[at], success[at]?.key.length];
     const { count = 0, kvs = [] } = response?.kind === "range" ? response : {};
     const entries = kvs.map(({ key, value }) => ({ rest: key.slice(length), value }));
     return [name, { count, entries }];
   });
-  return Object.fromEntries(found) as Record<keyof typeof READS, Found>;
+  const all = Object.fromEntries(found) as Record<keyof typeof READS, Found>;
+  const backlog = all.ready.count + all.parked.count + all.blocked.count;
+  return [all, activityIn(on, responses.slice(success.length), backlog)];
 }
 
 function workersIn({ entries }: Found): Pick<QueueExplanation, "workers" | "holders"> {
@@ -235,8 +240,15 @@ async function findOldest(
   return numbers.length === 0 ? undefined : await get(`#${Math.min(...numbers)}`);
 }
 
-function summaryOf({ id, state, addedAt, startedAt, by }: JobInfo): QueueExplanation["oldest"] {
-  return { id, state, addedAt, ...(startedAt && { startedAt, by }) };
+function summaryOf({
+  id,
+  state,
+  addedAt,
+  dueAt = addedAt,
+  startedAt,
+  by,
+}: JobInfo): QueueExplanation["oldest"] {
+  return { id, state, addedAt, dueAt, ...(startedAt && { startedAt, by }) };
 }
 
 /** An outbox retries without limit, so its messages would never show up as failed. */

@@ -230,8 +230,9 @@ function updateParent(jobs: Jobs, name: string, family: Family): void {
   const job = family.pending === 0 || family.starting > 0 ? jobs.job(name) : undefined;
   if (job === undefined) return;
   jobs.delete(keys.blocked(name));
-  if (family.runAt > jobs.tx.now) jobs.delay(name, triesOf(blocked.value), family.runAt);
-  else jobs.admit(name, job, triesOf(blocked.value));
+  const tries = { ...triesOf(blocked.value), dueAt: Math.max(family.runAt, jobs.tx.now) };
+  if (family.runAt > jobs.tx.now) jobs.delay(name, tries, family.runAt);
+  else jobs.admit(name, job, tries);
 }
 
 /**

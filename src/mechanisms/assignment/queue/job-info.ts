@@ -9,6 +9,7 @@ import type { QueueDefinition } from "./definition.ts";
 import type { Ending } from "./endings.ts";
 import { childSchema, type Outcome } from "./flows.ts";
 import {
+  dueAtOf,
   endedAtOf,
   formatJobId,
   formatJobNumber,
@@ -42,6 +43,11 @@ export interface JobInfo<T = unknown, Result = unknown> {
   /** As a handler receives it. Undefined if the schema refuses it, or the job is unreadable. */
   readonly payload: T | undefined;
   readonly addedAt: Date;
+  /**
+   * When its wait for a worker began or will begin: when it was added, or when its delay, its backoff or
+   * its last child ended. Absent while it is blocked, and after its end.
+   */
+  readonly dueAt?: Date | undefined;
   /** The planned time, if a schedule has added the job. */
   readonly plannedAt?: Date | undefined;
   /** When a delayed job becomes due. */
@@ -106,6 +112,7 @@ export function infoOf({ name, state, job, tries, runAt, notes, by, ahead }: Fou
     state,
     payload,
     addedAt: dateOf(job.addedAt),
+    dueAt: end || state === "blocked" ? undefined : dateOf(dueAtOf(job, tries)),
     plannedAt: optionalDate(job.plannedAt),
     runAt: optionalDate(runAt),
     endedAt: optionalDate(endedAtOf(job)),
@@ -149,7 +156,7 @@ export function asEnded(
   end: Pick<FollowedJob, "state" | "error" | "endedAt">,
 ): FollowedJob {
   const { runAt: _runAt, startedAt: _startedAt, by: _by, waitsFor: _waitsFor, ...kept } = last;
-  return withoutUndefined({ ...kept, error: undefined, ...end });
+  return withoutUndefined({ ...kept, dueAt: undefined, error: undefined, ...end });
 }
 
 export async function* childrenOf(

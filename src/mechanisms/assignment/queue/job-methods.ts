@@ -7,12 +7,14 @@ import {
   deletion,
   explains,
   read,
+  statsMethod,
   stream,
   type Target,
   write,
 } from "../../kit/method.ts";
 import type { Refused } from "../../kit/object.ts";
 import type { QueueExplanation } from "./explain.ts";
+import { END_STATES } from "./history.ts";
 import type { JobInfo } from "./job-info.ts";
 import { type JobState, STATE_LETTERS } from "./layout.ts";
 import type { QueueHandle } from "./queue.ts";
@@ -27,9 +29,10 @@ type SharedMethods = Pick<
 /** What differs between a queue and an outbox. */
 interface Jobs {
   readonly item: "job" | "message";
-  readonly handle: (at: Target) => SharedMethods & {
-    watch(options: Target["options"]): AsyncIterable<unknown>;
-  };
+  readonly handle: (at: Target) => SharedMethods &
+    Pick<QueueHandle, "stats" | "lastEnded"> & {
+      watch(options: Target["options"]): AsyncIterable<unknown>;
+    };
   /** Says why an item is missing. */
   readonly missing: string;
   readonly retryAll: string;
@@ -45,6 +48,7 @@ const job = {
   state,
   payload: is.userValue.optional(),
   addedAt: is.instant,
+  dueAt: is.instant.optional().describe("when its wait for a worker began or will begin"),
   plannedAt: is.instant.optional().describe("the planned time, if a schedule has added it"),
   runAt: is.instant.optional().describe("when its delay ends"),
   startedAt: is.instant.optional(),
@@ -67,6 +71,11 @@ const job = {
   result: is.userValue.optional(),
 };
 
+const endedJob = is
+  .object(job)
+  .pick({ id: true, startedAt: true, attempts: true, error: true })
+  .extend({ state: z.enum(END_STATES), endedAt: is.instant });
+
 export const explanation: z.ZodType = explains<QueueExplanation<string>>()(
   is.object({
     ...is.explanation,
@@ -83,6 +92,7 @@ export const explanation: z.ZodType = explains<QueueExplanation<string>>()(
     oldest: is
       .object(job)
       .pick({ id: true, state: true, addedAt: true, startedAt: true, by: true })
+      .extend({ dueAt: is.instant })
       .optional(),
     workers: is.count,
     paused: z.boolean(),
@@ -132,6 +142,13 @@ function readMethods({ item, handle, missing }: Jobs): Api["methods"] {
       result: pageOf(job),
       call: (at, { search, limit, ...filter }) =>
         scanPage(at, handle(at).list({ ...filter, ...at.options }), limit, containing(search)),
+    }),
+    stats: statsMethod(handle),
+    lastEnded: read({
+      summary: `list the ${item}s that have ended last, newest first`,
+      input: {},
+      result: is.ok({ items: z.array(endedJob) }),
+      call: async (at) => ({ ok: true, items: await handle(at).lastEnded(at.options) }),
     }),
   };
 }

@@ -21,6 +21,7 @@ import { Backlog } from "./backlog.ts";
 import { endingOf, type HowEnded, storeEnding } from "./endings.ts";
 import { countFailed } from "./failed-ids.ts";
 import { block, detachChildren, newFamily, notifyParent } from "./flows.ts";
+import { History } from "./history.ts";
 import { freeSlot, takeSlot } from "./key-slots.ts";
 import {
   encodeInstant,
@@ -165,6 +166,7 @@ export class Jobs {
   readonly idle: IdleWorkers;
   readonly tenants: Tenants = new Tenants(this);
   readonly backlog: Backlog = new Backlog(this);
+  readonly history: History = new History(this);
   /** Set during a turn. Jobs that become ready wake nobody, because that turn may claim them. */
   isInTurn = false;
   /** Set in a step that deletes the queue. Its jobs leave no endings. */
@@ -198,6 +200,11 @@ export class Jobs {
     const other = queues.get(prefix) ?? new Jobs(this.tx, prefix, this.deadlines);
     [other.used, other.#queues] = [this.used, queues.set(prefix, other)];
     return other;
+  }
+
+  /** Ends a step that began with this queue. */
+  finish(isDeadline: boolean): void {
+    this.history.store(this.#queues ? [...this.#queues.values()] : [], isDeadline);
   }
 
   get stored(): StoredPolicy<DefinedPolicy> {
@@ -341,12 +348,10 @@ export class Jobs {
 
   /** Deletes a claim. `key` is its whole key. Its `value` names its tenant. */
   removeClaim(key: string, value: Bytes | undefined): void {
-    this.tenants.track(
-      value && triesOf(value).tenant,
-      key.slice(key.lastIndexOf("/") + 1),
-      "",
-      STATE_LETTERS.running,
-    );
+    const { tenant, startedAt = this.tx.now } = triesOf(value ?? ("0" as Bytes));
+    this.history.count("attempts");
+    this.history.count("workedMs", Math.floor(this.tx.now) - Math.floor(startedAt));
+    this.tenants.track(tenant, key.slice(key.lastIndexOf("/") + 1), "", STATE_LETTERS.running);
     this.tx.delete(key as Bytes);
     this.#changeClaims(-1);
   }
@@ -480,11 +485,13 @@ export class Jobs {
         remedy: "Set the key to the highest job number in use.",
       });
     const [name, job] = [jobName(number), { ...given, addedAt: this.tx.now }];
+    if (runAt > this.tx.now) job.dueAt = runAt;
     const stored = jobRecord.encode(job);
     requireRoom(this.tx, stored);
     this.put(keys.lastNumber, String(number));
     this.put(keys.job(name), stored);
     this.giveId(name, job.id, earlier);
+    if (this.owner === undefined) this.history.count("added");
     this.tenants.track(job.tenant, name, "", "");
     const tries = { count: 0, tenant: job.tenant };
     if (job.isParent === true) block(this, name, newFamily(this.tx.now, runAt, job), tries);
@@ -547,6 +554,9 @@ export class Jobs {
     const keepMs = is === "done" ? keepResultMs : keepFailedMs;
     const reason = this.isCancelled(name) ? this.cancelReason(name) : undefined;
     if (reason !== undefined) this.delete(keys.cancelled(name));
+    const why = is === "failed" ? tries.error : (reason ?? end.reason);
+    if (this.owner === undefined && job.end === undefined)
+      this.history.ended(name, job, tries, end.isReplaced ? "replaced" : is, why);
     // The replacement joins the jobs of its key before the slot is free, and so keeps its place.
     this.#handOverId(name, job);
     if (tries.refusedAt !== undefined) this.delete(keys.refused(name));
@@ -559,7 +569,6 @@ export class Jobs {
       this.scheduleRipen(is, until);
     } else if (is === "done") this.forget(name, job);
     else {
-      const why = is === "failed" ? tries.error : (reason ?? end.reason);
       const how = { is: end.isReplaced ? "replaced" : is, why, endedAt: this.tx.now } as const;
       this.forget(name, { ...job, tenant: job.tenant ?? tries.tenant }, how, is === "cancelled");
     }

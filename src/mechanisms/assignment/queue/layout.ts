@@ -37,6 +37,7 @@
  * - `m<job>`: a parent's child counts.
  * - `o<job>/<index>`: the outcome of one child.
  * - `!<instant><job>`: a failure that no listener has had yet. See `notices.ts`.
+ * - `H…`: the counts over time, and the last ends. See `history.ts`.
  * - `P`: the policy, its override and the order of definitions. See `StoredPolicy` in the kit.
  * - `q`: exists while the queue is paused. A deletion stores its mark here. See `deletion.ts`.
  * - `a`: the rate-limit state of the whole queue.
@@ -99,6 +100,7 @@ const TIMED_LETTERS = {
 /** What the keys of each range begin with. */
 export const ranges = {
   jobs: "j",
+  history: "H",
   tenants: "t",
   largest: "Ts",
   pausedTenants: "Tp",
@@ -164,6 +166,8 @@ export type JobRef = is.Shape<typeof refFields>;
 export interface Job {
   readonly payload?: unknown;
   readonly addedAt: number;
+  /** The end of the delay that it was added with. */
+  readonly dueAt?: number | undefined;
   readonly plannedAt?: number | undefined;
   /** The trace context of the producer. */
   readonly traceparent?: string | undefined;
@@ -281,6 +285,7 @@ const jobFields: is.FieldsOf<Omit<Job, "isUnreadable">> = {
   retry: is.list(is.durationMs, 3),
   keep: is.list(is.durationMs, 2),
   addedAt: is.instantMs,
+  dueAt: is.optional(is.number),
   demotedAt: is.optional(is.instantMs),
   parent: is.optional(is.shape({ ...refFields, index: is.count })),
   hasNotes: is.optional(is.flag),
@@ -336,6 +341,8 @@ export interface Tries {
   readonly cleared?: number | undefined;
   /** The latest outcome that was reported by claim id, so that a repetition is recognised. */
   readonly receipt?: string | undefined;
+  /** When the job became or becomes due, after an attempt, a retry or its children. */
+  readonly dueAt?: number | undefined;
   /** When the running attempt was claimed. */
   readonly startedAt?: number | undefined;
   /** When a worker first refused the payload. Cleared when a handler has run. */
@@ -364,8 +371,9 @@ export function aloneMsOf({ lost = 0, cleared = 0 }: Tries): number | undefined 
 }
 
 export function triesText(tries: Tries): Bytes {
-  const { count, error, slot, history, wasClaimed, tenant } = tries;
-  const isNew = count === 0 && (error ?? slot ?? history ?? wasClaimed ?? tenant) === undefined;
+  const { count, error, slot, history, wasClaimed, tenant, dueAt } = tries;
+  const isNew =
+    count === 0 && (error ?? slot ?? history ?? wasClaimed ?? tenant ?? dueAt) === undefined;
   return utf8(isNew ? "0" : JSON.stringify(tries));
 }
 
@@ -377,6 +385,7 @@ const triesSchema = is.either(
     lostClaim: is.optional(is.count),
     cleared: is.optional(is.count),
     receipt: is.optional(is.shortText),
+    dueAt: is.optional(is.number),
     startedAt: is.optional(is.instantMs),
     refusedAt: is.optional(is.instantMs),
     error: is.optional(is.text),
@@ -513,6 +522,11 @@ export function effectKeyOf(job: {
   addedAt: number;
 }): string {
   return `${job.salt}-${Math.floor(job.addedAt).toString(36)}-${job.name}`;
+}
+
+/** Returns since when a job waits for its next attempt, or has waited for the running one, in ms. */
+export function dueAtOf(job: Job, tries: Tries): number {
+  return tries.dueAt ?? job.dueAt ?? job.addedAt;
 }
 
 /** Returns when a job that is kept has ended, in ms. */

@@ -52,6 +52,7 @@ import { expireKeyUsage, slotHolder } from "./key-slots.ts";
 import {
   addFields,
   afterInstant,
+  dueAtOf,
   endedAtOf,
   holderOf,
   instantOf,
@@ -251,11 +252,10 @@ export const ripen: Procedure<RipenArgs, void> = deadlineProcedure(
 export const expire: Procedure<ExpireArgs, void> = deadlineProcedure(
   "assignment/queue/expire@3",
   expireArgs,
-  (tx, args) => {
-    const jobs = jobsOf(tx, args.prefix);
+  onJobs("deadline", (jobs, args: ExpireArgs) => {
     timeOutHolder(jobs, args.worker);
     expireWorker(jobs, args);
-  },
+  }),
   byPrefix,
 );
 
@@ -266,8 +266,8 @@ export const expire: Procedure<ExpireArgs, void> = deadlineProcedure(
 export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
   "assignment/queue/settle@1",
   is.struct<SettleArgs>({ ...refFields, children: is.optional(is.oneOf("cancel", "forget")) }),
-  (tx, { prefix, name, children }) => {
-    const jobs = jobsOf(tx, prefix);
+  onJobs("deadline", (jobs, { prefix, name, children }: SettleArgs) => {
+    const { tx } = jobs;
     const family = familyOf(jobs, name);
     if (family !== undefined)
       return jobs.job(name) ? failIfDue(jobs, name, family) : detachChildren(jobs, name, false);
@@ -295,7 +295,7 @@ export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
     }
     if (more) jobs.settleAt(tx.now, name, children);
     else jobs.delete(keys.family(name));
-  },
+  }),
   byPrefix,
 );
 
@@ -303,13 +303,26 @@ export function jobsOf(tx: Tx, prefix: string): Jobs {
   return new Jobs(tx, prefix, { ripen, settle, expire });
 }
 
+/** Returns the body of a procedure that may add, claim or end jobs. */
+function onJobs<A extends QueueArgs, R>(
+  kind: "request" | "deadline",
+  run: (jobs: Jobs, args: A) => R,
+) {
+  return (tx: Tx, args: A): R => {
+    const jobs = jobsOf(tx, args.prefix);
+    const result = run(jobs, args);
+    jobs.finish(kind === "deadline");
+    return result;
+  };
+}
+
 /** Applies a batch of queue operations from the producers and workers in one process. */
 export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
   "assignment/queue/steps@5",
   queueStep,
-  (tx, step) => {
-    if (step.do !== "add" && step.do !== "addMany" && step.do !== "extend") tx.useReserve("work");
-    const jobs = jobsOf(tx, step.prefix);
+  onJobs("request", (jobs, step: QueueStep): QueueReply => {
+    if (step.do !== "add" && step.do !== "addMany" && step.do !== "extend")
+      jobs.tx.useReserve("work");
     if ("listedAt" in step && isNewerThanListed(jobs, step)) return { is: "none" };
     switch (step.do) {
       case "turn":
@@ -355,7 +368,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "resume":
         return setPaused(jobs, step.do === "pause", step.tenant);
     }
-  },
+  }),
 );
 
 /**
@@ -550,7 +563,10 @@ function retry(jobs: Jobs, name: string): QueueReply {
   const { end, ...job } = found.job;
   if (action === "admit") {
     jobs.removeEntry(found);
-    jobs.admit(name, job, found.tries);
+    jobs.admit(name, job, {
+      ...found.tries,
+      dueAt: Math.min(dueAtOf(job, found.tries), jobs.tx.now),
+    });
     return { is: "ok" };
   }
   const owner = ownerOf(jobs, job.id, "add");
@@ -566,10 +582,13 @@ function retry(jobs: Jobs, name: string): QueueReply {
     return { is: "children", why };
   }
   const { history, wasClaimed } = found.tries;
-  const tries = { count: 0, history, wasClaimed, tenant: job.tenant };
+  const tries = { count: 0, history, wasClaimed, tenant: job.tenant, dueAt: jobs.tx.now };
   jobs.removeEntry(found);
   jobs.put(keys.job(name), jobRecord.encode(job));
-  if (end !== undefined) countFailed(jobs, job, -1);
+  if (end !== undefined) {
+    countFailed(jobs, job, -1);
+    jobs.history.count("added");
+  }
   jobs.giveId(name, job.id, owner.running);
   notifyParent(jobs, name, job, { state: "pending" });
   if (family === undefined) jobs.admit(name, job, tries);

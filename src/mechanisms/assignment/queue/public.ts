@@ -39,3 +39,4 @@ export type { TenantInfo, TenantOptions } from "./tenant-views.ts";
 export type { ChildJobs } from "./child-types.ts";
 export type { PolicyOf } from "./policy.ts";
 export type { PolicyOverride } from "./policy-calls.ts";
+export type { EndedJob } from "./history.ts";

@@ -98,6 +98,8 @@ import { fail, QuorateError } from "../../../base/errors.ts";
 import { readResult, withSchemas } from "../../kit/typed-values.ts";
 import type { Define, PolicyMethods } from "./policy-calls.ts";
 import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
+import { type PeriodStats, readStats, type StatsOptions } from "../../kit/stats.ts";
+import { type EndedJob, readLastEnded } from "./history.ts";
 
 /**
  * With `tx`, the job is added about 50 ms after the commit, and `id` defaults to a random id. If
@@ -258,6 +260,13 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
   pause(options?: TenantOptions): Promise<Accepted>;
   /** Ends a pause. The pause of the queue and those of its tenants are independent. */
   resume(options?: TenantOptions): Promise<Accepted>;
+  /**
+   * Returns the counts of each minute or hour in which anything has happened, oldest first. A replaced job
+   * counts as cancelled. A nearly full store drops the counts. Cost: one round trip.
+   */
+  stats(options?: StatsOptions): Promise<PeriodStats[]>;
+  /** Returns up to 50 jobs that have ended last, newest first, even if they are not kept. Cost: one round trip. */
+  lastEnded(options?: CallOptions): Promise<EndedJob[]>;
   /** Counts the jobs in each state, and the workers. Cost: one round trip, or two if jobs wait. */
   explain(options?: CallOptions): Promise<QueueExplanation>;
   /** Yields the explanation now and after each change, at most once a second. */
@@ -589,6 +598,14 @@ export class Queue<K extends string> extends Claims<unknown> {
   async resume(given: TenantOptions = {}): Promise<Accepted> {
     const [tenant, options] = splitTenant(this.#on, given);
     return toAccepted(await this.#step({ do: "resume", tenant: tenant && utf8(tenant) }, options));
+  }
+
+  stats(options?: StatsOptions): Promise<PeriodStats[]> {
+    return readStats(this.#on, [this.#on.key(ranges.history)], options);
+  }
+
+  lastEnded(options?: CallOptions): Promise<EndedJob[]> {
+    return readLastEnded(this.#on, options);
   }
 
   async explain(options: CallOptions = {}): Promise<QueueExplanation<K>> {

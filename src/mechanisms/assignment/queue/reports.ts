@@ -94,6 +94,7 @@ export function applyReport(
   if (jobs.owner === undefined && isPlainSuccess(jobs, report, claim)) {
     jobs.removeClaim(claim.key, claim.value);
     jobs.delete(keys.job(report.job));
+    jobs.history.ended(report.job, {}, triesOf(claim.value), "done");
     return true;
   }
   const job = jobs.job(report.job);
@@ -154,13 +155,19 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
   // Most jobs succeed and are not kept, so they need no history.
   if (outcome === "done" && !isCancelled && (job.keep[0] ?? 0) === 0 && jobs.owner === undefined)
     return succeed(jobs, job, tries, report);
-  if (outcome === "refused" || report.isUnstarted === true) {
+  const hasRun = outcome !== "refused" && report.isUnstarted !== true;
+  if (!hasRun) {
     jobs.owner?.returned(name, job);
     refundRates(jobs, job, tries.startedAt ?? 0);
   }
   const uncounted = { ...tries, count: Math.max(0, tries.count - 1), startedAt: undefined };
-  if (isCancelled) return jobs.end(name, job, uncounted, { is: "cancelled", result: report.value });
-  if (outcome === "release") return endAttempt(jobs, name, job, uncounted, false);
+  if (isCancelled)
+    return jobs.end(name, job, hasRun && !jobs.owner ? tries : uncounted, {
+      is: "cancelled",
+      result: report.value,
+    });
+  if (outcome === "release")
+    return endAttempt(jobs, name, job, hasRun ? { ...uncounted, dueAt: now } : uncounted, false);
   if (outcome === "lost") return loseClaim(jobs, name, job, tries, by, jobs.reporter?.claims);
   const cleared = aloneMsOf(tries) === undefined ? tries.cleared : tries.lost;
   if (outcome === "refused") {
@@ -213,7 +220,12 @@ function endAttempt(
     jobs.end(name, job, tries, { is: "cancelled", isReplaced: true });
   else if (isFinal) jobs.end(name, job, tries, { is: "failed", isRejected });
   else if (retryAt === undefined) jobs.ready(name, job, tries);
-  else jobs.delay(name, job.key === undefined ? tries : { ...tries, slot: true }, retryAt);
+  else
+    jobs.delay(
+      name,
+      { ...tries, dueAt: retryAt, ...(job.key !== undefined && { slot: true }) },
+      retryAt,
+    );
 }
 
 /** Adds the running attempt to the history. */
@@ -234,7 +246,7 @@ export function loseClaim(
   claims = 0,
 ): void {
   const lost = (before.lost ?? 0) + 1;
-  const tries = { ...withEnded(jobs, before, by, LOST_ERROR), lost };
+  const tries = { ...withEnded(jobs, before, by, LOST_ERROR), lost, dueAt: jobs.tx.now };
   const pauseMs = pauseAfterLoss(jobs, before, claims);
   const retryAt = pauseMs && jobs.tx.now + pauseMs;
   endAttempt(jobs, name, job, tries, isCulprit(job, tries, claims), retryAt);

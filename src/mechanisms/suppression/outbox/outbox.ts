@@ -56,6 +56,8 @@ type Shared =
   | "retry"
   | "cancel"
   | "delete"
+  | "stats"
+  | "lastEnded"
   | "follow"
   | "pause"
   | "resume"
@@ -167,6 +169,8 @@ export function outbox(
     cancel: (id, options) => messages.cancel(id, options),
     delete: (...given) => messages.delete(...given),
     explain: (options) => messages.explain(options),
+    stats: (options) => messages.stats(options),
+    lastEnded: (options) => messages.lastEnded(options),
     follow: (id, options) => messages.follow(id, options),
     watch: (options) => messages.watch(options),
   };

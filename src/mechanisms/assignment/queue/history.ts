@@ -1,0 +1,163 @@
+/**
+ * Collects what a step does to one queue, and stores it at the step's end: the kit's counts, and the
+ * last ends of jobs. The newest ends are the note of their lane. The earlier ones are in `e<lane>`.
+ *
+ * Invariants:
+ * - I1 What was added, less what has ended, is the number of unfinished jobs. An owner counts its own items.
+ * - I2 The attempts that have begun, less those that have ended, are the claims.
+ * - I3 Producers, who share the job counter anyway, have their own lane.
+ * - I4 A deadline spends one key on each queue. A request spends more on at most two queues.
+ */
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
+import { requireCallOptions } from "../../../contract/call-options.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { readJson } from "../../kit/record.ts";
+import * as is from "../../kit/schema.ts";
+import {
+  addCounts,
+  type Counts,
+  dropStats,
+  noteOf,
+  rangesOf,
+  readRanges,
+} from "../../kit/stats.ts";
+import type { Jobs } from "./jobs.ts";
+import { formatJobId, jitterOf, type Job, ranges, type Tries } from "./layout.ts";
+
+export const END_STATES = ["done", "failed", "cancelled", "replaced"] as const;
+
+/** A job that has ended, without its payload and result. */
+export interface EndedJob {
+  /** The id given to `add`, or else the job number. */
+  readonly id: string;
+  readonly state: "done" | "failed" | "cancelled" | "replaced";
+  /** When its last attempt began, if it had one. */
+  readonly startedAt?: Date | undefined;
+  readonly endedAt: Date;
+  readonly attempts: number;
+  /** The first 200 characters of its error, or of the reason for its cancellation. */
+  readonly error?: string | undefined;
+}
+
+/** One line: id, state, end, the time since the start or else -1, attempts and error. */
+const endSchema = is.tuple(
+  is.text,
+  is.oneOf(...END_STATES),
+  is.instantMs,
+  is.integerBetween(-1, 1e13),
+  is.count,
+  is.text,
+);
+const [ENDS_MAX, ENDS_BYTES_MAX] = [50, 16_384];
+const NOTED_ENDS_MAX = 12;
+const ERROR_LENGTH_MAX = 200;
+const [PRODUCERS, WORKERS] = ["p", "w"];
+
+export class History {
+  readonly #jobs: Jobs;
+  #counts: Partial<Record<keyof Counts, number>> | undefined;
+  /** Newest first. */
+  #ends = "";
+
+  constructor(jobs: Jobs) {
+    this.#jobs = jobs;
+  }
+
+  count(name: keyof Counts, by = 1): void {
+    if (this.#counts === undefined) {
+      // A deadline must leave room for the lane.
+      this.#jobs.used.reads++;
+      this.#jobs.used.writes++;
+      this.#counts = {};
+    }
+    this.#counts[name] = (this.#counts[name] ?? 0) + Math.max(0, by);
+  }
+
+  ended(
+    name: string,
+    job: Pick<Job, "id">,
+    tries: Tries,
+    state: EndedJob["state"],
+    why = "",
+  ): void {
+    this.count(state === "replaced" ? "cancelled" : state);
+    if (this.#jobs.isDeleting) return;
+    const [now, startedAt] = [
+      Math.floor(this.#jobs.tx.now),
+      tries.startedAt ?? tries.history?.at(-1)?.startedAt,
+    ];
+    const ranMs = startedAt === undefined ? -1 : Math.max(0, now - Math.floor(startedAt));
+    const end = [
+      formatJobId(name, job),
+      state,
+      now,
+      ranMs,
+      tries.count,
+      why.slice(0, ERROR_LENGTH_MAX),
+    ];
+    this.#ends = `${JSON.stringify(end)}\n${this.#ends}`;
+  }
+
+  /** Ends a step on this queue. `all` has each queue that the step has touched. A tight step, such as a deadline, cannot be split. */
+  store(all: readonly Jobs[], isTight: boolean): void {
+    const { tx, prefix, used } = this.#jobs;
+    // This includes the turns of idle workers, so their queues make room too.
+    if (tx.room !== "ample" && !isTight && used.writes > 0) dropStats(tx, prefix + ranges.history);
+    this.#write(isTight, isTight || tx.room !== "ample");
+    const others = all.filter(({ history }) => history !== this && history.#counts);
+    const chosen = Math.floor((2 * jitterOf(tx.now) - 1) * others.length);
+    others.forEach(({ history }, at) => history.#write(isTight, isTight || at !== chosen));
+  }
+
+  #write(isTight: boolean, isBrief: boolean): void {
+    const [{ tx, prefix }, counts] = [this.#jobs, this.#counts];
+    if (counts === undefined) return;
+    const lane = counts.added && !counts.attempts && !isTight ? PRODUCERS : WORKERS;
+    const note = (before: string): string => {
+      const ends = newest(utf8(this.#ends) + before, ENDS_MAX);
+      if (isBrief || newest(ends, NOTED_ENDS_MAX).length === ends.length) return ends;
+      const key = `${prefix}${ranges.history}e${lane}` as Bytes;
+      tx.put(key, newest(ends + (tx.get(key)?.value ?? ""), ENDS_MAX) as Bytes);
+      return "";
+    };
+    addCounts(tx, prefix + ranges.history, lane, counts, {
+      isBrief,
+      note: this.#ends ? note : undefined,
+    });
+  }
+}
+
+/** Returns the first `count` lines, or as many as fit into `ENDS_BYTES_MAX`. */
+function newest(lines: string, count: number): string {
+  let end = 0;
+  for (let left = count; left > 0; left--) {
+    const next = lines.indexOf("\n", end) + 1;
+    if (next === 0 || next > ENDS_BYTES_MAX) break;
+    end = next;
+  }
+  return lines.slice(0, end);
+}
+
+export async function readLastEnded(
+  on: PrimitiveObject,
+  call: CallOptions = {},
+): Promise<EndedJob[]> {
+  requireCallOptions(on.object, call, {});
+  const responses = await readRanges(on, rangesOf(on, [on.key(ranges.history)], ["c", "e"]), call);
+  const [lanes = [], earlier = []] = responses.map((each) =>
+    each.kind === "range" ? each.kvs.map(({ value }) => value) : [],
+  );
+  return [...lanes.map(noteOf), ...earlier]
+    .flatMap((lines) =>
+      lines.split("\n", ENDS_MAX).map((line) => readJson(line as Bytes, endSchema)),
+    )
+    .filter((end) => end !== undefined)
+    .sort((a, b) => b[2] - a[2])
+    .slice(0, ENDS_MAX)
+    .map(([id, state, at, ranMs, attempts, error]) => {
+      const start = ranMs >= 0 && { startedAt: dateOf(at - ranMs) };
+      return { id, state, ...start, endedAt: dateOf(at), attempts, ...(error !== "" && { error }) };
+    });
+}
