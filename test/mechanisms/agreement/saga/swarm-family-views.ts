@@ -4,6 +4,7 @@ import { upTo } from "../../../support/shorthands.ts";
 import { describe } from "./swarm-family-calls.ts";
 import { LEVELS } from "./swarm-family-program.ts";
 import { type Input, resultAt, type Workers } from "./swarm-family-workers.ts";
+import { checkCounts } from "../../swarm/counts.ts";
 
 /** The wake-ups of a family take several deadlines, one after the other. */
 const SETTLE_MS = 3_000;
@@ -229,6 +230,7 @@ export class Views {
     const found = runs
       .filter((run) => mayNeed(run) !== listed.has(run.id))
       .map(({ id }) => `the list of ${step} is wrong about run ${id}`);
+    await checkCounts(this.#workers.world, `saga/${saga.name}/`);
     const { trouble = "", needsAttention } = await saga.explain();
     const stuck = runs.filter(({ state }) => state === "needs-attention");
     const isNamed = stuck.length === 0 || stuck.some(({ id }) => trouble.includes(id));

@@ -16,6 +16,7 @@ import type { World } from "../../swarm/world.ts";
 import { type Action, FEATURES, generate, type SagaProgram, type Start } from "./swarm-program.ts";
 import { checkLocks, checkRun } from "./swarm-promises.ts";
 import { type Run, Workers } from "./swarm-workers.ts";
+import { checkCounts } from "../../swarm/counts.ts";
 
 /** "If that worker does not answer within a second, the others are woken." */
 const WAKE_MS = 1_100;
@@ -304,6 +305,7 @@ class Operator {
 
   async #checkOtherViews(infos: readonly RunInfo[]): Promise<void> {
     const [world, { runs }] = [this.#world, this.#workers];
+    await checkCounts(world, "saga/s/");
     const explanation = await this.#saga.explain();
     for (const info of infos.filter(({ state }) => state === "done")) {
       const { id, state, steps } = info;

@@ -15,6 +15,7 @@ import {
 } from "./job-cases.ts";
 import { schemaCases } from "./schema-cases.ts";
 import { tenantCases } from "./tenant-cases.ts";
+import { historyCases } from "./history-cases.ts";
 
 const suites = [
   claimCases,
@@ -36,6 +37,7 @@ for (const variant of variants) {
     (test) => {
       suites.forEach((suite) => suite(withQueues(test)));
       schemaCases(withWorkers(test));
+      historyCases(withWorkers(test));
     },
     12,
   );

@@ -132,6 +132,13 @@ export class TestQueue<T> {
     return outcome.result.is === "claimed" ? outcome.result.jobs : undefined;
   }
 
+  /** Stores counts of an earlier minute, which the next steps must move to other keys. */
+  async ageCounts(): Promise<void> {
+    const line = `${Math.floor(Date.now() / 60_000) - 2} 0 0 0 0 0 0 0 0`;
+    for (const lane of "pw")
+      await this.#sessions.a.kv.put(`q/${this.definition.name}/Hc${lane}`, line);
+  }
+
   async waitForState(id: string, state: JobState | "gone"): Promise<JobInfo | undefined> {
     let job: JobInfo | undefined;
     await eventually(

@@ -12,7 +12,7 @@ import { virtual } from "../../../../src/testing/index.ts";
 import { checkQueue } from "./invariants.ts";
 
 describe("queues in virtual time", () => {
-  test("[QUE-1] jobs run in the order they were added, and an idle queue stores only its policy and job counter", async () => {
+  test("[QUE-1] jobs run in the order they were added, and an idle queue stores only its policy, job counter and history", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const jobs = q.queue(define.queue<number>("plain"));
@@ -35,7 +35,13 @@ describe("queues in virtual time", () => {
     stop.abort();
     await clock.runUntil(done);
     await clock.advance(60_000);
-    assert.deepEqual(await keysOf(q, "q/"), ["q/plain/P", "q/plain/n", "q/plain/ns"]);
+    assert.deepEqual(await keysOf(q, "q/"), [
+      "q/plain/Hcp",
+      "q/plain/Hcw",
+      "q/plain/P",
+      "q/plain/n",
+      "q/plain/ns",
+    ]);
   });
 
   test("[QUE-10] the retry delay never decreases and never exceeds maxMs", () => {

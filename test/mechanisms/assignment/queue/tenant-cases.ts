@@ -54,7 +54,7 @@ export function tenantCases(test: QueueTest): void {
     assert.deepEqual(await queue.waitForStarts(2), ["a", ODD]);
   });
 
-  test("[QUE-123] the largest changes of jobs with tenants fit into a transaction", async (make) => {
+  test("[QUE-123] [HIS-7] the largest changes of jobs with tenants fit into a transaction", async (make) => {
     const options = { tenant, key: tenant, maxWaiting: 99, perTenant: { rate: "9/s" } } as const;
     const [queue, others] = [make(options), upTo(8).map(() => make(options))];
     for (const other of others) other.work();
@@ -63,9 +63,11 @@ export function tenantCases(test: QueueTest): void {
     await eventually("ready children", async () => (await queue.jobs.explain()).ready === 12);
     await queue.jobs.cancel("#1");
     await eventually("no children", async () => (await queue.jobs.explain()).ready === 0);
-    queue.work(({ onSuccess }) =>
-      Promise.all(others.map((each) => onSuccess.add(each.definition, "b"))).then(() => 1),
-    );
+    queue.work(async ({ onSuccess }) => {
+      await Promise.all([queue, ...others].map((each) => each.ageCounts()));
+      for (const each of others) await onSuccess.add(each.definition, "b");
+      return 1;
+    });
     assert.deepEqual(await queue.jobs.result((await queue.jobs.add("a")).id), {
       ok: true,
       value: 1,

@@ -2,6 +2,7 @@
 import type { JobFacts, JobInfo, OutboxHandle } from "../../../../src/sdk/index.ts";
 import type { World } from "../../swarm/world.ts";
 import type { Sending } from "./swarm-program.ts";
+import { checkCounts } from "../../swarm/counts.ts";
 
 /** A message whose `publish` was accepted or is under way. Its payload is its index. */
 export interface Sent extends Sending {
@@ -94,6 +95,11 @@ export class Promises {
       // "A job fails after `max(attempts, 3)` lost claims" (workers.md).
       const hasCause = attempts - lostClaims >= limit || lostClaims >= Math.max(limit, 3);
       world.check("failure-has-cause", hasCause, () => JSON.stringify(info));
+    }
+    await checkCounts(world, "outbox/o/");
+    for (const { id, state } of await this.#box.lastEnded()) {
+      const { isDelivered = false } = this.sent.find((each) => each.id === id) ?? {};
+      world.check("last-ends-are-true", state !== "done" || isDelivered, () => id);
     }
     return [...found.values()];
   }

@@ -9,6 +9,7 @@ import type { BacklogSpec, BurstSpec, JobSpec } from "./program.ts";
 import { checkQueue } from "../invariants.ts";
 import { mayBeHeld, tenantsAgree } from "./tenants.ts";
 import type { Workers } from "./workers.ts";
+import { checkCounts } from "../../../swarm/counts.ts";
 
 export const UNFINISHED = ["ready", "delayed", "parked", "blocked", "running"] as const;
 /** Guide: "If that worker does not answer within a second, the others are woken." */
@@ -37,6 +38,7 @@ export async function checkViews(
     await checkQueue(world.q, "jobs", ledger.isExact && world.now() > ledger.changedAt + 10).catch(
       (error: unknown) => world.check("stored-state", false, () => String(error)),
     );
+  await checkCounts(world, "q/jobs/");
   let view = await operator.view();
   // Reference: "A job that changes state during the listing may be missed." On a real backend,
   // the test cannot read both views at one instant.
