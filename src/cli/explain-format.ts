@@ -75,7 +75,7 @@ export function byUrgency(a: Explanation, b: Explanation): number {
   return Number(b.trouble !== undefined) - Number(a.trouble !== undefined) || heldMs(b) - heldMs(a);
 }
 
-function withoutEmptyColumns(heading: Table["heading"], rows: Table["rows"]): Table {
+export function withoutEmptyColumns(heading: Table["heading"], rows: Table["rows"]): Table {
   const kept = heading.flatMap((_, at) => (rows.some((row) => row[at] !== "") ? [at] : []));
   const pick = (cells: readonly string[]): readonly string[] => kept.map((at) => cells[at] ?? "");
   return { heading: pick(heading), rows: rows.map(pick) };

@@ -61,6 +61,8 @@ export interface LogEntry {
   /** The line without the stack of `fields.err`. */
   readonly summary: string;
   readonly fields: Record<string, unknown>;
+  /** True if the line reports no problem. */
+  readonly isInfo?: boolean | undefined;
 }
 
 export interface CommitmentLayer {

@@ -40,6 +40,8 @@ export interface ListObjectsOptions<K extends Primitive = Primitive> extends Lis
   readonly kind?: K | undefined;
 }
 
+type Names = ReturnType<typeof scanNames<Descriptor>>;
+
 const KEYS_PER_READ = 128;
 const BATCH = 32;
 const LISTING = { prefix: true, limit: true, after: true } as const;
@@ -47,17 +49,19 @@ const LISTING = { prefix: true, limit: true, after: true } as const;
 /**
  * Explains the objects in the namespace of `on`, ordered by kind and then by key. An object that
  * this version cannot read is logged and skipped. The listing is not a snapshot. Throws INVALID.
+ * `select` can leave out objects before they are explained.
  *
  * Cost: one round trip per kind, and one or two per object. `timeoutMs` applies to each.
  */
 export async function* listObjects<K extends Primitive = Primitive>(
   on: OnCommitment,
   options: ListObjectsOptions<K> = {},
+  select: (names: Names) => Names = (all) => all,
 ): AsyncGenerator<Listed<Explained<K>>, void> {
   requireCallOptions("list", options, { ...LISTING, kind: true });
   const call = { signal: options.signal, timeoutMs: options.timeoutMs };
   const kinds = selectKinds("list", options.kind);
-  const names = scanNames(on, kinds, options);
+  const names = select(scanNames(on, kinds, options));
   let left = options.limit ?? Infinity;
   do {
     const batch = await take(names, Math.min(BATCH, left));
@@ -182,7 +186,7 @@ async function explainIfReadable(
 }
 
 /** Returns the next `count` items, or all that remain. Unlike a loop, it leaves `items` open. */
-async function take<T>(items: AsyncIterator<T, void>, count: number): Promise<readonly T[]> {
+export async function take<T>(items: AsyncIterator<T, void>, count: number): Promise<readonly T[]> {
   const taken: T[] = [];
   do {
     const next = await items.next();

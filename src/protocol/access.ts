@@ -20,6 +20,8 @@ import type { MeshSource } from "./meshes.ts";
 /** What a caller may do. By default it is a tenant, which gets only the methods of the protocol. */
 export interface Permission {
   readonly access: "read" | "write";
+  /** Who the caller is, for the log of actions. It grants nothing. Default: `unknown`. */
+  readonly user?: string | undefined;
   /**
    * The caller sees only this namespace, as with `q.namespace(name)`. Leave the field out to give
    * access to the whole store. The value `undefined` is an error.
@@ -41,6 +43,7 @@ export interface Permission {
 export const permissionSchema: z.ZodObject = is
   .object({
     access: z.enum(["read", "write"]),
+    user: is.key.optional(),
     namespace: z.unknown().optional(),
     keyspace: z.boolean().optional(),
     quotaBytes: is.positive.optional(),
@@ -68,6 +71,8 @@ export interface Grant extends OnCommitment {
   readonly tenant?: Pick<Permission, "quotaBytes"> | undefined;
   /** Set if the caller is a user of this server. All its tokens share one limit of watches. */
   readonly user?: string | undefined;
+  /** The `user` of a permission. Only the log uses it. */
+  readonly actor?: string | undefined;
   /** Throws UNAUTHENTICATED or PERMISSION_DENIED if the permission has ended. */
   check(): Promise<void>;
   /** Lists the cluster's members. Only a server that is a member has this. */
@@ -108,11 +113,11 @@ export async function grantOf<R>(
   const decide = async (): Promise<Omit<Grant, "check">> => {
     const permission = await authorize(request);
     if (permission?.access !== "read" && permission?.access !== "write") throw unauthenticated();
-    const { access, keyspace: hasKeyspace = false, quotaBytes } = permission;
+    const { access, keyspace: hasKeyspace = false, quotaBytes, user: actor } = permission;
     // An empty or missing name must never give access to the whole store.
     const names = "namespace" in permission ? [permission.namespace as Name] : [];
     const tenant = hasKeyspace || names.length === 0 ? undefined : { quotaBytes };
-    return { commitment: inNamespace(on.commitment, names), access, hasKeyspace, tenant };
+    return { commitment: inNamespace(on.commitment, names), access, hasKeyspace, tenant, actor };
   };
   const first = await decide();
   const check = async (): Promise<void> => {

@@ -20,7 +20,7 @@ import { calls, runCall } from "./calls.ts";
 import { compressed } from "./compression.ts";
 import { describe } from "./describe.ts";
 import { streamEvents } from "./events.ts";
-import type { Exchange, RequestHead } from "./exchange.ts";
+import type { Exchange, LogAction, RequestHead } from "./exchange.ts";
 import { type Hold, holdAtMost, parametersOf, parseJson, validate } from "./input.ts";
 import { serveKeyspace } from "./keyspace-route.ts";
 import { Load } from "./load.ts";
@@ -64,6 +64,7 @@ export interface AppOptions extends SharedOptions {
   /** Ends long polls, streams and calls of the keyspace when it aborts. */
   readonly stopping: AbortSignal;
   readonly logger: CommitmentLayer["logger"];
+  readonly logAction: LogAction | undefined;
 }
 
 type Env = { Bindings: Transport };
@@ -148,7 +149,7 @@ function routeOf(
       const hold: Hold = (bytes) => load.hold(bytes);
       if (request.method !== "POST") await load.turn();
       const response = await respond({
-        ...{ request, query, grant, load },
+        ...{ request, query, grant, load, logAction: options.logAction },
         ...redaction,
         countWatch(ended) {
           if (ended.aborted) return;

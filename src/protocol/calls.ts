@@ -13,6 +13,7 @@ import { apis } from "../mechanisms/apis.ts";
 import type { Method } from "../mechanisms/kit/method.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
 import { requireWrite } from "./access.ts";
+import { withActionLog } from "./action-log.ts";
 import type { Exchange } from "./exchange.ts";
 import { keyBytesOf, traceBytesOf } from "./growth.ts";
 import { claimFieldOf, isRepetition, runOnce } from "./idempotency.ts";
@@ -86,16 +87,18 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
   const bytes = load.bytes + traceBytes + (method.storesBytes ?? 0);
   const growth: Growth<object> = (result) =>
     bytes + keyBytesOf(commitment.prefix, name, input as object, result);
-  const first = (): Promise<object> =>
+  const withRoom = (): Promise<object> =>
     method.room === "none" || load.ledger === undefined
       ? run()
       : load.ledger.run(growth, method.room, grant.tenant?.quotaBytes, run);
+  const isRead = method.access === "read";
+  const action = { kind: call.kind, name, action: call.name, input };
+  const first = isRead ? withRoom : () => withActionLog(exchange, action, withRoom);
   const field = claimFieldOf(method);
   const claimMs = field && (input[field] ?? 0);
   const result = await (key === null
     ? first()
     : admitKey(exchange, method, key, () => runOnce(grant, key, [object, given], first, claimMs)));
-  const isRead = method.access === "read";
   const json = isRead ? exchange.serialize(result, method.result) : JSON.stringify(result ?? null);
   try {
     load.holdOnly(json.length, method.access);

@@ -14,6 +14,9 @@ export interface RequestHead {
   readonly headers: Pick<Headers, "get">;
 }
 
+/** Receives an action of an operator. `line` has the same facts as `fields`. */
+export type LogAction = (line: string, fields: Record<string, string | number>) => void;
+
 export interface Exchange {
   readonly request: RequestHead;
   readonly query: URLSearchParams;
@@ -24,6 +27,7 @@ export interface Exchange {
   /** True if `redact` names any field. */
   readonly redacts: boolean;
   readonly load: Load;
+  readonly logAction: LogAction | undefined;
   /** Counts the request as a stream until `ended` aborts. Throws OVERLOADED. */
   readonly countWatch: (ended: AbortSignal) => void;
   /** Reads the body, once. Throws INVALID, TOO_LARGE or OVERLOADED. */

@@ -46,6 +46,7 @@ export function appFor(on: OnCommitment, options: HandlerOptions): App {
     grant: (_, { request }) => grantOf(on, checked, request(), shared.meshes),
     stopping: closing,
     logger: logger ?? standardError,
+    logAction: (summary, fields) => logger?.warn(summary, { summary, fields, isInfo: true }),
   });
 }
 

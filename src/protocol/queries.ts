@@ -2,6 +2,7 @@
 import * as z from "zod";
 import { apis } from "../mechanisms/apis.ts";
 import { explainOne, type Primitive } from "../mechanisms/explain.ts";
+import { find } from "../mechanisms/find.ts";
 import { page, pageOf, paging } from "../mechanisms/kit/method-pages.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
 import type { Returned } from "../mechanisms/kit/method.ts";
@@ -38,6 +39,8 @@ function query<Input extends z.ZodRawShape, Result extends z.ZodType>(given: {
 
 /** A search for trouble examines this many objects for each page. */
 const EXAMINED_MAX = 200;
+/** A search for a part of a name reads this many names for each page. */
+const NAMES_MAX = 1_000;
 
 const cut = z.array(z.string()).optional().describe("in a list: the fields that were too long");
 
@@ -60,11 +63,25 @@ const listing = {
 };
 const objectListing = {
   ...listing,
+  contains: is.word
+    .optional()
+    .describe(
+      "only names with this text, in any case; a page can then be empty and still have `next`",
+    ),
   trouble: z
     .stringbool()
     .optional()
     .describe("only objects that need a person; a page can then be empty and still have `next`"),
 };
+
+const foundItem = is.object({
+  kind: kindSchema,
+  name: z.string(),
+  id: z.string().optional().describe("for `get`; absent for a lock, and a job that is not kept"),
+  state: z.string(),
+  at: is.instant.optional().describe("when it ended, or else when it began"),
+  detail: z.string().optional(),
+});
 
 function pageOfObjects(item: z.ZodType): z.ZodType {
   return is.ok({ items: z.array(item), next: z.string().optional() });
@@ -73,11 +90,17 @@ function pageOfObjects(item: z.ZodType): z.ZodType {
 async function objects(
   on: Grant,
   kind: Primitive | undefined,
-  { prefix, after, limit, trouble }: z.output<z.ZodObject<typeof objectListing>>,
+  { prefix, contains, after, limit, trouble }: z.output<z.ZodObject<typeof objectListing>>,
 ): Promise<unknown> {
-  const all = listObjects(on, { kind, prefix, after });
-  if (trouble !== true) return await page(all, limit);
   let next: string | undefined;
+  const all = listObjects(on, { kind, prefix, after }, async function* (names) {
+    if (contains === undefined) return yield* names;
+    let read = 0;
+    for await (const each of names) {
+      if (each.name.toLowerCase().includes(contains.toLowerCase())) yield each;
+      if (++read === NAMES_MAX) return void (next = each.cursor);
+    }
+  });
   async function* troubled(): typeof all {
     let examined = 0;
     for await (const each of all) {
@@ -85,7 +108,7 @@ async function objects(
       if (++examined === EXAMINED_MAX) return void (next = each.cursor);
     }
   }
-  const found = await page(troubled(), limit);
+  const found = await page(trouble === true ? troubled() : all, limit);
   return { ...found, next: found.next ?? next };
 }
 
@@ -117,6 +140,15 @@ export const queries: Readonly<Record<string, Query>> = {
     input: { kind: kindSchema.optional(), ...objectListing },
     result: pageOfObjects(anyExplanation),
     call: (on, { kind, ...list }) => objects(on, kind, list),
+  }),
+  find: query({
+    summary: "Find the jobs, messages, runs, idempotency keys, holds and locks with one id",
+    input: { id: is.word.max(512) },
+    result: is.ok({
+      items: z.array(foundItem).describe("oldest first"),
+      skipped: z.array(z.string()).describe("what was not searched; empty if everything was"),
+    }),
+    call: async (on, { id }) => ({ ok: true as const, ...(await find(on, id)) }),
   }),
   namespaces: query({
     summary: "List the namespaces inside this one",

@@ -91,6 +91,8 @@ export interface ConnectOptions {
 /** The logger interface that Quorate needs. */
 export interface Logger {
   warn(message: string): void;
+  /** Receives the actions of operators in a mounted console or protocol. Default: `warn`. */
+  info?(message: string): void;
   /** Receives work that has failed for good. Default: `warn`. */
   error?(message: string): void;
   /** Returns a logger that adds `fields` to its lines, such as `queue`, `id`, `attempt` and `err`. */

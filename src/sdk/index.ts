@@ -14,6 +14,7 @@ export type { JsonOf } from "../contract/json-data.ts";
 export { define, type Define } from "./define.ts";
 export { steps } from "../mechanisms/agreement/saga/steps.ts";
 export type { Explained, ExplainOptions, Primitive } from "../mechanisms/explain.ts";
+export type { FindResult, FoundItem } from "../mechanisms/find.ts";
 export type { ListObjectsOptions } from "../mechanisms/list-objects.ts";
 export type { RetryOptions } from "../contract/retry-options.ts";
 export { guard } from "../mechanisms/selection/guard/guard.ts";

@@ -60,6 +60,7 @@ import type {
   ShardsOptions,
 } from "../mechanisms/assignment/shards/definition.ts";
 import { shards, type ShardsHandle } from "../mechanisms/assignment/shards/shards.ts";
+import type { CallOptions } from "../contract/keyspace.ts";
 import type { JsonOf } from "../contract/json-data.ts";
 import type {
   QueueDefinition,
@@ -75,6 +76,7 @@ import type {
 import type { InventoryHandle } from "../mechanisms/selection/inventory/handle.ts";
 import { inventory } from "../mechanisms/selection/inventory/inventory.ts";
 import type { Explained, ExplainOptions, Primitive } from "../mechanisms/explain.ts";
+import type { FindResult } from "../mechanisms/find.ts";
 import type { Listed } from "../mechanisms/kit/list.ts";
 import type { ListObjectsOptions } from "../mechanisms/list-objects.ts";
 import { document } from "../mechanisms/convergence/document/document.ts";
@@ -208,6 +210,18 @@ export class Primitives implements OnCommitment {
     options?: ListObjectsOptions<K>,
   ): AsyncGenerator<Listed<Explained<K>>, void> {
     yield* (await loadExplain()).listObjects(this, options);
+  }
+  /**
+   * Finds the jobs, outbox messages, runs, idempotency keys, holds and locks of this namespace that have
+   * exactly this id. It returns no payloads, writes nothing, and is not a snapshot.
+   *
+   * It searches up to 1,000 objects of each kind, and stops after half of `timeoutMs`. Check `skipped`
+   * before you conclude that something does not exist. Throws INVALID unless `id` has 1 to 512 bytes.
+   *
+   * Cost: a few reads for each queue, outbox, saga, `once` and inventory, whatever their sizes.
+   */
+  async find(id: string, options?: CallOptions): Promise<FindResult> {
+    return await (await loadExplain()).find(this, id, options);
   }
   /**
    * Returns a guard, which stores the highest fencing token that it has seen. It refuses stale

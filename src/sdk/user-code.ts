@@ -13,5 +13,6 @@ async function write(root: Logger, message: string, entry?: LogEntry): Promise<v
   const logger = root.child?.(entry.fields) ?? root;
   // pino writes the stack of `err`. Other loggers may drop it, so their line keeps it.
   const line = "bindings" in logger ? entry.summary : message;
+  if (entry.isInfo === true && logger.info) return logger.info(line);
   return entry.fields["isFinal"] === true && logger.error ? logger.error(line) : logger.warn(line);
 }

@@ -35,6 +35,7 @@ import { Clients } from "./net/clients.ts";
 import { tlsGate } from "./net/tls.ts";
 import { coalescedPage } from "./object-metrics.ts";
 import { authorizeByFile } from "./token-file.ts";
+import { actionsTo, type ServerEvent } from "./operator-log.ts";
 
 export interface GatewayOptions extends SharedOptions {
   /** `HOST:PORT`. Port 0 picks a free port. */
@@ -45,6 +46,7 @@ export interface GatewayOptions extends SharedOptions {
   readonly keyFile?: string | undefined;
   readonly insecureBind?: boolean | undefined;
   readonly warn: (message: string) => void;
+  readonly log?: ((event: ServerEvent) => void) | undefined;
 }
 
 export interface RunningGateway {
@@ -89,6 +91,7 @@ export async function startGateway(
     grant: loggingIn((request) => grantOf(on, authorize, request, options.meshes)),
     stopping: stopping.signal,
     logger: { warn },
+    logAction: actionsTo(options.log),
   });
   withPages(app);
   app.get("/livez", (c) => c.text("ok"));

@@ -330,6 +330,7 @@ class Running implements RunningServer {
       basePath: parseBasePath(options.basePath),
       isLoopback: bound.every(({ authority }) => isLoopback(parseListen(authority).host)),
       warn,
+      log: options.log,
     });
     if (tls !== undefined) tls.onSecure = (socket): void => this.#accept(socket);
     for (const listener of this.#listeners)

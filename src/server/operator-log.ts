@@ -1,6 +1,6 @@
 /**
  * Logs events for the operator: leader changes, lost sessions, slow disks, failed deadlines, alarms
- * and membership changes. Requests are never logged.
+ * and membership changes. Of the requests, only the actions of operators are logged.
  *
  * Invariants:
  * - I1 The leader reports each lost session only once. It first waits until the session's expiry is
@@ -19,11 +19,13 @@ import { decodeRecord, describe } from "../mechanisms/selection/contention/layou
 import { text, type Bytes } from "../base/bytes.ts";
 import type { Meter } from "../base/ports/meter.ts";
 import type { Cluster } from "../store/service/cluster/cluster.ts";
+import type { LogAction } from "../protocol/exchange.ts";
 
 /** A log event. `message` is human-readable, and `details` is machine-readable. */
 export interface ServerEvent {
   readonly level: "info" | "warn";
   readonly event:
+    | "action"
     | "leader-changed"
     | "leader-missing"
     | "session-lost"
@@ -36,6 +38,10 @@ export interface ServerEvent {
     | "member-left";
   readonly message: string;
   readonly details: Readonly<Record<string, string | number | readonly string[]>>;
+}
+
+export function actionsTo(log: ((event: ServerEvent) => void) | undefined): LogAction {
+  return (message, details) => log?.({ level: "info", event: "action", message, details });
 }
 
 /** The driver methods that the log uses. */

@@ -72,7 +72,7 @@ export interface ServerOptions extends TlsOptions, MemberOptions {
    */
   readonly warn?: ((message: string) => void) | undefined;
   /**
-   * Receives operator events, such as leader changes and alarms. It is never called per request.
+   * Receives operator events, such as leader changes, alarms and actions in the console.
    */
   readonly log?: ((event: ServerEvent) => void) | undefined;
   /**

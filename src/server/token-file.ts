@@ -95,7 +95,7 @@ function readTokens(path: string, warn: (message: string) => void): Tokens {
     return {
       digest: digestOf(token),
       place,
-      permission,
+      permission: { user: `token ${at + 1}`, ...permission },
       untilMs: expiresAt?.getTime() ?? Infinity,
     };
   });

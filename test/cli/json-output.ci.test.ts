@@ -94,6 +94,7 @@ const SHAPES: readonly (readonly [string, number, unknown])[] = [
   ["cluster transfer default", 0, { members: [member], leader: s, term: n }],
   ["explain k", 1, { ok: b, reason: s, why: s }],
   ["explain", 0, { ok: b, items: [] }],
+  ["find k", 1, { ok: b, items: [], skipped: [] }],
   ["queue list", 0, { ok: b, items: [] }],
   ["elect e --observe --events 1", 0, { election: s, leader: "null" }],
   ["compact", 2, failed],

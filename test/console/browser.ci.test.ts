@@ -9,6 +9,7 @@ import { mounts } from "./mounts.ts";
 import { onCall } from "./on-call.ts";
 import { proxies } from "./proxies.ts";
 import { runPage } from "./run-page.ts";
+import { searchPage } from "./search-page.ts";
 
 const skip = findProgram("chromium") === undefined && "install chromium";
 
@@ -18,7 +19,7 @@ describe("the console in a browser", { skip }, () => {
     async () => void (browser = await launch("--host-resolver-rules=MAP *.example 127.0.0.1")),
   );
   after(() => browser.close());
-  for (const suite of [onCall, hostileValues, mounts, proxies, meshPage, runPage])
+  for (const suite of [onCall, hostileValues, mounts, proxies, meshPage, runPage, searchPage])
     suite((options) => Tab.open(browser, options));
   guest(() => browser.newContext());
 });

@@ -102,7 +102,7 @@ export function hostileValues(open: OpenTab): void {
     test("[CONSOLE-7] markup in a link is shown as text, also by the routes that return no page", async () => {
       await using tab = await open({ bypassCSP: true });
       for (const view of [
-        [`#/search?search=${evil}&namespace=x${evil}`, `No name begins with “${EVIL}”`],
+        [`#/search?search=${evil}&namespace=x${evil}`, `No name contains “${EVIL}”`],
         [`#/queue?name=x${evil}&id=${evil}`, "This job is not stored"],
         [`#/${evil}`, "There is no such page"],
       ] as const) {

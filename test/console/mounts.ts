@@ -131,6 +131,7 @@ export function mounts(open: OpenTab): void {
         ["#/queue?name=emails&id=welcome", "No worker has started it"],
         ["#/saga?name=place-order&id=order-1", "No worker has begun this run"],
         ["#/waits", "No process is waiting"],
+        ["#/search?search=order-1", "place-order"],
         ["#/store", "queue emails"],
       ] as const) {
         await tab.show(base, view);

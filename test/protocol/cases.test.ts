@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
+import { TRAFFIC } from "../../src/protocol/action-log.ts";
 import { calls } from "../../src/protocol/calls.ts";
 import { CASES, type Step } from "../../src/protocol/conformance/cases.ts";
 import { runCase } from "../../src/protocol/conformance/run.ts";
@@ -7,7 +8,9 @@ import { protocolHandler } from "../../src/protocol/index.ts";
 import { type JsonSchema, resultSchema } from "../../src/protocol/json-schema.ts";
 import { connect } from "../../src/sdk/index.ts";
 
-const store = await connect("memory:", { strict: true });
+const actions: string[] = [];
+const logger = { warn: () => {}, info: (line: string) => actions.push(line) };
+const store = await connect("memory:", { strict: true, logger });
 after(() => store.close());
 const q = store.namespace("tenant");
 const handler = protocolHandler(store, {
@@ -22,6 +25,17 @@ describe("the conformance cases", { concurrency: 8 }, () => {
       test(`[PRO-1] ${kind}: ${each.title}`, async () => {
         assert.deepEqual(await runCase({ send, q, isStrict: true }, each), { is: "passed" });
       });
+});
+
+test("[HIS-50] the cases above have logged each administrative method, and no other", () => {
+  const wrong = calls.filter(({ kind, name, method }) => {
+    const isLogged = actions.some((line) => line.includes(`action=${name} object="${kind} `));
+    return isLogged !== (method.access === "write" && !TRAFFIC[kind]?.includes(name));
+  });
+  assert.deepEqual(
+    wrong.map(({ kind, name }) => `${kind}/${name}`),
+    [],
+  );
 });
 
 test("[PRO-2] every method has a case for success and for each reason", () => {

@@ -10,7 +10,7 @@ import { type AuthCommand, SYSTEM } from "../../src/contract/auth.ts";
 import { hostPasswords } from "../../src/host/passwords.ts";
 import { connect, type Quorate } from "../../src/sdk/index.ts";
 import { startGateway } from "../../src/server/gateway.ts";
-import { startServer } from "../../src/server/index.ts";
+import { type ServerEvent, startServer } from "../../src/server/index.ts";
 import { until } from "../support/until.ts";
 
 export interface Reply {
@@ -79,6 +79,7 @@ export interface SecuredOptions {
   readonly keyspace?: boolean;
   /** The token file of a server with users. */
   readonly tokenFile?: string;
+  readonly log?: (event: ServerEvent) => void;
 }
 
 const collectBugs = (bugs: string[]) => (message: string) =>
@@ -87,6 +88,7 @@ const collectBugs = (bugs: string[]) => (message: string) =>
 export async function serverWithUsers({
   expiresS,
   tokenFile,
+  log,
 }: SecuredOptions = {}): Promise<Secured> {
   const directory = mkdtempSync(join(tmpdir(), "quorate-protocol-"));
   const keyFile = join(directory, "key");
@@ -94,7 +96,7 @@ export async function serverWithUsers({
   const authToken = expiresS && `jwt,sign-method=HS256,priv-key=${keyFile},ttl=${expiresS}s`;
   const bugs: string[] = [];
   const options = { listen: "127.0.0.1:0", authToken: authToken || undefined, tokenFile };
-  const server = await startServer({ ...options, warn: collectBugs(bugs) });
+  const server = await startServer({ ...options, log, warn: collectBugs(bugs) });
   const command = (order: AuthCommand): Promise<void> =>
     new Promise((resolve, reject) =>
       server.driver.submit(

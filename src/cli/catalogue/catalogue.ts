@@ -313,6 +313,17 @@ Exit code 1 if no object has that name.`,
     load: async () => (await import("../commands/explain.ts")).run,
   },
   {
+    path: "find",
+    operands: "<id>",
+    summary: "Show the jobs, runs, idempotency keys, holds and locks with one id",
+    details: `It searches one namespace for exactly this id, and prints the oldest first. It names what it could not search.
+
+If it finds nothing, the exit code is 1, or 3 if the search was incomplete.`,
+    flags: [NAMESPACE],
+    examples: ["quorate queue emails add receipt --id order-42", "quorate find order-42"],
+    load: async () => (await import("../commands/find.ts")).run,
+  },
+  {
     path: "status",
     operands: "",
     summary: "Show version, size, revision and alarms of the server",

@@ -3,7 +3,7 @@ import type { CommandSpec } from "./catalogue.ts";
 
 /** Each section lists first words of commands. A mechanism stands for its other primitives. */
 const SECTIONS: Readonly<Record<string, string>> = {
-  "See what is happening": "explain console status top",
+  "See what is happening": "explain find console status top",
   "Run work": "queue outbox topic assignment saga suppression dispatch two-phase",
   "Take turns": "lock semaphore elect selection",
   "Limit, count and share": "aggregation inventory waiting-room agreement convergence",

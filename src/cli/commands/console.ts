@@ -40,6 +40,7 @@ export function run(
       certFile: flags.text("cert-file"),
       keyFile: flags.text("key-file"),
       insecureBind: flags.on("insecure-bind"),
+      log,
       warn: (message) => log({ level: "warn", message }),
     });
     if (terminal.format === "json") terminal.json({ url: gateway.url, pid: process.pid });

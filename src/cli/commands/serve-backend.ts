@@ -18,7 +18,7 @@ export async function run(
   const warn = (message: string): void => log({ level: "warn", message });
   const options = { service: "quorate", signal: interrupt, logger: { warn }, tls, credentials };
   await using q = await connect(backend, options);
-  const gateway = await startGateway(q, { ...settings, warn });
+  const gateway = await startGateway(q, { ...settings, warn, log });
   const { url } = gateway;
   if (terminal.format === "json") terminal.json({ url, pid: process.pid });
   else {

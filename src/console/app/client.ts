@@ -73,6 +73,8 @@ export class Client {
     for (const [name, value] of Object.entries(query))
       if (value !== undefined && value !== "") parameters.set(name, String(value));
     const headers = new Headers(request.body ? { "content-type": "application/json" } : {});
+    // The server then also logs the methods that programs call all the time, such as `add`.
+    if (request.body) headers.set("quorate-console", "1");
     if (hasToken()) headers.set("authorization", `Bearer ${sessionStorage.getItem(TOKEN)}`);
     // Over plain HTTP, behind a proxy that changes Host, only this shows that the page is the server's.
     document.cookie = `quorate-origin=${location.origin}; Path=${new URL(BASE).pathname}; SameSite=Strict`;

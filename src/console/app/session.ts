@@ -47,14 +47,16 @@ export function useMethods({ primitive, name }: Subject) {
 /** Follows one item of the object, such as a job. The data is null if there is no such item. */
 export function useItem<Item>(subject: Subject, id: string): Live<Item | null> {
   const call = useMethods(subject);
-  return useLive([id], (signal) => readItem<Item>(call, id, signal), { everyMs: 1_000 });
+  const field = subject.primitive.methods.find(({ name }) => name === "get")?.input.required?.[0];
+  return useLive([id], (signal) => readItem<Item>(call, id, signal, field), { everyMs: 1_000 });
 }
 
 export async function readItem<Item>(
   call: ReturnType<typeof useMethods>,
   id: string,
   signal: AbortSignal,
+  field = "id",
 ): Promise<Item | null> {
-  const found = await call<{ readonly ok: boolean } & Item>("get", { id }, signal);
+  const found = await call<{ readonly ok: boolean } & Item>("get", { [field]: id }, signal);
   return found.ok ? found : null;
 }

@@ -97,8 +97,8 @@ function Search() {
       <input
         ref={input}
         type="search"
-        aria-label="Find an object by name"
-        placeholder="Find by name, such as orders/42"
+        aria-label="Find an id or a name"
+        placeholder="Find an id or a name, such as order-42"
         spellCheck={false}
         autoCapitalize="off"
         value={page === "search" ? search : ""}

@@ -20,6 +20,25 @@ export type Mechanism =
 
 export type Rows = readonly Readonly<Record<string, string | number | undefined>>[];
 
+/** What one object has under an id. */
+export interface Match {
+  /** The id that the object's `get` takes. Absent for a lock, and for a job that is no longer kept. */
+  readonly id?: string | undefined;
+  /** As `get` returns it, such as `running`. A lock is `held`. */
+  readonly state: string;
+  /** When it ended, or else when it began. A hold has only its beginning, and a key only its end. */
+  readonly at?: Date | undefined;
+  /** The start of its error, or what it does or waits for. */
+  readonly detail?: string | undefined;
+}
+
+export type Finder = (
+  on: OnCommitment,
+  name: string,
+  id: string,
+  options: CallOptions,
+) => Promise<readonly Match[]>;
+
 export interface Descriptor extends Kind {
   readonly mechanism: Mechanism;
   readonly layer: "commitment" | "intent";
@@ -69,4 +88,9 @@ export interface Descriptor extends Kind {
    * key.
    */
   readonly exists?: (on: OnCommitment, name: Name, options: CallOptions) => Promise<boolean>;
+  /**
+   * Looks an id up in one object for `q.find`, with a few point reads. A primitive with `session` has
+   * no items, so only the object whose name is the id is asked.
+   */
+  readonly find?: Finder | undefined;
 }

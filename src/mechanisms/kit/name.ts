@@ -1,5 +1,5 @@
 /** Validates object names and encodes them in keys. */
-import { utf8, type Bytes } from "../../base/bytes.ts";
+import { text, utf8, type Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import { formatValue } from "../../contract/call-options.ts";
 
@@ -59,6 +59,14 @@ export function keyPart(name: string): string {
 /** Decodes a key segment that `keyPart` encoded. */
 export function decodeKeyPart(part: string): string {
   return part.replaceAll("%2F", "/").replaceAll("%25", "%");
+}
+
+/** Returns the names in the prefix of nested namespaces as one path, or undefined at the top level. */
+export function namespaceOf(prefix: Bytes): string | undefined {
+  const path = text(prefix)
+    .split("/")
+    .filter((_, at) => at % 2 === 1);
+  return path.map(decodeKeyPart).join("/") || undefined;
 }
 
 /** Returns the prefix of all keys of an object. See `Kind.keyPrefix`. */

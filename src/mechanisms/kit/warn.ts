@@ -1,10 +1,9 @@
 /** Writes the log lines of background work. */
-import { text } from "../../base/bytes.ts";
 import type { QuorateError } from "../../base/errors.ts";
 import { isStoreGone } from "../../contract/gone.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { subjectOf } from "./diagnostics.ts";
-import { decodeKeyPart } from "./name.ts";
+import { namespaceOf } from "./name.ts";
 import type { PrimitiveObject } from "./object.ts";
 import { withoutUndefined } from "./results.ts";
 import { errorText, framesOf } from "./error-text.ts";
@@ -20,10 +19,7 @@ export function warn(
   if (logger === undefined) return;
   try {
     const { kind, name } = subjectOf(on);
-    const path = text(on.layer.prefix)
-      .split("/")
-      .filter((_, at) => at % 2 === 1);
-    const namespace = path.map(decodeKeyPart).join("/") || undefined;
+    const namespace = namespaceOf(on.layer.prefix);
     const err = typeof thrown === "string" ? undefined : thrown;
     const fields = withoutUndefined({ [kind]: name, namespace, ...details, err });
     const summary = `${on.object}: ${what}: ${errorText(thrown)}`;

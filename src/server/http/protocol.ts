@@ -30,6 +30,7 @@ import type { Authenticator } from "../../store/service/auth/authenticator.ts";
 import { digestOf } from "../token-file.ts";
 import type { HttpRequest, HttpResponse } from "./exchange.ts";
 import { identifier, loggingIn } from "./identify.ts";
+import { actionsTo, type ServerEvent } from "../operator-log.ts";
 
 export interface ProtocolParts {
   /** Forwards requests to the leader. */
@@ -41,6 +42,7 @@ export interface ProtocolParts {
   readonly allowOrigins: readonly string[];
   readonly stopping: AbortSignal;
   readonly warn: (message: string) => void;
+  readonly log?: ((event: ServerEvent) => void) | undefined;
 }
 
 export type ServeProtocol = (
@@ -98,7 +100,14 @@ export function protocolServer(parts: ProtocolParts): ServeProtocol {
   const login = (user: string, password: string, client?: Client): Promise<string> =>
     authenticator.login(user, password, client);
   const app = withPages(
-    createApp({ grant: loggingIn(grant), login, allowOrigins, stopping, logger: { warn } }),
+    createApp({
+      grant: loggingIn(grant),
+      login,
+      allowOrigins,
+      stopping,
+      logger: { warn },
+      logAction: actionsTo(parts.log),
+    }),
   );
   return (request, response, client) => serveNode(app, request, response, client);
 }

@@ -33,6 +33,7 @@ declare namespace Express {
 
 interface User {
   readonly team: string;
+  readonly email: string;
   readonly isAdmin: boolean;
   readonly isStaff: boolean;
   readonly isOnCall: boolean;

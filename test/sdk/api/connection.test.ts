@@ -244,6 +244,7 @@ describe("connection", { timeout: 120_000 }, () => {
     const others = new Set([
       "constructor",
       "explain",
+      "find",
       "list",
       "kv",
       "transact",

@@ -18,7 +18,7 @@ test("[API-13] every method rejects an unknown option with INVALID and lists the
   const work = (): void => {};
   const lock = q.lock("a");
   const table: Methods[] = [
-    [q, "explain:a states close inbox:a sagaGuard:a"],
+    [q, "explain:a find:a states close inbox:a sagaGuard:a"],
     [q.sagaGuard("g", { keepMs: 1_000 }), "run:k:work compensate:k:work"],
     [q.kv, "get:k put:k:v delete:k range:k watch:k"],
     [{ etcd }, "etcd"],

@@ -52,19 +52,6 @@ export function KindPage({ primitive }: { readonly primitive: Primitive }) {
   );
 }
 
-export function SearchPage() {
-  const { search = "" } = useRoute();
-  return (
-    <>
-      <Heading
-        title="Search"
-        summary="Objects in this namespace, by the start of their name. Enter opens the first."
-      />
-      <Objects key={search} prefix={search} />
-    </>
-  );
-}
-
 function Objects(props: {
   readonly kind?: string;
   readonly prefix: string;

@@ -1,9 +1,10 @@
 /** The page of an object of any kind. It is made from the explanation and the methods alone. */
 import { ActionButton, isForPrograms, useAllowedMethods } from "../actions/buttons.tsx";
 import type { AnyObject } from "../messages.ts";
-import { linkTo } from "../route.ts";
-import { type Subject, useObject } from "../session.ts";
+import { linkTo, useRoute } from "../route.ts";
+import { type Subject, useItem, useObject } from "../session.ts";
 import { Card, Notice } from "../ui/layout.tsx";
+import { Loaded } from "../ui/loaded.tsx";
 import { Table } from "../ui/table.tsx";
 import { Facts, type Fields } from "../ui/value.tsx";
 import { DataCards, ObjectFrame } from "./frame.tsx";
@@ -16,6 +17,7 @@ const IN_HEADING = ["kind", "name", "summary", "trouble"];
 const IN_WHO = ["service", "host", "pid", "label"];
 
 export function ObjectPage({ subject }: { readonly subject: Subject }) {
+  const { id } = useRoute();
   const methods = useAllowedMethods(subject).filter((method) => !isForPrograms(method));
   const listings = methods.filter(
     (each) => each.result.properties?.["items"] && !each.input.required?.length,
@@ -34,6 +36,7 @@ export function ObjectPage({ subject }: { readonly subject: Subject }) {
       {(object) => (
         <>
           {object.waiters.length > 0 && <DeadlockNotice {...object} />}
+          {id !== undefined && <Item subject={subject} id={id} />}
           <Parties title="Holders" parties={object.holders} />
           <Parties title="Waiters" parties={object.waiters} />
           <Details object={object} />
@@ -43,6 +46,21 @@ export function ObjectPage({ subject }: { readonly subject: Subject }) {
         </>
       )}
     </ObjectFrame>
+  );
+}
+
+/** The key or hold that a search has found. */
+function Item({ subject, id }: { readonly subject: Subject; readonly id: string }) {
+  return (
+    <Card title={id}>
+      <Loaded live={useItem<Fields>(subject, id)}>
+        {(item) => (
+          <div className="padded">
+            {item ? <Facts facts={{ ...item, ok: undefined }} /> : "It is no longer stored."}
+          </div>
+        )}
+      </Loaded>
+    </Card>
   );
 }
 

@@ -45,6 +45,10 @@ export const sagaDescriptor: Descriptor = {
   ],
   tables: tenantTables,
   handle: saga,
+  find: async (on, name, id, options) => {
+    const run = await saga(on, name).get(id, options);
+    return run ? [{ id, state: run.state, at: run.endedAt ?? run.startedAt, detail: run.why }] : [];
+  },
   inspectOptions: {},
   metrics: [
     {

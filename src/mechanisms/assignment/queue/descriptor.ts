@@ -4,6 +4,7 @@ import { QUEUE } from "./definition.ts";
 import { queue } from "./queue.ts";
 import { JOB_METRICS } from "./metrics.ts";
 import { tenantTables } from "./tenant-views.ts";
+import { findJobs } from "./find.ts";
 
 export const queueDescriptor: Descriptor = {
   ...QUEUE,
@@ -41,6 +42,7 @@ export const queueDescriptor: Descriptor = {
   ],
   tables: tenantTables,
   handle: queue,
+  find: findJobs(queue),
   inspectOptions: {},
   metrics: JOB_METRICS,
 };

@@ -1,5 +1,8 @@
 /** Shared parts of the descriptors of locks, semaphores and elections. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { OnCommitment } from "../../../contract/layer.ts";
+import type { Descriptor, Finder } from "../../kit/descriptor.ts";
+import type { Explanation } from "../../kit/explanation.ts";
 
 type Answers = Descriptor["answers"];
 
@@ -14,3 +17,12 @@ export const HOLDER_FAILURES: Descriptor["failureModes"] = [
   "a process that is paused past its lease still believes that it is the holder until it runs again: guard the resource with the token",
   "a release that does not reach the backend is retried; waiters are blocked until it arrives or the session ends",
 ];
+
+export function findHeld(
+  handle: (on: OnCommitment, name: string) => { explain(call: CallOptions): Promise<Explanation> },
+): Finder {
+  return async (on, name, _id, options) => {
+    const { holders, since, summary } = await handle(on, name).explain(options);
+    return holders.length === 0 ? [] : [{ state: "held", at: since, detail: summary }];
+  };
+}

@@ -2,6 +2,8 @@
 import type { Descriptor } from "../../kit/descriptor.ts";
 import { INVENTORY, inventory } from "./inventory.ts";
 import type { InventoryExplanation } from "./handle.ts";
+import { objectOf } from "../../kit/object.ts";
+import { findHolds } from "./observe.ts";
 
 export const inventoryDescriptor: Descriptor = {
   ...INVENTORY,
@@ -35,6 +37,7 @@ export const inventoryDescriptor: Descriptor = {
     "concert list",
   ],
   handle: inventory,
+  find: (on, name, id, options) => findHolds(objectOf(on, INVENTORY, name), id, options),
   inspectOptions: {},
   metrics: [
     {

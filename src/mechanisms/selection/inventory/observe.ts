@@ -2,6 +2,8 @@
 import { text, type Bytes } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import type { Match } from "../../kit/descriptor.ts";
 import { explanationOf } from "../../kit/explanation.ts";
 import { followRange } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
@@ -93,6 +95,20 @@ export async function peekHold(
 ): Promise<Hold | undefined> {
   const { hold } = expectReply(await send(on, { do: "look", id }, options), "seen");
   return hold && holdOf(hold);
+}
+
+/** The id of a hold is random. So this also finds a sale by its key, and open holds by their customer. */
+export async function findHolds(
+  on: PrimitiveObject,
+  id: string,
+  options: CallOptions,
+): Promise<readonly Match[]> {
+  const reply = await send(on, { do: "look", id, key: id, customer: id }, options);
+  const { hold, own = [] } = expectReply(reply, "seen");
+  return [...own.filter((each) => each.id !== hold?.id), ...(hold ? [hold] : [])].map((each) => {
+    const detail = `${each.units.join(", ") || each.quantity} for ${each.customer}`;
+    return { id: each.id, state: each.state, at: dateOf(each.heldAt), detail };
+  });
 }
 
 export async function unitExplanationOf(

@@ -92,6 +92,8 @@ interface ExtendStep {
 /** Reads the totals, and optionally a unit, a hold or a customer's holds. Writes nothing. */
 interface LookStep {
   readonly do: "look";
+  /** The idempotency key of a sale, which is returned if no hold has `id`. */
+  readonly key?: string | undefined;
   readonly unit?: string | undefined;
   readonly id?: string | undefined;
   readonly customer?: string | undefined;
@@ -146,7 +148,12 @@ const stepSchema = is.variants<Step, "do">(
     wait: { id: is.text, wanted: someUnits, forMs: is.durationMs },
     remove: { isFirst: is.flag },
     get: { id: is.text },
-    look: { unit: is.optional(is.text), id: is.optional(is.text), customer: is.optional(is.text) },
+    look: {
+      unit: is.optional(is.text),
+      key: is.optional(is.text),
+      id: is.optional(is.text),
+      customer: is.optional(is.text),
+    },
   },
 );
 
@@ -240,11 +247,12 @@ export const inventorySteps: BatchProcedure<readonly [prefix: string, step: Step
 
 function look(ledger: Ledger, step: LookStep): Reply {
   const unit = step.unit === undefined ? undefined : ledger.unit(step.unit);
-  const { id = unit?.hold, customer } = step;
+  const { id = unit?.hold, key, customer } = step;
+  const byId = id === undefined ? undefined : ledger.hold(id);
   return {
     ...stateReply(ledger),
     state: unit && stateOf(unit),
-    hold: id === undefined ? undefined : ledger.hold(id),
+    hold: byId ?? (key === undefined ? undefined : ledger.confirmedWith(key)),
     own: customer === undefined ? undefined : ledger.openHolds(ledger.customer(customer).holds),
   };
 }

@@ -1,6 +1,6 @@
 /** Describes the lock for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
-import { LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
+import { LOCK_ANSWERS, HOLDER_FAILURES, findHeld } from "../contention/descriptor.ts";
 import { lock, LOCK } from "./lock.ts";
 
 export const lockDescriptor: Descriptor = {
@@ -24,5 +24,6 @@ export const lockDescriptor: Descriptor = {
     "selection/waits/<held key>/<place>, for waiters that hold another lock",
   ],
   handle: lock,
+  find: findHeld(lock),
   inspectOptions: {},
 };

@@ -1,6 +1,6 @@
 /** Describes the read/write lock for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
-import { LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
+import { LOCK_ANSWERS, HOLDER_FAILURES, findHeld } from "../contention/descriptor.ts";
 import { rwlock, RWLOCK } from "./rwlock.ts";
 
 export const rwlockDescriptor: Descriptor = {
@@ -22,5 +22,6 @@ export const rwlockDescriptor: Descriptor = {
     'value: JSON {"layout":1,"service","host","pid","label","since","mode"}',
   ],
   handle: rwlock,
+  find: findHeld(rwlock),
   inspectOptions: {},
 };

@@ -1,6 +1,6 @@
 /** Describes the semaphore for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
-import { LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
+import { LOCK_ANSWERS, HOLDER_FAILURES, findHeld } from "../contention/descriptor.ts";
 import { semaphore, SEMAPHORE } from "./semaphore.ts";
 
 export const semaphoreDescriptor: Descriptor = {
@@ -25,5 +25,6 @@ export const semaphoreDescriptor: Descriptor = {
     'value: the number, or JSON {"layout":1,"permits","kept"} after a change while somebody was a holder',
   ],
   handle: semaphore,
+  find: findHeld((on, name) => semaphore(on, name, { permits: 1 })),
   inspectOptions: { permits: 1 },
 };

@@ -1,6 +1,8 @@
 /** Describes `once` for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
 import { once, ONCE } from "./once.ts";
+import { objectOf } from "../../kit/object.ts";
+import { findKey } from "./inspect.ts";
 
 export const onceDescriptor: Descriptor = {
   ...ONCE,
@@ -33,5 +35,6 @@ export const onceDescriptor: Descriptor = {
   ],
   examples: ["payments list", "payments list --state unknown --output json"],
   handle: once,
+  find: (on, name, id, options) => findKey(objectOf(on, ONCE, name), id, options),
   inspectOptions: { keepMs: 1, onUnknown: "hold" },
 };

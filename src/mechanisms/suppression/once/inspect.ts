@@ -6,6 +6,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
 import { dateOf } from "../../kit/date-of.ts";
+import type { Match } from "../../kit/descriptor.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { isPart, prefixEnd } from "../../kit/name.ts";
@@ -76,6 +77,21 @@ export async function get(
 ): Promise<OnceRecord | undefined> {
   const { kv } = await on.read(recordKey(on, name), options);
   return kv && (await recordsOf(on, [kv], options))[0];
+}
+
+export async function findKey(
+  on: PrimitiveObject,
+  id: string,
+  options: CallOptions,
+): Promise<readonly Match[]> {
+  const { kv } = await on.read(recordKey(on, id), options);
+  const record = kv && (await recordsOf(on, [kv], options))[0];
+  if (kv === undefined || record === undefined) return [];
+  const [{ state, error }, { keep, keepMs = 0 }] = [record, onceState.decode(kv)];
+  // `keepMs` counts from the end of the work, or of its claim.
+  return [
+    { id, state, at: state === "running" ? undefined : dateOf(keep - keepMs), detail: error },
+  ];
 }
 
 export function list(

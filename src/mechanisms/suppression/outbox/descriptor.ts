@@ -3,6 +3,7 @@ import type { Descriptor } from "../../kit/descriptor.ts";
 import { outbox } from "./outbox.ts";
 import { OUTBOX } from "./definition.ts";
 import { JOB_METRICS } from "../../assignment/queue/metrics.ts";
+import { findJobs } from "../../assignment/queue/find.ts";
 
 export const outboxDescriptor: Descriptor = {
   ...OUTBOX,
@@ -27,6 +28,7 @@ export const outboxDescriptor: Descriptor = {
   layout: ["outbox/<name>/…: as for a queue"],
   examples: ["hooks list", "hooks list --state delayed --output json"],
   handle: outbox,
+  find: findJobs(outbox),
   inspectOptions: {},
   metrics: JOB_METRICS,
 };

@@ -322,8 +322,11 @@ class Operator {
       new Map(stored.map(({ key, value }) => [key.slice("saga/s/".length), value])),
       true,
     );
+    const found =
+      infos[0] && (await world.q.find(infos[0].id)).items.find(({ name }) => name === "s");
     // The test cannot read two views at one moment, so it compares them only if nothing has changed.
     if (statesOf(infos) !== statesOf(await this.#list())) return;
+    world.check("views-agree", found?.state === infos[0]?.state, () => "find and list differ");
     const own = infos.filter(({ input }) => this.#workers.tenantOf(input) === "t1");
     const idsOf = (all: readonly RunInfo[]): string => all.map(({ id }) => id).join();
     world.check("views-agree", idsOf(own) === idsOf(ofTenant), () => "the runs of a tenant");

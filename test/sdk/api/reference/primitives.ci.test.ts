@@ -54,7 +54,7 @@ function subjectsOf(declarations: Declarations): Subject[] {
 }
 
 test("[API-7] each primitive of a connection has a page", () => {
-  const others = ["constructor", "explain", "list", "namespace"];
+  const others = ["constructor", "explain", "find", "list", "namespace"];
   const pages = [...Object.keys(INTRODUCTIONS).map(camel), ...others];
   const methods = Object.getOwnPropertyNames(Primitives.prototype);
   assert.deepEqual(

@@ -30,7 +30,8 @@ export async function checkViews(
     const count = (state: string): number => states.filter((each) => each === state).length;
     return (
       [...UNFINISHED, "failed" as const].every((state) => count(state) === counts[state]) &&
-      (await tenantsAgree(ledger, queue, view))
+      (await tenantsAgree(ledger, queue, view)) &&
+      (await isFound(world, view))
     );
   };
   // One read returns all keys, so it has no room for the largest jobs.
@@ -43,7 +44,7 @@ export async function checkViews(
   // Reference: "A job that changes state during the listing may be missed." On a real backend,
   // the test cannot read both views at one instant.
   for (let left = READS_MAX; ledger.isExact && left > 0 && !(await agrees(view)); left--) {
-    world.check("views-agree", left > 1, () => "list and explain differ");
+    world.check("views-agree", left > 1, () => "list, explain and find differ");
     view = await operator.view();
   }
   for (const job of ledger.jobs) {
@@ -73,6 +74,14 @@ export async function checkViews(
     }
   }
   return view;
+}
+
+/** Reports whether a search shows the last job in its listed state. Several jobs can have one id. */
+async function isFound({ q }: World, view: View): Promise<boolean> {
+  const job = [...view.values()].at(-1);
+  if (job === undefined) return true;
+  const { items } = await q.find(job.number);
+  return items.some(({ name, state }) => name === "jobs" && state === job.state);
 }
 
 /** Checks that no job was ready during a wait, in which a worker had nothing to do. */
