@@ -268,7 +268,14 @@ test("[WRK-9] get and explain say who runs a job since when, and what a parked j
   await world.clock.advance(60_000);
   const { state, key, waitsFor } = (await emails.get("#2")) ?? {};
   assert.deepEqual([state, key, waitsFor], ["parked", "ann/1", "#1"]);
-  const oldest = { id: "#1", state: "running", addedAt, startedAt, by: "mailer@virtual" };
+  const oldest = {
+    id: "#1",
+    state: "running",
+    addedAt,
+    dueAt: addedAt,
+    startedAt,
+    by: "mailer@virtual",
+  };
   assert.deepEqual((await emails.explain()).oldest, oldest);
   worker.kill();
 });

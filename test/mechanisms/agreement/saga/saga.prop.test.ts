@@ -117,9 +117,7 @@ class Comparison {
       if (this.#held.length === 0) this.apply({ do: "tick", pick: 1_000 });
     }
     store.pass(2 * KEEP_MS);
-    const left = store
-      .keys("")
-      .filter((key) => !["n", "V", "P"].some((part) => key === PREFIX + part));
+    const left = store.keys("").filter((key) => !new RegExp(`^${PREFIX}([nVP]|H..)$`).test(key));
     assert.deepEqual(left, []);
   }
 

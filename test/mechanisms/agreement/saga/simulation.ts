@@ -25,8 +25,8 @@ const Orders = define.saga<Order>("orders", {
   timeoutMs: 1_500,
   retry: { attempts: 3, minMs: 10, maxMs: 500 },
 });
-/** The job counter, the versions, finished runs, workers, and the deadlines of the last two. */
-const KEYS_AT_REST = /^saga\/orders\/([nVP]$|R|S[dx]|[wb])|^due\/\d+\/saga\/orders\/(S$|[wb])/;
+/** The job counter, the counts, the versions, finished runs, workers, and the deadlines of the last two. */
+const KEYS_AT_REST = /^saga\/orders\/([nVP]$|H..$|R|S[dx]|[wb])|^due\/\d+\/saga\/orders\/(S$|[wb])/;
 
 /** Runs one seed. Returns how many runs ended in each way. Throws `SimulationError`. */
 export async function runSagas(

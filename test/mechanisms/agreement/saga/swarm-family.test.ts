@@ -16,8 +16,8 @@ import {
 import { aboveOf, collect, Views } from "./swarm-family-views.ts";
 import { resultAt, Workers } from "./swarm-family-workers.ts";
 
-/** The job counter, the versions, the policy, and the workers with their deadlines. */
-const KEYS_AT_REST = /saga\/s\d\/([nVP]$|[wb])/;
+/** The job counter, the counts, the versions, the policy, and the workers with their deadlines. */
+const KEYS_AT_REST = /saga\/s\d\/([nVP]$|H..$|[wb])/;
 /** No further family starts beside this many open roots, or this many runs. */
 const [OPEN_MAX, RUNS_MAX] = [2, 16];
 
