@@ -86,6 +86,7 @@ const WAIT_FLAGS: readonly FlagSpec[] = [
     usage: "--kill-after-ms <ms>",
     meaning: "time between SIGTERM and SIGKILL if the lock or permit is lost (default 1000)",
   },
+  { usage: "--slow-ms <ms>", meaning: "a longer wait shows as trouble (default 5 minutes)" },
   { usage: "--label <text>", meaning: "a description that others see in quorate explain" },
 ];
 

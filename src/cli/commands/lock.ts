@@ -7,7 +7,11 @@
  * - I2 The lock or permit is released only after COMMAND has exited.
  */
 import { fail } from "../../base/errors.ts";
-import type { AcquireOptions, NotHeld } from "../../mechanisms/selection/contention/api.ts";
+import type {
+  AcquireOptions,
+  ContenderOptions,
+  NotHeld,
+} from "../../mechanisms/selection/contention/api.ts";
 import type { Held as Acquired } from "../../mechanisms/kit/session-hold.ts";
 import { withPrimitives, type Context, holderOptions } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
@@ -24,7 +28,7 @@ interface Target {
   readonly primitive: "lock" | "semaphore";
   acquire(
     q: Primitives,
-    label: string | undefined,
+    caller: ContenderOptions,
     options: AcquireOptions,
   ): Promise<Acquired | NotHeld>;
 }
@@ -41,7 +45,7 @@ export async function run(
   if (holdMs !== undefined) return await holdFor(context, operands, flags, holdMs);
   return await acquireAndRun(context, operands, flags, {
     primitive: "lock",
-    acquire: (q, label, options) => q.lock(name, { label }).tryAcquire(options),
+    acquire: (q, caller, options) => q.lock(name, caller).tryAcquire(options),
   });
 }
 
@@ -63,8 +67,8 @@ export async function semaphore(
   const weight = flags.integer("weight", 1);
   return await acquireAndRun(context, operands, flags, {
     primitive: "semaphore",
-    acquire: (q, label, options) =>
-      q.semaphore(name, { permits, label }).tryAcquire({ ...options, weight }),
+    acquire: (q, caller, options) =>
+      q.semaphore(name, { permits, ...caller }).tryAcquire({ ...options, weight }),
   });
 }
 
@@ -77,11 +81,11 @@ async function acquireAndRun(
   const [name = "", ...command] = operands;
   const waitMs = flags.integer("wait-ms");
   const killAfterMs = flags.delayMs("kill-after-ms") ?? KILL_AFTER_MS;
-  const label = labelOf(command, flags);
+  const caller = { label: labelOf(command, flags), slowMs: flags.integer("slow-ms", 1) };
   return await withPrimitives(
     context,
     async (q) => {
-      const result = await target.acquire(q, label, {
+      const result = await target.acquire(q, caller, {
         waitMs: waitMs ?? Infinity,
         signal: context.interrupt,
       });

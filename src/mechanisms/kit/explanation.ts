@@ -1,6 +1,7 @@
 /** The fields that the explanation of every object has, whatever its kind. */
 import type { PrimitiveObject } from "./object.ts";
 import type { Activity } from "./stats.ts";
+import { slowWaitMs, type Wait } from "./slowness.ts";
 
 /** A process or caller that holds an object, or waits for it. */
 export interface Party {
@@ -33,7 +34,7 @@ export interface Explanation<
   /** What needs a person, such as `312 failed, no worker`. Absent if nothing does. */
   readonly trouble?: string | undefined;
   /** The longest present wait of a due job, a waiter or an event. Beyond `slowMs`, it is `trouble`. */
-  readonly wait?: { readonly longestMs: number; readonly slowMs: number } | undefined;
+  readonly wait?: Wait | undefined;
   /** For a queue, an outbox, a saga or a topic that has done anything in the last 30 minutes. */
   readonly activity?: Activity | undefined;
   readonly holders: readonly Holder[];
@@ -56,19 +57,12 @@ export function explanationOf<Kind extends string>(
 }
 
 /** The fields that change as time passes, even if nothing happens. */
-const AGING: ReadonlySet<string> = new Set([
-  "summary",
-  "trouble",
-  "sinceMs",
-  "etaMs",
-  "wait",
-  "activity",
-]);
+const AGING: ReadonlySet<string> = new Set(["summary", "trouble", "sinceMs", "etaMs", "activity"]);
 
-/** Returns a text that changes when the state changes or trouble begins or ends. */
+/** Returns a text that changes when the state changes or when trouble or slowness begins or ends. */
 export function stateOf(explanation: Explanation): string {
   const state = JSON.stringify(explanation, (name, value: unknown) =>
-    AGING.has(name) ? undefined : value,
+    name === "wait" ? slowWaitMs(value as Wait) > 0 : AGING.has(name) ? undefined : value,
   );
   return explanation.trouble === undefined ? state : `${state}!`;
 }

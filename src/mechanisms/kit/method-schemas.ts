@@ -1,5 +1,6 @@
 /** The schemas that the methods of all primitives share. */
 import * as z from "zod";
+import { DURATION_MS_MAX } from "../../contract/retry-options.ts";
 import { dateOf } from "./date-of.ts";
 import { date } from "./schema.ts";
 
@@ -43,6 +44,13 @@ export const ITEMS_MAX = 1_000;
 export const waitMs: Optional<z.ZodNumber> = durationMs
   .optional()
   .describe("how long to wait for other processes");
+
+export const slowMs: Optional<z.ZodNumber> = z
+  .number()
+  .min(1)
+  .max(DURATION_MS_MAX)
+  .optional()
+  .describe("a longer wait is trouble; default 15 minutes");
 
 /** A result with `ok: true`. */
 export function ok<Shape extends z.ZodRawShape = Record<never, never>>(

@@ -1,5 +1,6 @@
 /** A metric that is read from the explanation of an object. A descriptor lists those of its kind. */
 import type { Explanation, Party } from "./explanation.ts";
+import { slowWaitMs } from "./slowness.ts";
 
 /** A gauge with the labels `kind` and `name`. Several kinds may share one. */
 export interface Metric<E = Explanation> {
@@ -64,8 +65,14 @@ export const COMMON_METRICS: readonly Metric<Counted>[] = [
   },
   {
     name: "quorate_longest_wait_seconds",
-    help: "How long the oldest waiter has waited.",
+    help: "How long the oldest waiter, due job or event has waited.",
     combine: "max",
-    read: ({ waiters }) => longestSeconds(waiters),
+    read: ({ wait, waiters }) => longestSeconds(waiters) ?? (wait && wait.longestMs / 1_000),
+  },
+  {
+    name: "quorate_slow_wait_seconds",
+    help: "The longest wait that exceeds its slowMs, or 0. Absent if nothing waits.",
+    combine: "max",
+    read: ({ wait }) => wait && slowWaitMs(wait) / 1_000,
   },
 ];

@@ -6,6 +6,7 @@ export type { Rate } from "./rate.ts";
 export type { Accepted, Deleted } from "./results.ts";
 export type { Held } from "./session-hold.ts";
 export type { QueueingOptions } from "./sessions.ts";
+export type { Wait } from "./slowness.ts";
 export type { FencingToken } from "./token.ts";
 export type { When } from "./when.ts";
 export type { Work, WorkOptions } from "./worker.ts";

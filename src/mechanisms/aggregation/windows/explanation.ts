@@ -5,8 +5,16 @@ import { explainGroup } from "../../assignment/group/explanation.ts";
 import { groupObject } from "../../assignment/group/partitions.ts";
 import { survey as surveyGroup } from "../../assignment/group/procedures.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import {
+  type Explanation,
+  explanationOf,
+  formatDuration,
+  joinFacts,
+} from "../../kit/explanation.ts";
+import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
+import { slowWaitMs, waitOf } from "../../kit/slowness.ts";
+import { findOldest } from "../../ordering/topic/consumer/lag.ts";
+import { TOPIC } from "../../ordering/topic/definition.ts";
 import { firstCheckpoint, groupName, type Refusal, type WindowsTotals } from "./layout.ts";
 import { survey } from "./reads.ts";
 import type { Window } from "./shapes.ts";
@@ -45,12 +53,13 @@ export interface WindowsExplanation extends Explanation<"windows">, WindowsTotal
 const TROUBLE_MS = 3_600_000;
 const NO_POLICY = { delayMs: 0, whenQuiet: "wait" } as const;
 
-/** Cost: two round trips. */
+/** Cost: two round trips, and a third if the job lags. */
 export async function explainWindows(
   on: PrimitiveObject,
   options: CallOptions | undefined,
 ): Promise<WindowsExplanation> {
-  const { nowMs, job, heads, isFlushing } = await on.run(survey, { prefix: on.prefix }, options);
+  const surveyed = await on.run(survey, { prefix: on.prefix }, options);
+  const { nowMs, job, heads, isFlushing, slowMs } = surveyed;
   const workers = await readWorkers(on, job?.form.source, options);
   const { checkpoint = firstCheckpoint([], 0), policy = NO_POLICY } = job?.run ?? {};
   const { watermarkMs, openKeys, stateBytes, totals, lastFailure, refusal } = checkpoint;
@@ -66,6 +75,12 @@ export async function explainWindows(
     };
   });
   const lag = partitions.reduce((sum, each) => sum + each.lag, 0);
+  const suspects = states
+    .map((each, partition) => ({ ...each, partition, lag: each.head - each.position }))
+    .toSorted((a, b) => a.highestMs - b.highestMs);
+  const source = job && objectOf({ commitment: on.layer }, TOPIC, job.form.source);
+  const oldestAt = source && (await findOldest(source, suspects, options ?? {}));
+  const wait = oldestAt && waitOf(nowMs - Number(oldestAt), slowMs);
   const watermarkAt = watermarkMs > 0 ? dateOf(watermarkMs) : undefined;
   const summary = joinFacts(
     watermarkAt === undefined ? "no watermark yet" : `watermark ${watermarkAt.toISOString()}`,
@@ -81,12 +96,14 @@ export async function explainWindows(
     refusal !== undefined &&
       refusal.failedAt === undefined &&
       `${describeRefusal(refusal)} (${refusal.why})`,
+    slowWaitMs(wait) > 0 && `${formatDuration(slowWaitMs(wait))} behind ${source?.object}`,
     workers.count === 0 && (lag > 0 || isFlushing) && "no worker",
     lastFailure !== undefined && nowMs - lastFailure.at < TROUBLE_MS && lastFailure.why,
   );
   return {
     ...explanationOf("windows", on, job?.run === undefined ? "not started" : summary, trouble),
     ...workers.parties,
+    ...(wait && { wait }),
     ...(job !== undefined && { source: job.form.source, window: job.form.window }),
     ...(watermarkAt !== undefined && { watermarkAt }),
     ...(heldBy !== undefined && { heldByPartition: heldBy }),

@@ -16,6 +16,7 @@ import { prefixEnd } from "../../kit/name.ts";
 import { byPrefix, procedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
 import { changeGroup, groupFields, readGroup } from "../../ordering/topic/consumer/positions.ts";
+import { countFor } from "../../ordering/topic/consumer/counts.ts";
 import { settingsKey, topicRef } from "../../ordering/topic/layout.ts";
 import { appendEvents } from "../../ordering/topic/log.ts";
 import { readSettings } from "../../ordering/topic/policy.ts";
@@ -105,31 +106,37 @@ const commitArgs = is.shape({
 export type CommitArgs = is.Read<typeof commitArgs>;
 
 /** Stores a checkpoint with its outputs. A repetition does nothing. Throws STALE_TOKEN. */
-export const commit: Procedure<CommitArgs, void> = procedure(
-  "aggregation/windows/commit@1",
-  commitArgs,
-  (tx, { checkpoint, page, outputs, group, flushed, readAt, ...fence }) => {
-    const { prefix, sequence } = fence;
-    const job = fenced(tx, fence);
-    if (sequence === job.run.sequence) return;
-    if (sequence !== job.run.sequence + 1 || hasLost(tx, readAt)) throw staleToken();
-    requireSource(tx, job.form, job.run);
-    const { first, next } = checkpoint.pages;
-    const dropFrom = Math.max(job.run.checkpoint.pages.first, first - DROPS_MAX);
-    for (let old = dropFrom; old < first; old++) tx.delete(layout.pageKey(prefix, old));
-    if (page !== undefined) tx.put(layout.pageKey(prefix, next - 1), utf8(page));
-    for (const { topic, lines } of outputs) appendEvents(tx, topic, [{ lines }]);
-    const run = { ...job.run, sequence, checkpoint };
-    tx.put(layout.jobKey(prefix), layout.jobRecord.encode({ ...job, run }));
-    // The group's record only shows the positions. One write covers any number of partitions.
-    const at = { prefix: layout.sourcePrefix(job.form), group };
-    const positions = checkpoint.partitions.map(({ position }) => position);
-    changeGroup(tx, at, readGroup(tx, at), positions);
-    const request = layout.flushKey(prefix);
-    if (flushed !== undefined && flushed === flushId(tx, request)) tx.delete(request);
-  },
-  byPrefix,
-);
+export const commit: Procedure<CommitArgs, void> = {
+  ...procedure(
+    "aggregation/windows/commit@1",
+    commitArgs,
+    (tx, { checkpoint, page, outputs, group, flushed, readAt, ...fence }) => {
+      const { prefix, sequence } = fence;
+      const job = fenced(tx, fence);
+      if (sequence === job.run.sequence) return;
+      if (sequence !== job.run.sequence + 1 || hasLost(tx, readAt)) throw staleToken();
+      requireSource(tx, job.form, job.run);
+      const { first, next } = checkpoint.pages;
+      const dropFrom = Math.max(job.run.checkpoint.pages.first, first - DROPS_MAX);
+      for (let old = dropFrom; old < first; old++) tx.delete(layout.pageKey(prefix, old));
+      if (page !== undefined) tx.put(layout.pageKey(prefix, next - 1), utf8(page));
+      for (const { topic, lines } of outputs) appendEvents(tx, topic, [{ lines }]);
+      const run = { ...job.run, sequence, checkpoint };
+      tx.put(layout.jobKey(prefix), layout.jobRecord.encode({ ...job, run }));
+      // The group's record only shows the positions. One write covers any number of partitions.
+      const at = { prefix: layout.sourcePrefix(job.form), group };
+      const positions = checkpoint.partitions.map(({ position }) => position);
+      changeGroup(tx, at, readGroup(tx, at), positions);
+      const done = checkpoint.totals.events - job.run.checkpoint.totals.events;
+      countFor(tx, { ...at, partition: 0 }, { done });
+      const request = layout.flushKey(prefix);
+      if (flushed !== undefined && flushed === flushId(tx, request)) tx.delete(request);
+    },
+    byPrefix,
+  ),
+  // On a store that is nearly full, it also deletes the counts of four topics.
+  isBatch: true,
+};
 
 type Requested = "requested" | "no-source" | "not-found";
 

@@ -72,6 +72,7 @@ export interface Survey {
   readonly job?: layout.Job | undefined;
   readonly heads: readonly number[];
   readonly isFlushing: boolean;
+  readonly slowMs?: number | undefined;
 }
 
 /** Reads a job for `explain`. */
@@ -83,7 +84,12 @@ export const survey = procedure(
     const partitions = job?.run?.checkpoint.partitions.length ?? 0;
     const heads = job === undefined ? [] : readHeads(tx, layout.sourcePrefix(job.form), partitions);
     const isFlushing = tx.get(layout.flushKey(prefix)) !== undefined;
-    return { nowMs: Math.floor(tx.now), job, heads: heads.map(({ next }) => next), isFlushing };
+    const source = job && tx.get(topic.settingsKey(layout.sourcePrefix(job.form)));
+    const [nowMs, slowMs] = [
+      Math.floor(tx.now),
+      source && topic.settingsRecord.read(source)?.slowMs,
+    ];
+    return { nowMs, job, heads: heads.map(({ next }) => next), isFlushing, slowMs };
   },
   byPrefix,
 );

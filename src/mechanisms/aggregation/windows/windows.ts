@@ -18,12 +18,13 @@ import {
   runProcedure,
   waitForStaged,
 } from "../../kit/object.ts";
-import { deleteObject, rangeOfPrefix } from "../../kit/delete-pages.ts";
+import { deleteObject, deletePages, rangeOfPrefix } from "../../kit/delete-pages.ts";
 import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import type { Work } from "../../kit/worker.ts";
 import { groupKey } from "../../ordering/topic/consumer/positions.ts";
+import { countsBase } from "../../ordering/topic/layout.ts";
 import { TOPIC } from "../../ordering/topic/definition.ts";
 import {
   defineWindows,
@@ -68,7 +69,7 @@ export interface WindowsHandle {
    * new job of this name starts at the oldest event, and so publishes old results again.
    */
   delete(options?: CallOptions): Promise<Deleted | Refused<"running">>;
-  /** Describes the progress of the job. Cost: two round trips. */
+  /** Describes the progress of the job. Cost: up to three round trips. */
   explain(options?: CallOptions): Promise<WindowsExplanation>;
   /** Yields the explanation, and then each change, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<WindowsExplanation, void>;
@@ -190,7 +191,9 @@ async function deleteJob(
   if (form !== undefined) {
     if ((await readWorkers(on, form.source, options)).count > 0)
       return { ok: false, reason: "running", why: "it has a worker, which would start it again" };
-    await on.delete(groupKey({ prefix: sourcePrefix(form), group: groupName(on.name) }), options);
+    const [prefix, group] = [sourcePrefix(form), groupName(on.name)];
+    const counts = rangeOfPrefix(on, countsBase(prefix, group));
+    await deletePages(on, rangeOfPrefix(on, groupKey({ prefix, group })), options, () => [counts]);
   }
   return deleteResult(
     on.object,

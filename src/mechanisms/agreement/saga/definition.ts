@@ -50,6 +50,8 @@ export interface SagaOptions<T = never> extends Pick<QueueOptions<T>, "weight" |
   readonly runTimeoutMs?: number | undefined;
   /** How long a worker may be unresponsive before others take its steps. Default: 10,000. */
   readonly claimMs?: number | undefined;
+  /** If a due step waits for longer, `explain` reports trouble. Default: 15 minutes. */
+  readonly slowMs?: number | undefined;
   /** How long a finished run is kept, and its id stays taken. At least 1,000. Default: 24 hours. */
   readonly keepMs?: number | undefined;
 }
@@ -117,6 +119,7 @@ export function defineSaga(given: Name, options: SagaOptions = {}): SagaDefiniti
     perTenant: 0,
     maxWaiting: 0,
     runTimeoutMs: 0,
+    slowMs: 0,
   });
   const { keepMs, runTimeoutMs } = options;
   const invalid = (what: string, value: unknown, remedy: string): Error =>

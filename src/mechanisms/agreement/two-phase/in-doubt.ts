@@ -13,6 +13,7 @@ import {
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
+import { SLOW_MS } from "../../kit/slowness.ts";
 import { RECORDS, type State, STATES, transactionRecord, twoPhaseSteps } from "./procedures.ts";
 
 export interface InDoubt {
@@ -44,8 +45,6 @@ export interface TwoPhaseExplanation
 
 /** Records come and go quickly, so a reader gains nothing from a snapshot. */
 const PAGING = { limit: 1_000, isSnapshot: false };
-/** Recovery runs every second by default. A transaction that is this long past `recoverAt` is stuck. */
-const STUCK_MS = 10_000;
 
 export function listInDoubt(
   on: PrimitiveObject,
@@ -109,7 +108,7 @@ export function lostDecision({ object }: PrimitiveObject, id: string): QuorateEr
 
 /** Describes the transactions that recovery should have ended by now, if there are any. */
 function describeStuck(oldestFirst: readonly InDoubt[], now: number): string | undefined {
-  const stuck = oldestFirst.filter(({ recoverAt }) => now - Number(recoverAt) > STUCK_MS);
+  const stuck = oldestFirst.filter(({ recoverAt }) => now - Number(recoverAt) > SLOW_MS.recovery);
   const [oldest] = stuck;
   if (oldest === undefined) return undefined;
   const age = formatDuration(now - Number(oldest.begunAt));

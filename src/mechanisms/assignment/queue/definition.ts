@@ -21,6 +21,7 @@ import {
 } from "../../../contract/retry-options.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { type HasSchema, requireSchemas, type SchemaFor } from "../../kit/typed-values.ts";
+import { requireSlowMs } from "../../kit/slowness.ts";
 import { CLAIM_MS_MIN, fromName, FUNCTIONS, RETRY } from "./policy.ts";
 
 export const QUEUE: Kind & { readonly name: "queue" } = {
@@ -87,6 +88,8 @@ export interface QueueOptions<T> {
    * how long a job may run. Default: 10,000.
    */
   readonly claimMs?: number | undefined;
+  /** If a due job waits for longer, `explain` reports trouble. Default: 15 minutes. */
+  readonly slowMs?: number | undefined;
   /** How long `result` knows that a job is done, cancelled or replaced. Default: 0 (not kept). */
   readonly keepResultMs?: number | undefined;
   /** How long a permanently failed job is kept. Default: 14 days. */
@@ -125,6 +128,7 @@ const NEEDS = { perKey: "key", weight: "tenant", perTenant: "tenant" } as const;
 
 const NAMES: OptionNames<QueueOptions<never> & QueueSchemas> = {
   claimMs: true,
+  slowMs: true,
   keepResultMs: true,
   keepFailedMs: true,
   payload: true,
@@ -197,6 +201,7 @@ export function requirePolicy(label: string, definition: QueueOptions<never>): v
   if (!(claimMs >= CLAIM_MS_MIN && isDuration(claimMs)))
     throw invalidValue(label, "claimMs", claimMs, `Give at least ${CLAIM_MS_MIN} milliseconds.`);
   requireHandlerTimeout(label, timeoutMs);
+  requireSlowMs(label, definition.slowMs);
   for (const what of FUNCTIONS)
     if (!["function", "undefined"].includes(typeof definition[what]))
       throw invalidValue(label, what, definition[what], "Give a function.");

@@ -29,6 +29,7 @@ export const handlerPolicy = {
   retry: policyFields.retry,
   timeoutMs: policyFields.attemptTimeoutMs,
   claimMs: durationMs.min(CLAIM_MS_MIN).optional().describe("how long a claim lasts"),
+  slowMs: is.slowMs,
 };
 
 const maxWaiting = is.positive.optional().describe("new work is refused while this many wait");

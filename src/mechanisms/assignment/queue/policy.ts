@@ -45,6 +45,7 @@ export const policyFields: is.FieldsOf<DefinedPolicy> = {
   retry: is.optional(retrySchema),
   timeoutMs: duration,
   claimMs: is.optional(is.between(1, 1e13)),
+  slowMs: duration,
   keepResultMs: duration,
   keepFailedMs: duration,
   keepMs: is.optional(is.between(0, 1e13)),

@@ -7,6 +7,7 @@ import {
   type Party,
 } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
+import { SLOW_MS } from "../../kit/slowness.ts";
 import type { Hold, Member } from "../group/members.ts";
 import { isFailing } from "../group/step.ts";
 import { addressOf } from "./map.ts";
@@ -35,9 +36,6 @@ export interface ShardsExplanation
   readonly drained: readonly string[];
 }
 
-/** Loading or releasing a shard for longer than this is reported as trouble. */
-const SLOW_MS = 60_000;
-
 export function explainShards(on: PrimitiveObject, view: View): ShardsExplanation {
   const { map, roster, shards } = view;
   const [nowMs, drained] = [on.layer.clock.wallMs(), map?.drained ?? []];
@@ -52,7 +50,7 @@ export function explainShards(on: PrimitiveObject, view: View): ShardsExplanatio
     const what = `shard ${hold.unit} at ${addressOf(member)}`;
     const forMs = nowMs - (hold.revokedAt ?? hold.since);
     if (keepsFailing(hold)) return `the callback of ${what} keeps ending early`;
-    if (forMs < SLOW_MS) return undefined;
+    if (forMs < SLOW_MS.shard) return undefined;
     const after = `after ${formatDuration(forMs)}`;
     if (hold.revokedAt !== undefined) return `${what} is not released ${after}`;
     return loading.has(hold.unit) ? `${what} has not called serve ${after}` : undefined;

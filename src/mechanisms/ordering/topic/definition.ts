@@ -19,6 +19,7 @@ import { isDefinition } from "../../kit/definition.ts";
 import { type Name, nameText, prefixOf } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { requireSlowMs } from "../../kit/slowness.ts";
 import { PARTITIONS_MAX, type Retention, type TopicRef } from "./layout.ts";
 
 export const TOPIC: Kind & { readonly name: "topic"; readonly keyPrefix: string } = {
@@ -53,6 +54,8 @@ export interface TopicPolicy {
   readonly retention: RetentionOptions;
   /** Whether a caller without a definition must give each event a key. */
   readonly key: boolean;
+  /** Absent while the default applies. */
+  readonly slowMs?: number | undefined;
 }
 
 export interface TopicPolicyChange {
@@ -60,6 +63,8 @@ export interface TopicPolicyChange {
   readonly retention?: RetentionOptions | undefined;
   /** Whether a caller without a definition must give each event a key. Default: as before. */
   readonly needsKey?: boolean | undefined;
+  /** A group with an older unhandled event is in trouble. Default: as before. */
+  readonly slowMs?: number | undefined;
 }
 
 /** `T` is the payload type that readers receive. */
@@ -93,6 +98,11 @@ export interface TopicOptions<T> {
    * job, so that a deployment can bring a worker that accepts it. Then it fails. Default: 1 hour.
    */
   readonly schemaWaitMs?: number | undefined;
+  /**
+   * If a group or a windows job has an older unhandled event, `explain` reports trouble. A value
+   * applies when a definition first states it. Default: the stored value, or 15 minutes.
+   */
+  readonly slowMs?: number | undefined;
 }
 
 /** `In` is the payload type that `publish` accepts. `Out` is the type that readers receive. */
@@ -115,6 +125,7 @@ const NAMES: OptionNames<TopicOptions<never> & { readonly payload: unknown }> = 
   timeoutMs: true,
   onFailure: true,
   schemaWaitMs: true,
+  slowMs: true,
 };
 
 /** Defines a topic. Throws INVALID for an invalid name or option. */
@@ -161,16 +172,18 @@ export function topicDefinitionOf(
 
 /** Returns what a procedure needs to know of a definition. */
 export function topicRefOf(
-  definition: Pick<TopicDefinition, "name" | "partitions" | "retention"> & {
+  definition: Pick<TopicDefinition, "name" | "partitions" | "retention" | "slowMs"> & {
     readonly key?: unknown;
   },
 ): TopicRef {
-  const { name, partitions, retention, key } = definition;
+  const { name, partitions, retention, key, slowMs } = definition;
+  requireSlowMs(`topic ${name}`, slowMs);
   return {
     prefix: prefixOf(TOPIC.keyPrefix, name),
     partitions,
     retention: retention === undefined ? undefined : parseRetention(`topic ${name}`, retention),
     hasKey: NAME_ONLY.has(definition) ? undefined : key !== undefined,
+    slowMs,
   };
 }
 

@@ -67,9 +67,20 @@ export function explainLog(
   };
 }
 
-export function policyOf({ partitions, isOpen, retention, keyedAt }: Settings): TopicPolicy {
+export function policyOf({
+  partitions,
+  isOpen,
+  retention,
+  keyedAt,
+  slowMs,
+}: Settings): TopicPolicy {
   const key = keyedAt !== undefined;
-  return { ...(!isOpen && { partitions }), retention: retentionOptionsOf(retention), key };
+  return {
+    ...(!isOpen && { partitions }),
+    retention: retentionOptionsOf(retention),
+    key,
+    ...(slowMs && { slowMs }),
+  };
 }
 
 function describeRetention({ ageMs, sizeBytes, keepDeletedMs }: Retention): string {

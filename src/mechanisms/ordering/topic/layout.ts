@@ -7,6 +7,7 @@
  * | `h/<partition>` | the head: the next position, and the state of the partition's upkeep |
  * | `s/<partition>/<position>` | a segment: events up to this position (`segment.ts`) |
  * | `w/<producer>` | a producer's epoch, and its last request |
+ * | `n/…`, `n<group>/…` | the counts of publishing, and of a group (`stats.ts` in the kit) |
  * | `g…`, `d…`, `r…` | the positions and dead letters of groups (`consumer/`) |
  *
  * Invariants:
@@ -14,11 +15,12 @@
  *   segment that holds this position, or else the next event that exists.
  * - I2 A head stays when its events are gone, so that no position is used twice.
  */
-import type { Bytes } from "../../../base/bytes.ts";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
+import { keyPart } from "../../kit/name.ts";
 import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
-import { definitionsSchema } from "../../kit/stored-policy.ts";
+import { DEFINITIONS_MAX, definitionsSchema } from "../../kit/stored-policy.ts";
 
 export const PARTITIONS_MAX = 1_024;
 export const partitionNumber: is.Schema<number> = is.integerBetween(0, PARTITIONS_MAX - 1);
@@ -41,6 +43,7 @@ export const topicRef = is.shape({
   retention: is.optional(retention),
   /** Whether the definition has `key`. Absent for a caller without a definition. */
   hasKey: is.optional(is.flag),
+  slowMs: is.optional(is.durationMs),
 });
 export type TopicRef = is.Read<typeof topicRef>;
 
@@ -59,6 +62,9 @@ export const settingsRecord = record(
     keyedAt: is.optional(is.number),
     /** The retentions that definitions have stated. */
     definitions: is.optional(definitionsSchema),
+    slowMs: is.optional(is.durationMs),
+    /** The values of `slowMs` that definitions have stated. */
+    statedSlowMs: is.optional(is.list(is.durationMs, DEFINITIONS_MAX)),
   }),
 );
 export type Settings = RecordOf<typeof settingsRecord>;
@@ -115,6 +121,13 @@ export function positionPart(position: number): string {
 export const settingsKey = (prefix: string): Bytes => `${prefix}m` as Bytes;
 export const headsPrefix = (prefix: string): Bytes => `${prefix}h/` as Bytes;
 export const producersPrefix = (prefix: string): Bytes => `${prefix}w/` as Bytes;
+
+export const COUNTS = "n";
+
+/** Returns the base of a group's counts, or of those of publishing. Each partition is a lane. */
+export function countsBase(prefix: string, group = ""): Bytes {
+  return (prefix + utf8(`${COUNTS}${keyPart(group)}/`)) as Bytes;
+}
 
 export function headKey(prefix: string, partition: number): Bytes {
   return (headsPrefix(prefix) + partitionPart(partition)) as Bytes;

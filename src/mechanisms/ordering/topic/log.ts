@@ -7,14 +7,16 @@
  * - I2 The number of partitions is fixed before the first key, so a key always maps to the same partition.
  * - I3 An append writes new segments, and never rewrites a stored one.
  *
- * Cost of an append: one read, and for each partition that it touches one read, two writes and one
+ * Cost of an append: one read, the counts, and for each partition that it touches one read, two writes and one
  * more write per 64 KiB. Scheduling the partition's upkeep sometimes takes two more writes.
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import * as is from "../../kit/schema.ts";
+import { addCounts } from "../../kit/stats.ts";
 import {
+  countsBase,
   EMPTY_HEAD,
   type Head,
   headKey,
@@ -138,20 +140,25 @@ export function appendEvents(
         add(partitionOfLine(line, partitions) ?? spread % partitions, line);
       }
   }
+  let added = 0;
   const firsts = [...byPartition].map(([partition, lines]) => {
-    return [partition, appendLines(tx, topic.prefix, partition, settings, utf8(lines))] as const;
+    const { first, next } = appendLines(tx, topic.prefix, partition, settings, utf8(lines));
+    added += next - first;
+    return [partition, first] as const;
   });
+  // Two appends that share a lane also share a head, so they conflict anyway.
+  if (firsts[0]) addCounts(tx, countsBase(topic.prefix), String(firsts[0][0]), { added });
   return { partitions, firsts, retention };
 }
 
-/** Returns the position of the first line. */
+/** Returns the position of the first line, and the one after the last. */
 function appendLines(
   tx: Tx,
   prefix: string,
   partition: number,
   settings: Settings,
   lines: Bytes,
-): number {
+): { readonly first: number; readonly next: number } {
   const head = readHead(tx, prefix, partition);
   const lastMs = Math.max(head.lastMs, Math.floor(tx.now));
   let { next, bytes, small, mergeFrom } = head;
@@ -164,7 +171,7 @@ function appendLines(
   }
   const appended = { ...head, next, bytes, lastMs, small, mergeFrom };
   putHeadAfterAppend({ tx, prefix, partition }, settings, appended);
-  return head.next;
+  return { first: head.next, next };
 }
 
 /** Finds the end of the segment that begins at `start`, and checks each of its lines. */

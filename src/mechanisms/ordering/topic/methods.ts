@@ -33,7 +33,12 @@ const retention = z.union([
 
 const partitions = is.positive.max(PARTITIONS_MAX).describe("the number of partitions");
 const needsKey = z.boolean().describe("whether each event needs a key");
-const policy = is.object({ partitions: partitions.optional(), retention, key: needsKey });
+const policy = is.object({
+  partitions: partitions.optional(),
+  retention,
+  key: needsKey,
+  slowMs: is.slowMs,
+});
 
 const routing = {
   key: is.key.optional().describe("events with the same key keep their order"),
@@ -153,12 +158,13 @@ export const topicApi: Api = {
       call: (at, options) => handle(at, options).create(at.options),
     }),
     setPolicy: write({
-      summary: "change which events it keeps, or whether they need a key",
+      summary: "change which events it keeps, whether they need a key, or what is slow",
       idempotent: true,
       destructive: true,
       input: {
         retention: retention.optional().describe("which events it keeps"),
         needsKey: needsKey.optional(),
+        slowMs: is.slowMs.describe("a group with an older unhandled event is in trouble"),
       },
       result: z.union([is.ok(), is.refused(["not-found"])]),
       call: (at, change) => handle(at).setPolicy(change, at.options),

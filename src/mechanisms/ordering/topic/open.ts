@@ -4,6 +4,7 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { warn } from "../../kit/warn.ts";
 import { waitForKey } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
+import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 import { type Settings, settingsKey, type TopicRef } from "./layout.ts";
 import { partitionsOf, warnOfRetention, withDefinition } from "./policy.ts";
 import { create } from "./procedures.ts";
@@ -18,6 +19,8 @@ export async function openTopic(
   const isKnown = stored !== undefined && withDefinition(stored, topic) === stored;
   const settings = isKnown ? stored : await on.run(create, topic, call);
   warnOfRetention(on, topic, settings.retention);
+  if (topic.slowMs !== undefined && topic.slowMs !== settings.slowMs)
+    warnOfOtherPolicy(on, { slowMs: topic.slowMs }, { slowMs: settings.slowMs });
   return partitionsOf(on.object, topic, settings);
 }
 

@@ -5,7 +5,7 @@
  * Invariants:
  * - I1 A definition's retention applies only if it keeps every event that the stored one keeps.
  *   To replace a default that nobody has chosen, it only has to keep the stored events.
- * - I2 It applies only when it first appears, so that a restart does not undo `setPolicy`.
+ * - I2 It applies only when it first appears, so that a restart does not undo `setPolicy`. So does `slowMs`.
  * - I3 A topic that is open has one partition, and has accepted no key. Further partitions
  *   therefore break no order.
  * - I4 The first stated number of partitions, or the first key, ends that state for good.
@@ -14,7 +14,12 @@ import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { definitionId, Definitions, warnOfOtherPolicy } from "../../kit/stored-policy.ts";
+import {
+  definitionId,
+  Definitions,
+  DEFINITIONS_MAX,
+  warnOfOtherPolicy,
+} from "../../kit/stored-policy.ts";
 import { retentionOptionsOf } from "./definition.ts";
 import {
   DEFAULT_RETENTION,
@@ -69,7 +74,7 @@ const UNCHOSEN = { partitions: 1, isOpen: true, retention: DEFAULT_RETENTION, is
  * Without `tx`, it assumes that the topic has no events.
  */
 export function withDefinition(stored: Settings | undefined, topic: TopicRef, tx?: Tx): Settings {
-  const [{ prefix, partitions, retention, hasKey }, now] = [topic, tx?.now ?? 0];
+  const [{ prefix, partitions, retention, hasKey, slowMs }, now] = [topic, tx?.now ?? 0];
   // Only an open topic has all its events in its first head.
   const firstBytes = (): number | undefined => {
     const heads = headsPrefix(prefix);
@@ -93,6 +98,9 @@ export function withDefinition(stored: Settings | undefined, topic: TopicRef, tx
     }
     next = { ...next, isDefault: undefined, definitions: definitions.all };
   }
+  const { statedSlowMs = [] } = next;
+  if (slowMs !== undefined && !statedSlowMs.includes(slowMs))
+    next = { ...next, slowMs, statedSlowMs: [...statedSlowMs, slowMs].slice(-DEFINITIONS_MAX) };
   if (next.isOpen && partitions !== undefined) {
     const fits = (firstBytes() ?? 0) <= shareOf({ ...next, partitions });
     next = { ...next, partitions: fits ? partitions : 1, isOpen: undefined };

@@ -110,11 +110,11 @@ export const create: Procedure<TopicRef, Settings> = procedure(
   byPrefix,
 );
 
-/** Stores `retention` and `hasKey`, also on a full store. Returns false if there is no such topic. */
+/** Stores the given settings, also on a full store. Returns false if there is no such topic. */
 export const setPolicy: Procedure<TopicRef, boolean> = procedure(
   "ordering/topic/set-policy@1",
   topicRef,
-  (tx, { prefix, retention, hasKey }) => {
+  (tx, { prefix, retention, hasKey, slowMs }) => {
     const stored = readSettings(tx, prefix);
     if (stored === undefined) return false;
     tx.useReserve("work");
@@ -122,7 +122,7 @@ export const setPolicy: Procedure<TopicRef, boolean> = procedure(
     const settings = retention
       ? { ...stored, retention, isDefault: undefined, isPartial: undefined }
       : stored;
-    writeSettings(tx, prefix, stored, { ...settings, keyedAt });
+    writeSettings(tx, prefix, stored, { ...settings, keyedAt, slowMs: slowMs ?? stored.slowMs });
     return true;
   },
   byPrefix,

@@ -39,3 +39,4 @@ export type { InTransaction, TopicExplanation, TopicHandle } from "./topic.ts";
 export type { AckOptions, ConsumeOptions, Consumed } from "./consumer/read.ts";
 export type { ConsumerChanged } from "./consumer/consumer.ts";
 export type { LetterFilter } from "./consumer/letters.ts";
+export type { TopicStatsOptions } from "./consumer/counts.ts";

@@ -33,7 +33,7 @@ import {
 import { type TopicEvent, typedEvents } from "./events.ts";
 import { explainLog, type LogExplanation, policyOf } from "./explanation.ts";
 import { readState } from "./fetch.ts";
-import { producersPrefix, segmentKey, segmentsPrefix } from "./layout.ts";
+import { COUNTS, producersPrefix, segmentKey, segmentsPrefix } from "./layout.ts";
 import { type ListedEvent, listEvents, type ListEventsOptions } from "./pages.ts";
 import { cancelUpkeep, create, DEADLINES_PER_CANCEL, setPolicy } from "./procedures.ts";
 import {
@@ -161,14 +161,18 @@ export function topic(
       return { ok: true, policy: policyOf(settings) };
     },
     setPolicy: async (policy, options) => {
-      requireKnownOptions(on.object, policy ?? null, { retention: true, needsKey: true });
-      const { retention: stated, needsKey: hasKey } = policy;
+      requireKnownOptions(on.object, policy ?? null, {
+        retention: true,
+        needsKey: true,
+        slowMs: true,
+      });
+      const { retention: stated, needsKey: hasKey, slowMs } = policy;
       // JSON has no Infinity, so this is how `explain` and the protocol say "for ever".
       const isEmpty = stated?.constructor === Object && Object.keys(stated).length === 0;
       const retention = isEmpty ? { ageMs: Infinity } : stated;
       if (hasKey !== undefined && typeof hasKey !== "boolean")
         throw on.invalidValue("needsKey", hasKey, "Give true or false.");
-      const args = { ...topicRefOf({ name: on.name, retention }), hasKey };
+      const args = { ...topicRefOf({ name: on.name, retention, slowMs }), hasKey };
       return (await on.run(setPolicy, args, options)) ? { ok: true } : notFound(on.object);
     },
     delete: (options) => deleteTopic(on, options),
@@ -199,7 +203,12 @@ async function deleteTopic(on: PrimitiveObject, options: CallOptions = {}): Prom
   }));
   const rangeOf = (part: string): KeyRange => rangeOfPrefix(on, on.key(part));
   const producers = rangeOfPrefix(on, producersPrefix(on.prefix));
-  const bulk = [rangeOf(LETTERS), rangeOf(REDRIVES), ...segments, producers, rangeOf(GROUPS)];
+  const bulk = [
+    ...[COUNTS, LETTERS, REDRIVES].map(rangeOf),
+    ...segments,
+    producers,
+    rangeOf(GROUPS),
+  ];
   const existed = await deleteObject(on, bulk, options);
   const all = [...(state?.heads ?? [])].flatMap(([partition, { dueAt }]) =>
     dueAt === undefined ? [] : [[partition, dueAt] as const],

@@ -38,6 +38,14 @@ export interface Acquirable<H extends Held = Held, C = unknown> {
   run<T>(work: (held: H) => T | Promise<T>, options?: LockWaitOptions & C): Promise<T>;
 }
 
+/** The options of a handle that are stored with each of its holders and waiters. */
+export interface ContenderOptions {
+  /** Identifies this caller in messages and in `explain`. */
+  readonly label?: string | undefined;
+  /** If this caller waits for longer, `explain` reports trouble. Default: 5 minutes. */
+  readonly slowMs?: number | undefined;
+}
+
 export interface AcquireOptions extends QueueingOptions {
   /**
    * The locks that the caller keeps while it waits. Listing them enables deadlock detection. If

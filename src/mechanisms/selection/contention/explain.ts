@@ -5,6 +5,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, formatDuration } from "../../kit/explanation.ts";
 import { runProcedure } from "../../kit/object.ts";
+import { SLOW_MS, slowestOf, slowWaitMs, waitOf } from "../../kit/slowness.ts";
 import { type ContenderRecord, describe, type SeenRecord } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";
 import { list, type Listing } from "./procedures.ts";
@@ -87,14 +88,24 @@ export async function explain(on: LockObject, options?: CallOptions): Promise<Lo
   const [holding, waiting] = [standing.holders.length, standing.waiters.length];
   const since = standing.holders[0]?.record.since;
   const taken = standing.holders.reduce((sum, { record }) => sum + (record.weight ?? 1), 0);
-  const summary =
+  const held =
     describeHolders(on.primitive, holders[0], holding) +
-    (permits === undefined || holding === 0 ? "" : ` (${taken} of ${permits} permits)`) +
-    (waiting === 0 ? "" : `; ${waiting} waiting`);
+    (permits === undefined || holding === 0 ? "" : ` (${taken} of ${permits} permits)`);
+  // The other candidates of an election stand by, for as long as the leader lives.
+  const waits = (on.primitive === "election" ? [] : standing.waiters).map(({ record }) => ({
+    wait:
+      record.since === undefined
+        ? undefined
+        : waitOf(now - record.since, record.slowMs ?? SLOW_MS.waiter),
+  }));
+  const wait = slowestOf(waits)?.wait;
+  const waitedMs = slowWaitMs(wait);
   return {
     kind: on.primitive as LockKind,
     name: on.name,
-    summary,
+    summary: waiting === 0 ? held : `${held}; ${waiting} waiting`,
+    ...(wait && { wait }),
+    ...(waitedMs > 0 && { trouble: `a caller has waited ${formatDuration(waitedMs)}, ${held}` }),
     ...(since !== undefined && { since: dateOf(since) }),
     holders,
     waiters,

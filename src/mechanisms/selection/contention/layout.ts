@@ -42,6 +42,7 @@ export interface ContenderRecord {
   readonly host: string;
   readonly pid: number;
   readonly label?: string | undefined;
+  readonly slowMs?: number | undefined;
   /** When the contender joined the queue, in ms on the backend's clock. */
   readonly since: number;
   readonly mode?: "read" | "write" | undefined;
@@ -81,6 +82,7 @@ export function decodeRecord(kv: Pick<KeyValue, "value">): SeenRecord {
     host: stringIn(given, "host"),
     pid: numberIn(given, "pid"),
     label: stringIn(given, "label"),
+    slowMs: positive(numberIn(given, "slowMs")),
     since: numberIn(given, "since"),
     mode: mode === "read" || mode === "write" ? mode : undefined,
     weight: positive(integerIn(given, "weight")),

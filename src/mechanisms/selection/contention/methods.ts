@@ -13,7 +13,7 @@ import {
   type Target,
   write,
 } from "../../kit/method.ts";
-import type { NotHeld } from "./api.ts";
+import type { ContenderOptions, NotHeld } from "./api.ts";
 import type { LockExplanation, LockParty } from "./explain.ts";
 import type { Leasable, LeaseOptions, LockLease } from "./lease.ts";
 
@@ -70,6 +70,7 @@ const leaseInput = {
   ttlMs: ttlMs.describe("how long to hold it, from the moment it is granted"),
   waitMs: waitIfAsked,
   label,
+  slowMs: is.slowMs.describe("a longer wait is trouble; default 5 minutes"),
 };
 
 interface Leasing<Own extends z.ZodRawShape, Named extends z.ZodRawShape> {
@@ -80,7 +81,7 @@ interface Leasing<Own extends z.ZodRawShape, Named extends z.ZodRawShape> {
   readonly named?: Named;
   lease(
     at: Target,
-    input: z.output<z.ZodObject<Own & Named>> & { readonly label?: string | undefined },
+    input: z.output<z.ZodObject<Own & Named>> & ContenderOptions,
     options: LeaseOptions,
   ): Promise<LockLease | NotHeld>;
   /** Returns a handle for the calls that name a lease by its id. */

@@ -20,6 +20,7 @@ export const newContender: is.Schema<Omit<ContenderRecord, "since">> = is.struct
   host: is.text,
   pid: is.number,
   label: is.optional(is.text),
+  slowMs: is.optional(is.durationMs),
   mode: is.optional(is.oneOf("read", "write")),
   weight: is.optional(is.positive),
   with: is.optional(keysSchema),

@@ -23,7 +23,7 @@ import { waitsKey } from "./wait-records.ts";
 /** The fields of a contender's record that the caller chooses. */
 export interface Claim extends Pick<
   ContenderRecord,
-  "label" | "mode" | "weight" | "value" | "revocable"
+  "label" | "slowMs" | "mode" | "weight" | "value" | "revocable"
 > {
   /**
    * A plain value that etcd programs can read. It is stored at the caller's key instead of the
@@ -91,7 +91,7 @@ export class Ticket {
   }
 
   #join(
-    { raw, label, mode, weight, value, revocable }: Claim,
+    { raw, label, slowMs, mode, weight, value, revocable }: Claim,
     { lease, queue, ttlMs }: How,
     call: () => CallOptions,
     waitMs: number,
@@ -104,6 +104,7 @@ export class Ticket {
       host,
       pid,
       label,
+      slowMs,
       mode,
       weight,
       value,

@@ -16,8 +16,9 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, Refused } from "../../kit/object.ts";
+import { requireSlowMs } from "../../kit/slowness.ts";
 import { acquirable } from "../contention/acquire.ts";
-import type { Acquirable } from "../contention/api.ts";
+import type { Acquirable, ContenderOptions } from "../contention/api.ts";
 import { explain, type LockExplanation } from "../contention/explain.ts";
 import { HeldExclusive } from "../contention/held-exclusive.ts";
 import { type Leasable, leasable } from "../contention/lease.ts";
@@ -39,9 +40,7 @@ export interface LockClaim {
   readonly revocable?: boolean | undefined;
 }
 
-export interface LockOptions {
-  /** Identifies this caller in messages and in `explain`. */
-  readonly label?: string | undefined;
+export interface LockOptions extends ContenderOptions {
   /**
    * Uses the name as the key prefix, to share the lock with etcd programs (`etcdctl lock NAME`).
    * Store nothing else under that prefix.
@@ -77,9 +76,10 @@ export interface LockHandle extends Acquirable<HeldExclusive, LockClaim>, Leasab
  * Throws INVALID for an invalid name, and GUARANTEE if the backend lacks a required guarantee.
  */
 export function lock(on: OnCommitment, name: Name, options: LockOptions = {}): LockHandle {
-  requireKnownOptions("lock", options, { label: true, etcdName: true });
-  const { label, etcdName = false } = options;
+  requireKnownOptions("lock", options, { label: true, slowMs: true, etcdName: true });
+  const { label, slowMs, etcdName = false } = options;
   const object = lockObject(on, LOCK, name, { kind: "first" }, etcdName);
+  requireSlowMs(object.object, slowMs);
   return {
     name: object.name,
     ...acquirable<HeldExclusive, LockClaim>({
@@ -87,11 +87,11 @@ export function lock(on: OnCommitment, name: Name, options: LockOptions = {}): L
       claimOptions: { revocable: true },
       parseClaim: ({ revocable } = {}) => {
         if (revocable) refuseIfShared(object, "revocable");
-        return { label, revocable };
+        return { label, slowMs, revocable };
       },
       newHold: (acquired) => new HeldExclusive(object, acquired),
     }),
-    ...leasable(object, {}, () => ({ label })),
+    ...leasable(object, {}, () => ({ label, slowMs })),
     revoke: (given) => revoke(object, given),
     watch: (given) => watch(object, given),
     explain: (given) => explain(object, given),

@@ -11,7 +11,7 @@ import {
 import { lockDescriptor } from "./descriptor.ts";
 import { lock, type LockHandle } from "./lock.ts";
 
-const handle = (at: Target, label?: string): LockHandle => lock(at, at.name, { label });
+const handle = (at: Target): LockHandle => lock(at, at.name);
 
 export const lockApi: Api = {
   descriptor: lockDescriptor,
@@ -20,8 +20,9 @@ export const lockApi: Api = {
     ...leaseMethods({
       summary: "hold it until a deadline",
       input: {},
-      lease: (at, { label }, options) => handle(at, label).lease(options),
-      handle: (at) => handle(at),
+      lease: (at, { label, slowMs }, options) =>
+        lock(at, at.name, { label, slowMs }).lease(options),
+      handle,
     }),
     revoke: write({
       summary: "ask the holder to release it",

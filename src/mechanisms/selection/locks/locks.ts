@@ -15,8 +15,9 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import { type Name, nameText, prefixOf } from "../../kit/name.ts";
 import { type Kind, requireGuarantee } from "../../kit/object.ts";
 import { Held } from "../../kit/session-hold.ts";
+import { requireSlowMs } from "../../kit/slowness.ts";
 import { acquirable } from "../contention/acquire.ts";
-import type { Acquirable } from "../contention/api.ts";
+import type { Acquirable, ContenderOptions } from "../contention/api.ts";
 import { NAMES_MAX } from "../contention/contenders.ts";
 import type { LockExplanation } from "../contention/explain.ts";
 import { type Leasable, leasable } from "../contention/lease.ts";
@@ -29,10 +30,7 @@ export const LOCKS: Kind = {
   requires: { consistency: "linearizable", fencing: "monotonic" },
 };
 
-export interface LocksOptions {
-  /** Identifies this caller in messages and in `explain`. */
-  readonly label?: string | undefined;
-}
+export interface LocksOptions extends ContenderOptions {}
 
 /** Acquires all of the named locks, or none. It has no `watch`: watch each lock instead. */
 export interface LocksHandle extends Acquirable, Leasable {
@@ -53,24 +51,25 @@ export function locks(
   names: readonly Name[],
   options: LocksOptions = {},
 ): LocksHandle {
-  requireKnownOptions("locks", options, { label: true });
+  requireKnownOptions("locks", options, { label: true, slowMs: true });
   const parsed = parseNames(names);
   const object = `locks ${parsed.join(", ")}`;
   const layer = requireGuarantee(on.commitment, LOCKS.requires, object);
-  const { label } = options;
+  const { label, slowMs } = options;
   const prefixes = parsed.map((name) => prefixOf("lock", name));
   const prefix = must(prefixes[0], "there is at least one name");
   const rule = { kind: "first" } as const;
   const queues: Queues = { layer, object, prefix, rule, etcdName: false, names: parsed, prefixes };
+  requireSlowMs(object, slowMs);
   return {
     names: parsed,
     ...acquirable<Held, unknown>({
       on: queues,
       claimOptions: {},
-      parseClaim: () => ({ label }),
+      parseClaim: () => ({ label, slowMs }),
       newHold: (acquired) => new Held(acquired),
     }),
-    ...leasable(queues, {}, () => ({ label })),
+    ...leasable(queues, {}, () => ({ label, slowMs })),
     explain: (given) => Promise.all(parsed.map((each) => lock(on, each).explain(given))),
   };
 }

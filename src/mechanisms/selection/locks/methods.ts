@@ -15,8 +15,8 @@ export const locksApi: Api = {
     summary: "hold all of them until a deadline",
     input: {},
     named: { with: others.describe("the names of the other locks") },
-    lease: (at, { label, ...named }, options) =>
-      locks(at, [at.name, ...named.with], { label }).lease(options),
+    lease: (at, { label, slowMs, ...named }, options) =>
+      locks(at, [at.name, ...named.with], { label, slowMs }).lease(options),
     handle: (at, named) => locks(at, [at.name, ...named.with]),
   }),
   sdkOnly: sessionMethods("2 watches for each name and 1 round trip"),

@@ -12,7 +12,7 @@ import { rwlock, type RwLockHandle } from "./rwlock.ts";
 
 const mode = z.enum(["read", "write"]).optional().describe("readers share it; default write");
 
-const handle = (at: Target, label?: string): RwLockHandle => rwlock(at, at.name, { label });
+const handle = (at: Target): RwLockHandle => rwlock(at, at.name);
 
 export const rwlockApi: Api = {
   descriptor: rwlockDescriptor,
@@ -20,8 +20,9 @@ export const rwlockApi: Api = {
   methods: leaseMethods({
     summary: "read or write until a deadline",
     input: { mode },
-    lease: (at, { label, mode }, options) => handle(at, label).lease({ mode, ...options }),
-    handle: (at) => handle(at),
+    lease: (at, { label, slowMs, mode }, options) =>
+      rwlock(at, at.name, { label, slowMs }).lease({ mode, ...options }),
+    handle,
   }),
   streams: { watch: watchStream("show the holders and waiters, then each change", handle) },
   sdkOnly: sessionMethods("2 watches"),

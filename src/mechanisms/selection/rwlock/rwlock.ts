@@ -12,8 +12,9 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import { Held } from "../../kit/session-hold.ts";
+import { requireSlowMs } from "../../kit/slowness.ts";
 import { acquirable } from "../contention/acquire.ts";
-import type { Acquirable } from "../contention/api.ts";
+import type { Acquirable, ContenderOptions } from "../contention/api.ts";
 import { explain, type LockExplanation } from "../contention/explain.ts";
 import { type Leasable, leasable } from "../contention/lease.ts";
 import { lockObject } from "../contention/lock-object.ts";
@@ -25,10 +26,7 @@ export const RWLOCK: Kind = {
   requires: { consistency: "linearizable", fencing: "monotonic" },
 };
 
-export interface RwLockOptions {
-  /** Identifies this caller in messages and in `explain`. */
-  readonly label?: string | undefined;
-}
+export interface RwLockOptions extends ContenderOptions {}
 
 export interface RwLockClaim {
   /** `"read"` shares the lock with other readers. `"write"` is exclusive. Default: `"write"`. */
@@ -48,13 +46,14 @@ export interface RwLockHandle extends Acquirable<Held, RwLockClaim>, Leasable<Rw
  * and GUARANTEE if the backend lacks a required guarantee.
  */
 export function rwlock(on: OnCommitment, name: Name, options: RwLockOptions = {}): RwLockHandle {
-  requireKnownOptions("rwlock", options, { label: true });
+  requireKnownOptions("rwlock", options, { label: true, slowMs: true });
   const object = lockObject(on, RWLOCK, name, { kind: "phase" });
-  const { label } = options;
+  const { label, slowMs } = options;
   const parseClaim = ({ mode = "write" }: RwLockClaim = {}): Claim => {
-    if (mode === "read" || mode === "write") return { label, mode };
+    if (mode === "read" || mode === "write") return { label, slowMs, mode };
     throw object.invalidValue("mode", mode, 'Give "read" or "write".');
   };
+  requireSlowMs(object.object, slowMs);
   return {
     name: object.name,
     ...acquirable<Held, RwLockClaim>({

@@ -24,8 +24,8 @@ export const semaphoreApi: Api = {
       ),
       weight: is.positive.optional().describe("how many permits to take; default 1"),
     },
-    lease: (at, { permits, label, weight }, options) =>
-      semaphore(at, at.name, { permits, label }).lease({ weight, ...options }),
+    lease: (at, { permits, label, slowMs, weight }, options) =>
+      semaphore(at, at.name, { permits, label, slowMs }).lease({ weight, ...options }),
     handle,
   }),
   streams: { watch: watchStream("show the holders and waiters, then each change", handle) },

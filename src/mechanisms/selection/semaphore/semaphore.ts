@@ -10,8 +10,9 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import { Held } from "../../kit/session-hold.ts";
+import { requireSlowMs } from "../../kit/slowness.ts";
 import { acquirable } from "../contention/acquire.ts";
-import type { Acquirable } from "../contention/api.ts";
+import type { Acquirable, ContenderOptions } from "../contention/api.ts";
 import { explain, type LockExplanation } from "../contention/explain.ts";
 import { type Leasable, leasable } from "../contention/lease.ts";
 import { lockObject } from "../contention/lock-object.ts";
@@ -23,15 +24,13 @@ export const SEMAPHORE: Kind = {
   requires: { consistency: "linearizable", fencing: "monotonic" },
 };
 
-export interface SemaphoreOptions {
+export interface SemaphoreOptions extends ContenderOptions {
   /**
    * The total number of permits. The number from the latest call applies to all processes, so a
    * deployment can change it. Current holders keep their permits if it is lowered. Changing it
    * while the semaphore is in use costs two more round trips.
    */
   readonly permits: number;
-  /** Identifies this caller in messages and in `explain`. */
-  readonly label?: string | undefined;
 }
 
 export interface Weighted {
@@ -57,14 +56,16 @@ export function semaphore(
   name: Name,
   options: SemaphoreOptions,
 ): SemaphoreHandle {
-  requireKnownOptions("semaphore", options, { permits: true, label: true });
-  const { permits, label } = options;
+  requireKnownOptions("semaphore", options, { permits: true, label: true, slowMs: true });
+  const { permits, label, slowMs } = options;
   const object = lockObject(on, SEMAPHORE, name, { kind: "permits", permits });
   object.requireCount("permits", permits);
   const parseClaim = ({ weight = 1 }: Weighted = {}): Claim => {
-    if (Number.isSafeInteger(weight) && weight >= 1 && weight <= permits) return { label, weight };
+    if (Number.isSafeInteger(weight) && weight >= 1 && weight <= permits)
+      return { label, slowMs, weight };
     throw object.invalid(`weight is ${weight}`, `Give a whole number from 1 to ${permits}.`);
   };
+  requireSlowMs(object.object, slowMs);
   return {
     name: object.name,
     ...acquirable<Held, Weighted>({

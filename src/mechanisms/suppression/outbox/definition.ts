@@ -39,6 +39,8 @@ export interface OutboxOptions<T> {
    * How long a relay may be unresponsive before other relays take its messages. Default: 10,000.
    */
   readonly claimMs?: number | undefined;
+  /** If a due message waits for longer, `explain` reports trouble. Default: 15 minutes. */
+  readonly slowMs?: number | undefined;
 }
 
 /** `In` is the payload type that `publish` accepts. `Out` is the type that the relay receives. */
@@ -60,7 +62,7 @@ export function defineOutbox<T = unknown>(
 ): OutboxDefinition<T, JsonOf<T>>;
 export function defineOutbox(given: Name, options: OutboxOptions<never> = {}): object {
   const name = nameText(given, "outbox");
-  const names = { payload: true, key: true, retry: true, timeoutMs: true, claimMs: true };
+  const names = { payload: 0, key: 0, retry: 0, timeoutMs: 0, claimMs: 0, slowMs: 0 };
   requireKnownOptions(`outbox ${name}`, options, names);
   requirePolicy(`outbox ${name}`, options);
   return { kind: "outbox", name, queue: { ...options, kind: "queue", name } };

@@ -4,6 +4,7 @@ import type { Listed } from "../../../kit/list.ts";
 import type { PrimitiveObject, Refused } from "../../../kit/object.ts";
 import type { Accepted, Deleted } from "../../../kit/results.ts";
 import type { Work } from "../../../kit/worker.ts";
+import type { PeriodStats } from "../../../kit/stats.ts";
 import type { TopicDefinition } from "../definition.ts";
 import { typedEvents } from "../events.ts";
 import * as operations from "./operations.ts";
@@ -22,6 +23,7 @@ import type {
   TopicWorkOptions,
 } from "./api.ts";
 import { work, workBatches } from "./worker.ts";
+import { topicStats, type TopicStatsOptions } from "./counts.ts";
 
 export type ConsumerChanged = Promise<Accepted | Refused<"not-found" | "not-failing">>;
 
@@ -68,7 +70,13 @@ export interface ConsumerMethods<T> {
     to: GroupStart | number,
     options?: operations.ResetOptions,
   ): Promise<operations.ConsumerReset | Refused<"not-found">>;
-  /** Deletes the positions and dead letters of a group that has no members. */
+  /**
+   * Returns the counts of each minute or hour in which anything has happened, oldest first. `failed`
+   * counts dead letters and skipped events. Only `work` and `workBatches` measure times. A group that
+   * does not exist has no periods. Cost: one round trip.
+   */
+  stats(options?: TopicStatsOptions): Promise<PeriodStats[]>;
+  /** Deletes the positions, counts and dead letters of a group that has no members. */
   deleteGroup(group: string, options?: CallOptions): Promise<Deleted | Refused<"in-use">>;
   /** Gives the event at which a partition waits all its attempts again, starting now. */
   retry(group: string, event: operations.EventOptions): ConsumerChanged;
@@ -103,6 +111,7 @@ export function consumerMethods<T>(
     consume: (group, options) => consumePage(on, definition, group, options ?? {}),
     ack: (group, options) => ackPosition(on, group, options ?? {}),
     reset: (group, to, options) => operations.resetGroup(on, group, to, options),
+    stats: (options) => topicStats(on, options),
     deleteGroup: (group, options) => operations.deleteGroup(on, group, options),
     retry: (group, event) => operations.retryOrSkip(on, "retry", group, event),
     skip: (group, event) => operations.retryOrSkip(on, "skip", group, event),

@@ -22,7 +22,7 @@ import type { FencingToken } from "../../../kit/token.ts";
 import type { StoredEvent } from "../segment.ts";
 import { Feed } from "./feed.ts";
 import type { Failing, OwnerStep, Standing } from "./owner-steps.ts";
-import { type Fence, groupKey, groupRecord } from "./positions.ts";
+import { type Effort, type Fence, groupKey, groupRecord, NO_EFFORT } from "./positions.ts";
 import { consume } from "./procedures.ts";
 import { openPartition, type Subscription } from "./start.ts";
 import type { OwnerOptions } from "./api.ts";
@@ -57,6 +57,8 @@ export class Cursor {
   failing: (Failing & { readonly retryAt: number; readonly refusedAt: number }) | undefined;
   refusalFailedAt: number | undefined;
   redriven: number | undefined;
+  /** A worker adds to these totals, and each commit carries them. */
+  effort: { -readonly [N in keyof Effort]: number } = { ...NO_EFFORT };
   fence: Fence & { readonly token: FencingToken };
   readonly #subscription: Subscription;
   #needsOpen = true;
@@ -111,6 +113,7 @@ export class Cursor {
     const isSame = generation === this.fence.generation && tokenBase === this.fence.tokenBase;
     if (!isSame || epoch !== this.#epoch) {
       this.#epoch = epoch;
+      this.effort = { ...(reply.opened?.effort ?? NO_EFFORT) };
       this.fence = { ...this.fence, generation, tokenBase, readAt: undefined };
       this.next = this.#missedUntil = reply.position;
       this.#feed?.close();
@@ -164,7 +167,7 @@ export class Cursor {
    * connection has closed, or if an attempt fails after `signal` has aborted.
    */
   step(step: CursorStep, signal?: AbortSignal): Promise<Standing | undefined> {
-    const full = { ...step, ...this.fence, position: this.next };
+    const full = { ...step, ...this.fence, position: this.next, effort: { ...this.effort } };
     const send = async (): Promise<Standing | undefined> => {
       const reply = await this.#retry(
         () => this.#subscription.on.unordered.step(consume, full),

@@ -7,11 +7,14 @@ import { groupObject } from "../../../assignment/group/partitions.ts";
 import { survey } from "../../../assignment/group/procedures.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../../kit/attempt-history.ts";
 import { dateOf } from "../../../kit/date-of.ts";
-import { formatDuration, joinFacts } from "../../../kit/explanation.ts";
+import { type Explanation, formatDuration, joinFacts } from "../../../kit/explanation.ts";
 import type { Metric } from "../../../kit/metric.ts";
 import { decodeKeyPart, prefixEnd } from "../../../kit/name.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import { readPages } from "../../../kit/pages.ts";
+import { withoutUndefined } from "../../../kit/results.ts";
+import { SLOW_MS, slowestOf, slowWaitMs, waitOf } from "../../../kit/slowness.ts";
+import { readActivity } from "../../../kit/stats.ts";
 import type { LogExplanation, PartitionInfo } from "../explanation.ts";
 import { timeAt } from "../fetch.ts";
 import { letterPart, LETTERS } from "./letters.ts";
@@ -21,9 +24,9 @@ import {
   positionIn,
   positionRecord,
   type PositionRecord,
-  STALL_MINUTES,
   type Tries,
 } from "./positions.ts";
+import { basesOf } from "./counts.ts";
 
 /** The event at which a partition waits. */
 export interface FailingEvent {
@@ -48,7 +51,7 @@ export interface PartitionLag {
   readonly stalled?: { readonly position: number; readonly hasBegun: boolean } | undefined;
 }
 
-export interface GroupLag {
+export interface GroupLag extends Pick<Explanation, "wait" | "activity"> {
   readonly group: string;
   readonly members: number;
   readonly lag: number;
@@ -65,6 +68,7 @@ export interface GroupLag {
   readonly partitions: readonly PartitionLag[];
 }
 
+/** The `wait` and `activity` of a topic are those of the group with the oldest event. */
 export interface GroupsExplanation {
   readonly groups: readonly GroupLag[];
 }
@@ -98,11 +102,15 @@ export async function withGroups(
   const groups = found.filter((each) => each !== undefined);
   const unreadable = shown.map(([group]) => group).filter((_, index) => found[index] === undefined);
   const behind = groups.toSorted((a, b) => b.lag - a.lag)[0];
+  const slowest = slowestOf(groups);
+  const { wait, activity } = slowest ?? { activity: await readActivity(on, basesOf(on), 0, call) };
   const summary = joinFacts(
     log.summary,
     groups.length > 0 && plural(groups.length, "group"),
     behind !== undefined && behind.lag > 0 && `${behind.group} is ${behind.lag} behind`,
-    describeOldest(groups, on.layer.clock.wallMs()),
+    wait !== undefined &&
+      wait.longestMs >= 1_000 &&
+      `the oldest event of ${slowest?.group} waits ${formatDuration(wait.longestMs)}`,
   );
   const trouble = [
     ...(log.trouble === undefined ? [] : [log.trouble]),
@@ -112,7 +120,13 @@ export async function withGroups(
       ? [`only its first ${groupsMax} groups are shown and measured`]
       : []),
   ].join("; ");
-  return { ...log, summary, ...(trouble !== "" && { trouble }), groups };
+  return {
+    ...log,
+    summary,
+    ...(trouble !== "" && { trouble }),
+    ...withoutUndefined({ wait, activity }),
+    groups,
+  };
 }
 
 /** Returns undefined if a record of the group cannot be read. */
@@ -148,33 +162,29 @@ async function explainGroup(
   }
   const lag = partitions.reduce((sum, each) => sum + each.lag, 0);
   const stopped = partitions.filter(({ failing }) => failing?.state === "stopped").length;
-  const oldestAt = await findOldest(on, partitions, kvs, call);
+  const storedAt = (each: PartitionLag): number => kvs.get(`${each.partition}`)?.modRevision ?? 0;
+  const suspects = partitions.toSorted((a, b) => storedAt(a) - storedAt(b));
+  const [oldestAt, activity] = await Promise.all([
+    findOldest(on, suspects, call),
+    readActivity(on, basesOf(on, group), lag, call),
+  ]);
+  const wait = oldestAt && waitOf(on.layer.clock.wallMs() - Number(oldestAt), log.policy.slowMs);
   const counts = { members: members.length, lag, missed, stopped, deadLetters };
-  return { group, ...counts, ...(oldestAt && { oldestAt }), partitions };
+  return { group, ...counts, ...withoutUndefined({ oldestAt, wait, activity }), partitions };
 }
 
-async function findOldest(
+/** Returns when the oldest event of the first 16 `partitions` that lag was published. */
+export async function findOldest(
   on: PrimitiveObject,
   partitions: readonly PartitionLag[],
-  kvs: ReadonlyMap<string, KeyValue>,
   call: CallOptions,
 ): Promise<Date | undefined> {
-  const storedAt = (each: PartitionLag): number => kvs.get(`${each.partition}`)?.modRevision ?? 0;
   const reads = partitions
     .filter(({ lag }) => lag > 0)
-    .toSorted((a, b) => storedAt(a) - storedAt(b))
     .slice(0, OLDEST_AMONG)
     .map(({ partition, position }) => timeAt(on, partition, position, call));
   const times = (await Promise.all(reads)).filter((each) => each !== undefined);
   return times.length === 0 ? undefined : dateOf(Math.min(...times));
-}
-
-/** Names the group with the oldest event, unless that is less than a second old. */
-function describeOldest(groups: readonly GroupLag[], nowMs: number): string | false {
-  const ageOf = ({ oldestAt }: GroupLag): number => nowMs - Number(oldestAt ?? nowMs);
-  const [slowest] = groups.toSorted((a, b) => ageOf(b) - ageOf(a));
-  if (slowest === undefined || ageOf(slowest) < 1_000) return false;
-  return `the oldest event of ${slowest.group} waits ${formatDuration(ageOf(slowest))}`;
 }
 
 function lagOf(
@@ -195,17 +205,28 @@ function failingOf({ position, error, retryAt, refusedAt, history }: Tries): Fai
   return { ...event, state, retryAt: dateOf(Math.min(retryAt, 8.64e15)) };
 }
 
-function troubleOf({ group, partitions, stopped, deadLetters }: GroupLag): string[] {
+function troubleOf({
+  group,
+  partitions,
+  stopped,
+  deadLetters,
+  wait,
+  lag,
+  members,
+}: GroupLag): string[] {
   const inState = (state: FailingEvent["state"]): PartitionLag | undefined =>
     partitions.find(({ failing }) => failing?.state === state);
   const place = ({ partition, failing }: PartitionLag): string =>
     `event ${failing?.position} of partition ${partition}`;
   const [first, refused] = [inState("stopped"), inState("refused")];
   const others = stopped > 1 ? ` and in ${stopped - 1} more` : "";
+  const waitedMs = slowWaitMs(wait);
   const facts = joinFacts(
     first && `has stopped at ${place(first)}${others}`,
     refused && `refuses the payload of ${place(refused)}`,
     describeStall(partitions),
+    waitedMs > 0 && `is ${formatDuration(waitedMs)} behind (${plural(lag, "event")})`,
+    waitedMs > 0 && members === 0 && "has no member",
     deadLetters > 0 && `has ${plural(deadLetters, "dead letter")}`,
   );
   return facts === "" ? [] : [`group ${group} ${facts}`];
@@ -217,7 +238,7 @@ function describeStall(partitions: readonly PartitionLag[]): string | false {
   const { partition, stalled } = all.find((each) => each.stalled?.hasBegun) ?? all[0] ?? {};
   if (stalled === undefined) return false;
   const what = stalled.hasBegun ? "has been handling" : "has had no free handler for";
-  return `${what} event ${stalled.position} of partition ${partition} for over ${STALL_MINUTES} minutes`;
+  return `${what} event ${stalled.position} of partition ${partition} for over ${SLOW_MS.handler / 60_000} minutes`;
 }
 
 type Counter = "lag" | "members" | "missed" | "stopped" | "deadLetters";
@@ -237,4 +258,12 @@ export const GROUP_METRICS: readonly Metric<GroupsExplanation>[] = [
   perGroup("quorate_consumer_missed_events", "missed", "Events removed before a group read them."),
   perGroup("quorate_consumer_stopped_partitions", "stopped", "Partitions stopped at an event."),
   perGroup("quorate_consumer_dead_letters", "deadLetters", "Dead letters of a group."),
+  {
+    name: "quorate_consumer_slow_wait_seconds",
+    help: "The age of a group's oldest unhandled event if it exceeds slowMs, or 0.",
+    label: "group",
+    combine: "max",
+    read: ({ groups }) =>
+      Object.fromEntries(groups.map(({ group, wait }) => [group, slowWaitMs(wait) / 1_000])),
+  },
 ];

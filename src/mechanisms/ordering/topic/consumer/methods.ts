@@ -3,7 +3,7 @@ import * as z from "zod";
 import { ID_LENGTH_MAX } from "../../../kit/arguments.ts";
 import { page, pageOf, paging } from "../../../kit/method-pages.ts";
 import * as is from "../../../kit/method-schemas.ts";
-import { type Api, read, type Target, write } from "../../../kit/method.ts";
+import { type Api, read, statsMethod, type Target, write } from "../../../kit/method.ts";
 import { PARTITIONS_MAX } from "../layout.ts";
 import { topic, type TopicHandle } from "../topic.ts";
 import type { GroupLag } from "./lag.ts";
@@ -49,6 +49,8 @@ export const groupsSchema: z.ZodType<readonly GroupLag[]> = z.array(
     members: is.count,
     lag: is.count.describe("how many events wait"),
     oldestAt: is.instant.optional().describe("when the oldest of them was published"),
+    wait: is.wait,
+    activity: is.activity,
     missed: is.count.describe("how many events retention has removed before they were read"),
     stopped: is.count.describe("how many partitions have stopped at an event"),
     deadLetters: is.count,
@@ -127,6 +129,7 @@ export const groupMethods: Api["methods"] = {
     call: (at, { group, to, partition, create }) =>
       handle(at).reset(group, to, { partition, create, ...at.options }),
   }),
+  stats: statsMethod(handle, { group: group.optional().describe("default: only publishing") }),
   deleteGroup: write({
     summary: "delete the positions and dead letters of a group",
     cost: "4 round trips, 1 flush; more above 2,500 letters",

@@ -18,6 +18,7 @@ import { asIndefinite } from "../../../kit/retry-waiting.ts";
 import { parseEvent, requirePartitionNumber, type EventInfo } from "../events.ts";
 import { readState } from "../fetch.ts";
 import { requirePartition } from "../log.ts";
+import { countsBase } from "../layout.ts";
 import {
   type LetterFilter,
   letterPart,
@@ -137,7 +138,8 @@ export async function deleteGroup(
     return { ok: false, reason: "in-use", why: `${member.who} is a member of group ${group}` };
   const key = groupKey({ prefix: on.prefix, group });
   const positions = await on.count(key, prefixEnd(key), options);
-  const letters = await deleteLetters(on, { group }, options, [rangeOfPrefix(on, key)]);
+  const last = [key, countsBase(on.prefix, group)].map((each) => rangeOfPrefix(on, each));
+  const letters = await deleteLetters(on, { group }, options, last);
   return deleteResult(`group ${group} of ${on.object}`, letters + positions > 0);
 }
 

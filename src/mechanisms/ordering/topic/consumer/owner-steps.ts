@@ -39,6 +39,7 @@ import {
 import {
   advanced,
   checkFence,
+  type Effort,
   type Fence,
   type Fenced,
   fenceFields,
@@ -51,6 +52,7 @@ import {
   stallSchema,
   type Suspect,
 } from "./positions.ts";
+import { countFor, writeProgress } from "./counts.ts";
 
 export const LOST_BEFORE_SUSPECT: number = LOST_BEFORE_ALONE + 1;
 
@@ -130,6 +132,7 @@ export interface Standing {
         readonly isCompacted: boolean;
         readonly tokenBase: number;
         readonly epoch: number;
+        readonly effort?: Effort | undefined;
       }
     | undefined;
   /** Only from `take`. */
@@ -198,11 +201,12 @@ export function stepOwner(tx: Tx, step: OwnerStep): Standing | Fenced | "not-fou
   if (step.do === "ack" && step.position > readHead(tx, step.prefix, step.partition).next)
     return "not-found";
   let next = advanced(stored, step.position);
-  const isDuplicate = next === stored;
+  const [isDuplicate, doneUntil] = [next === stored, next.position];
   if (step.do === "commit") next = marked(next, step);
   else if (step.do === "miss") next = withGap(next, step);
   else if (step.do === "fail") next = fail(tx, next, step);
-  if (next !== stored) writePosition(tx, step, next);
+  if (next !== stored || step.do === "settle")
+    writeProgress(tx, step, stored.position, next, Number(next.position > doneUntil));
   const standing = standingOf(tx, next, isDuplicate);
   if (step.do !== "take" && step.do !== "settle") return standing;
   const letter = step.do === "take" ? takeLetter(tx, { ...step, position: step.at }) : undefined;
@@ -220,7 +224,13 @@ function open(tx: Tx, step: Step<"open">): Standing | Fenced {
   return {
     ...standingOf(tx, stored, false),
     redriven: step.isWorker ? firstRedriven(tx, step) : undefined,
-    opened: { version: group.version, isCompacted, tokenBase: tx.tokenBase, epoch: storeEpoch(tx) },
+    opened: {
+      version: group.version,
+      isCompacted,
+      tokenBase: tx.tokenBase,
+      epoch: storeEpoch(tx),
+      effort: stored.effort,
+    },
   };
 }
 
@@ -274,7 +284,8 @@ function storeStall(tx: Tx, step: Step<"stall">): void {
 function withGap(stored: PositionRecord, { from, until }: Step<"miss">): PositionRecord {
   const count = until - Math.max(from, stored.missedUntil ?? 0);
   if (count <= 0) return stored;
-  return { ...stored, missed: (stored.missed ?? 0) + count, missedUntil: until };
+  const gap = (stored.gap ?? 0) + Math.max(0, Math.min(count, until - stored.position));
+  return { ...stored, missed: (stored.missed ?? 0) + count, missedUntil: until, gap };
 }
 
 function fail(tx: Tx, stored: PositionRecord, step: Step<"fail">): PositionRecord {
@@ -304,13 +315,17 @@ function settle(tx: Tx, step: Step<"settle">): void {
   const at = { ...step, position: step.at };
   const letter = readLetter(tx, at);
   if (letter === undefined) return;
-  if (step.outcome === "done") return writeLetter(tx, at, undefined);
+  if (step.outcome === "done") {
+    countFor(tx, step, { done: 1 });
+    return writeLetter(tx, at, undefined);
+  }
   // The partition may have another owner by now, which must learn of the letter.
   if (step.outcome === "release") return markRedriven(tx, at, letter);
   const failures = letter.failures + 1;
   if (step.failed?.attempt !== failures) return;
   const history = withAttempt(letter.history, recordOf(tx, failures, step.failed));
   writeLetter(tx, at, { ...letter, failures, history });
+  countFor(tx, step, { failed: 1 });
 }
 
 function recordOf({ now }: Tx, attempt: number, ended: FailedAttempt): AttemptRecord {

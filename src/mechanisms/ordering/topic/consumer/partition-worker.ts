@@ -233,6 +233,8 @@ export class PartitionWorker<T> {
     const attempt = (this.#attempt = new Attempt(this.#context, delivery));
     this.#succeeded = undefined;
     this.#stalls?.begin({ position: firstOf(delivery.events).position, hasBegun: true });
+    const { clock } = this.#context.on.layer;
+    const [startedAt, beganAt] = [clock.wallMs(), clock.monotonicMs()];
     await new Promise<void>((resolve) => {
       this.#onEnd = resolve;
       void attempt.run(this.#claim);
@@ -240,6 +242,13 @@ export class PartitionWorker<T> {
     this.#stalls?.end();
     if (ticket !== undefined) this.#worker.slots.release(ticket);
     const outcome = must(attempt.outcome, "an outcome");
+    if (outcome !== UNSTARTED && outcome.is !== "refused") {
+      const [{ effort }, { events }] = [this.cursor, delivery];
+      effort.attempts += events.length;
+      effort.workedMs += clock.monotonicMs() - beganAt;
+      if (delivery.attempt === 1)
+        for (const { timeMs } of events) effort.waitedMs += Math.max(0, startedAt - timeMs);
+    }
     const hasSuccess = outcome.is === "done" || this.#succeeded !== undefined;
     // A transaction that the handler has not awaited must end before its event counts as done.
     if (hasSuccess && delivery.span.ended !== undefined) await delivery.span.ended;

@@ -31,6 +31,13 @@ export interface PartitionRef extends GroupRef {
   readonly partition: number;
 }
 
+/** The waits of a long replay can add up to more than a safe integer. */
+const total = is.between(0, 1e30);
+/** What the handlers of a partition have spent since its reset. See `Counts`. */
+const effortSchema = is.shape({ waitedMs: total, attempts: total, workedMs: total });
+export type Effort = is.Read<typeof effortSchema>;
+export const NO_EFFORT: Effort = { waitedMs: 0, attempts: 0, workedMs: 0 };
+
 /** What the owner of a partition passes to each commit. `generation` comes from `openPosition`. */
 export const fenceFields = {
   ...groupFields,
@@ -40,6 +47,7 @@ export const fenceFields = {
   /** The revision at which the owner has read its events. If the store has lost it, it refuses. */
   readAt: is.optional(is.count),
   tokenBase: is.optional(is.count),
+  effort: is.optional(effortSchema),
 };
 export type Fence = is.Shape<typeof fenceFields>;
 
@@ -84,9 +92,7 @@ const suspectSchema = is.shape({
 });
 export type Suspect = is.Read<typeof suspectSchema>;
 
-export const STALL_MINUTES = 10;
-
-/** An event that has run, or has waited for a free handler, for over `STALL_MINUTES`. */
+/** An event that has run, or has waited for a free handler, for over `SLOW_MS.handler`. */
 export const stallSchema = is.shape({ position: is.count, hasBegun: is.flag });
 export type Stall = is.Read<typeof stallSchema>;
 
@@ -101,6 +107,10 @@ export const positionRecord = record(
     missed: is.optional(is.count),
     /** `missed` includes every gap before this position. */
     missedUntil: is.optional(is.count),
+    /** How many missed events `position` has yet to pass. They do not count as done. */
+    gap: is.optional(is.count),
+    /** The effort that has been counted. */
+    effort: is.optional(effortSchema),
     tries: is.optional(triesSchema),
     /** When a payload that schemas refuse has last become a letter. Those that follow it do not wait again. */
     refusalFailedAt: is.optional(is.instantMs),

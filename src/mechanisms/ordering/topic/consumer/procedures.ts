@@ -31,6 +31,7 @@ import {
   wakeMembers,
   writePosition,
 } from "./positions.ts";
+import { countFor, writeProgress } from "./counts.ts";
 
 export const consume: BatchProcedure<OwnerStep, ReturnType<typeof stepOwner>> = batchProcedure(
   "ordering/topic/consume@1",
@@ -109,7 +110,8 @@ function changePosition(tx: Tx, step: Operation & AtPosition, group: GroupRecord
     step.do === "skip"
       ? { position: position + 1, tries: undefined, lost: undefined }
       : { tries: again, refusalFailedAt: undefined };
-  writePosition(tx, step, { ...stored, ...changed, suspect: undefined });
+  const next = { ...stored, ...changed, suspect: undefined };
+  writeProgress(tx, step, stored.position, next, Number(step.do === "skip"));
   changeGroup(tx, step, group);
   return "changed";
 }
@@ -152,7 +154,8 @@ export const transact: Procedure<TransactArgs, Transacted> = {
       if (!args.isLetter && args.from < stored.position) return "overlap";
       if (!args.reads.every((read) => isUnchanged(tx, read))) return "conflict";
       if (args.isLetter || dead !== undefined) writeLetter(tx, letter, undefined);
-      if (!args.isLetter) writePosition(tx, args, advanced(stored, args.at + 1));
+      if (args.isLetter) countFor(tx, args, { done: 1 });
+      else writeProgress(tx, args, stored.position, advanced(stored, args.at + 1));
       // A handler that has timed out can commit while the owner waits for the next attempt.
       if (stored.tries !== undefined && (stored.tries.retryAt ?? Infinity) > tx.now)
         wakeMembers(tx, args);

@@ -64,7 +64,7 @@ export class Span {
         const target = { at, from: Math.min(this.from, at), isLetter: this.#isLetter };
         return transactEvent(
           on,
-          { ...this.#fence, ...target },
+          { ...this.#fence, ...target, effort: { ...this.#cursor.effort } },
           work,
           call,
           () => void (this.isOutOfOrder = true),

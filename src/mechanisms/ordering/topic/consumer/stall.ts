@@ -4,8 +4,9 @@
  * Invariant: one timer serves many events, so that a fast handler does not pay for it.
  */
 import { type Cancel, type Clock, idle } from "../../../../base/ports/clock.ts";
+import { SLOW_MS } from "../../../kit/slowness.ts";
 import type { Cursor } from "./cursor.ts";
-import { type Stall, STALL_MINUTES } from "./positions.ts";
+import type { Stall } from "./positions.ts";
 
 export class StallWatch {
   readonly #cursor: Cursor;
@@ -22,7 +23,7 @@ export class StallWatch {
   /** Stores `stall` unless `end` follows in time. */
   begin(stall: Stall): void {
     this.#current = stall;
-    this.#dueAt = this.#clock.monotonicMs() + STALL_MINUTES * 60_000;
+    this.#dueAt = this.#clock.monotonicMs() + SLOW_MS.handler;
     if (this.#cancelTimer === undefined) this.#check();
   }
 

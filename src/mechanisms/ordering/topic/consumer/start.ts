@@ -16,7 +16,7 @@ import type { GroupStart, OwnerOptions } from "./api.ts";
 /** A group of a topic, as one client uses it. */
 export interface Subscription {
   readonly on: PrimitiveObject;
-  readonly definition: Pick<TopicDefinition, "name" | "partitions" | "retention">;
+  readonly definition: Pick<TopicDefinition, "name" | "partitions" | "retention" | "slowMs">;
   readonly group: string;
   readonly from: GroupStart;
 }
