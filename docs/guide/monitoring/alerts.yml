@@ -1,4 +1,5 @@
-# Alert rules for Prometheus. ../on-call.md has a section for each. Adapt the thresholds to your work.
+# Alert rules for Prometheus. ../on-call.md has a section for each.
+# The alerts about waits have no thresholds: set `slowMs` of the object. Adapt the others to your work.
 # The rules assume that one Prometheus `job` watches one store.
 groups:
   # Our server, `serve --backend` and `collectMetrics({ objects })` export these. Several
@@ -22,22 +23,18 @@ groups:
           summary: "{{ $labels.kind }} {{ $labels.name }} has work but no worker"
           runbook: docs/guide/on-call.md#quoratenoworker
       - alert: QuorateBacklogOld
-        expr: max by (job, kind, name) (quorate_oldest_job_age_seconds) > 900
+        expr: max by (job, kind, name) (quorate_slow_wait_seconds{kind=~"queue|outbox|saga"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.kind }} {{ $labels.name }}: the oldest job was added {{ $value | humanizeDuration }} ago"
+          summary: "{{ $labels.kind }} {{ $labels.name }}: due work has waited {{ $value | humanizeDuration }}"
           runbook: docs/guide/on-call.md#quoratebacklogold
       - alert: QuorateConsumerBehind
-        expr: |
-          max by (job, kind, name, group) (
-            quorate_consumer_lag_events > 1000 and delta(quorate_consumer_lag_events[10m]) >= 0
-            or quorate_consumer_lag_events > 0 and quorate_consumer_members == 0
-          )
-        for: 10m
+        expr: max by (job, kind, name, group) (quorate_consumer_slow_wait_seconds) > 0
+        for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "topic {{ $labels.name }}: group {{ $labels.group }} is {{ $value }} events behind, and not catching up"
+          summary: "topic {{ $labels.name }}: group {{ $labels.group }} is {{ $value | humanizeDuration }} behind"
           runbook: docs/guide/on-call.md#quorateconsumerbehind
       - alert: QuorateSagaNeedsAttention
         expr: max by (job, kind, name) (quorate_saga_runs{state="needs-attention"}) > 0
@@ -47,7 +44,7 @@ groups:
           summary: "saga {{ $labels.name }}: {{ $value }} runs need attention"
           runbook: docs/guide/on-call.md#quoratesaganeedsattention
       - alert: QuorateLongWait
-        expr: max by (job, kind, name) (quorate_longest_wait_seconds{kind=~"lock|rwlock|semaphore"}) > 300
+        expr: max by (job, kind, name) (quorate_slow_wait_seconds{kind=~"lock|rwlock|semaphore"}) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -56,7 +53,7 @@ groups:
       - alert: QuorateObjectInTrouble
         expr: |
           max by (job, kind, name) (quorate_objects_in_trouble) > 0
-          unless on (job, kind, name) ALERTS{alertname=~"Quorate(JobsFailed|NoWorker|SagaNeedsAttention)"}
+          unless on (job, kind, name) ALERTS{alertname=~"Quorate(JobsFailed|NoWorker|BacklogOld|ConsumerBehind|SagaNeedsAttention|LongWait)"}
         for: 15m
         labels: { severity: warning }
         annotations:

@@ -11,9 +11,20 @@ const attempts = (retries: number): Series => ({
   [`quorate_attempts_total{${queue},outcome="done"}`]: "0+60x30",
   [`quorate_attempts_total{${queue},outcome="retry"}`]: `0+${retries}x30`,
 });
-const consumer = (lag: number | string, members: number): Series => ({
-  'quorate_consumer_lag_events{kind="topic",name="orders",group="billing"}': lag,
-  'quorate_consumer_members{kind="topic",name="orders",group="billing"}': members,
+const topic = 'kind="topic",name="orders"';
+const lock = 'kind="lock",name="orders/*"';
+/** An object with a `slowMs` below the default, and one with a higher one. */
+const slow = (labels: string): Series => ({
+  [`quorate_slow_wait_seconds{${labels}}`]: 20,
+  ...trouble(labels),
+});
+const patient = (labels: string): Series => ({
+  [`quorate_slow_wait_seconds{${labels}}`]: 0,
+  [`quorate_longest_wait_seconds{${labels}}`]: 7_200,
+});
+const consumer = (lag: number | string, slowSeconds: number): Series => ({
+  [`quorate_consumer_lag_events{${topic},group="billing"}`]: lag,
+  [`quorate_consumer_slow_wait_seconds{${topic},group="billing"}`]: slowSeconds,
 });
 const flushes = (fast: number): Series => ({
   'quorate_log_flush_seconds_bucket{le="0.064"}': `0+${fast}x30`,
@@ -37,20 +48,23 @@ export const ALERT_CASES: Readonly<Record<string, { fires: Series[]; silent: Ser
     ],
   },
   QuorateBacklogOld: {
-    fires: [{ [`quorate_oldest_job_age_seconds{${queue}}`]: "0+60x30" }],
-    silent: [{ [`quorate_oldest_job_age_seconds{${queue}}`]: 600 }],
+    fires: [slow(queue), slow(saga)],
+    silent: [patient(queue), { [`quorate_oldest_job_age_seconds{${queue}}`]: 7_200 }],
   },
   QuorateConsumerBehind: {
-    fires: [consumer("0+500x30", 2), consumer(5_000, 2), consumer(3, 0)],
-    silent: [consumer("90000-1000x30", 2), consumer(40, 2), consumer(0, 0)],
+    fires: [{ ...consumer("5000-20x30", 1_000), ...slow(topic) }, consumer(3, 1_000)],
+    silent: [consumer(5_000, 0)],
   },
   QuorateSagaNeedsAttention: {
     fires: [{ [`quorate_saga_runs{${saga},state="needs-attention"}`]: 1, ...trouble(saga) }],
     silent: [{ [`quorate_saga_runs{${saga},state="waiting"}`]: 1 }],
   },
   QuorateLongWait: {
-    fires: [{ 'quorate_longest_wait_seconds{kind="lock",name="orders/*"}': "0+60x30" }],
-    silent: [{ 'quorate_longest_wait_seconds{kind="election",name="poller"}': "0+60x30" }],
+    fires: [slow(lock)],
+    silent: [
+      patient(lock),
+      { 'quorate_longest_wait_seconds{kind="election",name="poller"}': "0+60x30" },
+    ],
   },
   QuorateObjectInTrouble: {
     fires: [trouble('kind="schedule",name="report"')],

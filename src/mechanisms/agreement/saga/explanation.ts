@@ -15,7 +15,9 @@ import { handOverSchema, itemRefSchema, STATE_PARTS } from "./layout.ts";
 import { survey, type Survey } from "./procedures.ts";
 import type { WorkerVersion } from "./versions.ts";
 import type { PolicyInfo } from "../../assignment/queue/policy-calls.ts";
+import { describeWait, findLongestWait } from "../../assignment/queue/longest-wait.ts";
 import { withoutUndefined } from "../../kit/results.ts";
+import { slowWaitMs } from "../../kit/slowness.ts";
 import type { SagaOptions } from "./definition.ts";
 
 /** The number of runs in each state, and the workers. */
@@ -75,18 +77,24 @@ export async function explainSaga(
   );
   // A run that waits for children needs a worker to start them, and to fetch their results.
   const active = runs.running + runs.compensating || Math.min(runs.waiting, ready);
-  const largest = await largestTenants(on, surveyed.largest, call);
+  const [largest, longest] = await Promise.all([
+    largestTenants(on, surveyed.largest, call),
+    findLongestWait(on, { ready }, surveyed.largest, policy?.slowMs, call),
+  ]);
   const trouble = joinFacts(
     stuck && describeStuck(stuck, needsAttention - 1),
     workers === 0 && active > 0 && `${plural(active, "run has", "runs have")} no worker`,
     refused && `workers refuse a step of run ${refused.id}: ${refused.why}`,
     overdue && `run ${text(overdue as Bytes)} is past its pivot and its time limit`,
+    longest &&
+      slowWaitMs(longest.wait) > 0 &&
+      `the oldest step ${describeWait(longest, ready + delayed, largest.tenants)}`,
     describeFull(ready + delayed, largest.tenants, policy),
   );
   const shared = {
     ...explanationOf("saga", on, summary, trouble),
     ...largest,
-    ...withoutUndefined({ policy, override, activity }),
+    ...withoutUndefined({ policy, override, activity, wait: longest?.wait }),
   };
   return { ...shared, ...runs, needsAttention, ...(refused && { refused }), workers, versions };
 }

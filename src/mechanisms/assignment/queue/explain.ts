@@ -2,18 +2,12 @@
  * Explains a queue or an outbox. It writes nothing.
  *
  * Cost: two round trips. The first counts the state entries and reads a bounded sample of them. The
- * second reads the oldest job and the largest tenants.
+ * second reads the oldest job and the largest tenants. If jobs are due, see `findLongestWait`.
  */
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue, RangeRequest } from "../../../contract/requests.ts";
-import {
-  type Explanation,
-  explanationOf,
-  formatDuration,
-  joinFacts,
-  type Party,
-} from "../../kit/explanation.ts";
+import { type Explanation, explanationOf, joinFacts, type Party } from "../../kit/explanation.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { count } from "../../kit/schema.ts";
@@ -35,8 +29,10 @@ import { LARGEST_AMONG } from "./tenants.ts";
 import { describeFull, largestTenants, tenantAt, type TenantInfo } from "./tenant-views.ts";
 import { policyRecord } from "../../kit/stored-policy.ts";
 import { withoutUndefined } from "../../kit/results.ts";
+import { slowWaitMs } from "../../kit/slowness.ts";
 import type { PolicyInfo } from "./policy-calls.ts";
 import { overrideSchema, policySchema } from "./policy.ts";
+import { describeWait, findLongestWait } from "./longest-wait.ts";
 
 /** A process that runs jobs. */
 export interface JobHolder extends Party {
@@ -143,17 +139,24 @@ export async function explainQueue<Kind extends string>(
   ];
   const { workers, holders } = workersIn(found.workers);
   const ranked = found.largest.entries.map(({ rest }) => rest);
-  const [oldest, largest] = await Promise.all([
+  const [oldest, largest, longest] = await Promise.all([
     findOldest(found, get),
     largestTenants(on, ranked, call),
+    findLongestWait(on, counts, ranked, policy?.slowMs, call),
   ]);
   const pausedTenants = found.pausedTenants.entries.map(
     ({ rest }) => partText(tenantAt(rest)) ?? "",
   );
-  const waitedMs = oldest?.state === "ready" && on.layer.clock.wallMs() - Number(oldest.dueAt);
+  const [wait, isSlow] = [longest?.wait, slowWaitMs(longest?.wait) > 0];
+  const waiting = counts.ready + counts.delayed + counts.parked + counts.blocked;
+  const isLong = isSlow || (wait?.longestMs ?? 0) >= 1_000;
   const waits =
-    waitedMs !== false &&
-    (waitedMs < 1_000 ? `${counts.ready} ready` : `oldest waits ${formatDuration(waitedMs)}`);
+    joinFacts(
+      counts.ready > 0 && (isSlow || !isLong) && `${counts.ready} ready`,
+      isLong &&
+        longest &&
+        `oldest ${describeWait(longest, waiting, isSlow ? largest.tenants : [])}`,
+    ) || false;
   const worker = kind === "outbox" ? "relay" : "worker";
   const states = Object.entries(counts).map(([state, jobs]) => jobs > 0 && `${jobs} ${state}`);
   const summary = joinFacts(
@@ -167,17 +170,13 @@ export async function explainQueue<Kind extends string>(
       "partly deleted (if that has stopped, delete it again)",
     counts.failed > 0 && `${counts.failed} failed`,
     refused > 0 && `${refused} refused by a ${worker}'s schema`,
-    describeFull(
-      counts.ready + counts.delayed + counts.parked + counts.blocked,
-      largest.tenants,
-      policy,
-    ),
+    describeFull(waiting, largest.tenants, policy),
     describeStuck(on, found.delayed, oldest),
     found.pausedTenants.entries[0]?.rest.startsWith("0") && `tenant ${pausedTenants[0]} is paused`,
   );
   const standstill = counts.ready > 0 && (paused ? "paused" : workers === 0 && `no ${worker}`);
   const trouble =
-    failures !== "" || standstill ? joinFacts(failures || false, waits, standstill) : "";
+    failures !== "" || standstill || isSlow ? joinFacts(failures || false, waits, standstill) : "";
   return {
     ...explanationOf(kind, on, summary, trouble),
     holders,
@@ -190,7 +189,7 @@ export async function explainQueue<Kind extends string>(
     paused,
     ...largest,
     ...(pausedTenants.length > 0 && { pausedTenants }),
-    ...withoutUndefined({ policy, override, activity }),
+    ...withoutUndefined({ policy, override, activity, wait }),
   };
 }
 

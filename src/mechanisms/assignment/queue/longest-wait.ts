@@ -5,53 +5,125 @@
  * the search reads a page, and skips the rest of that page's last line.
  */
 import type { Bytes } from "../../../base/bytes.ts";
+import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { RangeRequest } from "../../../contract/requests.ts";
 import { formatDuration, joinFacts } from "../../kit/explanation.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { slowestOf, type Wait, waitOf } from "../../kit/slowness.ts";
-import { rangesOf, readRanges } from "../../kit/stats.ts";
-import type { FoundJob } from "./jobs.ts";
 import {
   dueAtOf,
-  formatJobNumber,
+  formatJobId,
   jobAt,
-  jobName,
   jobNumber,
+  jobRecord,
+  keys,
   partText,
   ranges,
   STATE_LETTERS,
+  triesOf,
 } from "./layout.ts";
-import { queueSteps } from "./procedures.ts";
 import { tenantAt, type TenantInfo } from "./tenant-views.ts";
 
 const [PAGE_KEYS, PAGES] = [256, 4];
-const DUE = ["ready", "parked"] as const;
 
-type Sizes = Partial<Record<(typeof DUE)[number], number>>;
-type Waiting = FoundJob & { readonly wait: Wait };
+interface LongestWait {
+  readonly wait: Wait;
+  readonly tenant: string | undefined;
+  /** What a parked job shares with the job that it waits for, such as `key ann`. */
+  readonly shares: string | false;
+}
 
 /** `largest` is the start of the index of tenants. Cost: two to five round trips, if any job is due. */
 export async function findLongestWait(
   on: PrimitiveObject,
-  sizes: Sizes,
+  { ready, parked = 0 }: { readonly ready: number; readonly parked?: number },
   largest: readonly string[],
   slowMs: number | undefined,
   call: CallOptions,
-): Promise<Waiting | undefined> {
-  const tenants = (sizes.ready ?? 0) > PAGE_KEYS ? largest.map(tenantAt) : [];
-  const searches = DUE.filter((state) => sizes[state]).map((state) =>
-    findOld(on, STATE_LETTERS[state], state === "ready" ? tenants.map(ranges.ready) : [], call),
-  );
-  const looks = [...new Set((await Promise.all(searches)).flat())].map(async (number) => {
-    const step = { do: "look", prefix: on.prefix, name: `#${jobName(number)}` } as const;
-    const reply = await on.step(queueSteps, step, call);
-    if (reply.is !== "found") return [];
-    const { state, job, tries } = reply.found;
-    // The job may have been claimed since. It must still count, or a busy queue would look healthy.
-    const until = state === "running" ? tries.startedAt : on.layer.clock.wallMs();
-    if (until === undefined || job.isUnreadable) return [];
-    return { ...reply.found, wait: waitOf(until - dueAtOf(job, tries), slowMs) };
+): Promise<LongestWait | undefined> {
+  const prefix = on.withNamespace(on.prefix);
+  const tenants = ready > PAGE_KEYS ? largest.map((each) => ranges.ready(tenantAt(each))) : [];
+  const found = await Promise.all([
+    ready > 0 ? findOld(on, STATE_LETTERS.ready, tenants, call) : [],
+    parked > 0 ? findOld(on, STATE_LETTERS.parked, [], call) : [],
+  ]);
+  const waits = found.flat().map(async ({ key, name, revision }) => {
+    const both = [key, (prefix + keys.job(name)) as Bytes];
+    const readAt = (at?: number) =>
+      read(
+        on,
+        both.map((each) => ({ key: each, revision: at })),
+        call,
+      );
+    // In a busy queue, the oldest job is gone a moment later.
+    const { pages } = await readAt(revision).catch((error: unknown) =>
+      QuorateError.is(error, "COMPACTED") ? readAt() : Promise.reject(error),
+    );
+    const [entry, record] = pages.flat();
+    const job = record && jobRecord.read(record);
+    if (entry === undefined || job === undefined) return [];
+    const wait = waitOf(on.layer.clock.wallMs() - dueAtOf(job, triesOf(entry.value)), slowMs);
+    const shares =
+      key === prefix + keys.parkedForId(name)
+        ? `id ${formatJobId(name, job)}`
+        : key.startsWith(prefix + STATE_LETTERS.parked) && `key ${partText(job.key)}`;
+    return { wait, tenant: partText(job.tenant), shares };
   });
-  return slowestOf((await Promise.all(looks)).flat());
+  return slowestOf((await Promise.all(waits)).flat());
+}
+
+/** Names the tenant that has most of the `waiting` jobs, or else that of the oldest. */
+export function describeWait(
+  { wait, tenant, shares }: LongestWait,
+  waiting: number,
+  tenants: readonly TenantInfo[] = [],
+): string {
+  const cause =
+    tenants.find((each) => 2 * each.waiting > waiting) ??
+    tenants.find((each) => each.tenant === tenant);
+  return joinFacts(
+    `waits ${formatDuration(wait.longestMs)}${shares ? ` behind another with ${shares}` : ""}`,
+    cause && `tenant ${cause.tenant} has ${cause.waiting} waiting`,
+  );
+}
+
+/** Returns the entry that got this state first, and that of the job which was added first. */
+async function findOld(
+  on: PrimitiveObject,
+  letter: string,
+  lines: readonly string[],
+  call: CallOptions,
+) {
+  const prefix = on.withNamespace(on.prefix);
+  const rangeOf = (part: string, limit: number) => {
+    const key = (prefix + part) as Bytes;
+    return { key, end: prefixEnd(key), limit, keysOnly: true, skipCount: true };
+  };
+  const [all, heads] = [rangeOf(letter, PAGE_KEYS), lines.map((line) => rangeOf(line, 1))];
+  const entries: { key: Bytes; name: string; since: number; revision: number }[] = [];
+  for (let page = 0, from = all.key; page < PAGES && from < all.end; page++) {
+    const { pages, revision } = await read(on, [...heads.splice(0), { ...all, key: from }], call);
+    for (const { key, modRevision: since } of pages.flat())
+      entries.push({ key, name: jobAt(letter, key.slice(all.key.length)), since, revision });
+    const last = pages.at(-1)?.length === PAGE_KEYS && entries.at(-1);
+    from = last
+      ? prefixEnd(last.key.slice(0, last.key.length - last.name.length) as Bytes)
+      : all.end;
+  }
+  const [first] = entries.sort((a, b) => jobNumber(a.name) - jobNumber(b.name));
+  const [longest] = entries.sort((a, b) => a.since - b.since);
+  return first && longest ? [...new Set([first, longest])] : [];
+}
+
+async function read(
+  on: PrimitiveObject,
+  all: readonly Omit<RangeRequest, "kind">[],
+  call: CallOptions,
+) {
+  const success = all.map((range) => ({ kind: "range", ...range }) as const);
+  const request = { kind: "txn", compare: [], success, failure: [] } as const;
+  const { responses, revision } = await on.unordered.call(request, call);
+  return { pages: responses.map((each) => ("kvs" in each ? each.kvs : [])), revision };
 }

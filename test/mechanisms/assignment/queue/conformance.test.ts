@@ -16,6 +16,7 @@ import {
 import { schemaCases } from "./schema-cases.ts";
 import { tenantCases } from "./tenant-cases.ts";
 import { historyCases } from "./history-cases.ts";
+import { waitCases } from "./wait-cases.ts";
 
 const suites = [
   claimCases,
@@ -36,6 +37,7 @@ for (const variant of variants) {
     variant,
     (test) => {
       suites.forEach((suite) => suite(withQueues(test)));
+      waitCases(test);
       schemaCases(withWorkers(test));
       historyCases(withWorkers(test));
     },

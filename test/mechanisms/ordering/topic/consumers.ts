@@ -20,3 +20,11 @@ export function publishNumbers(
 ): Promise<unknown> {
   return topic.publishMany(upTo(count).map((n) => ({ payload: first + n, partition })));
 }
+
+/** Adds up the stored counts of all periods. */
+export async function totalsOf(topic: Pick<TopicHandle, "stats">, group = "billing") {
+  const totals = { added: 0, done: 0, failed: 0, attempts: 0, waitedMs: 0, workedMs: 0 };
+  for (const period of await topic.stats({ group, by: "hour" }))
+    for (const name of Object.keys(totals) as (keyof typeof totals)[]) totals[name] += period[name];
+  return totals;
+}

@@ -24,7 +24,7 @@ orders.work(({ payload }) => console.log("billing", payload.customer), { group: 
     [q, "topic:a"],
     [q.topic("t"), "publish:1 producer:a create read delete explain watch"],
     [q.topic("t"), "work:work workBatches:work consume:g ack:g reset:g:end deleteGroup:g"],
-    [q.topic("t"), "retry:g skip:g deadLetters redrive:g discard:g"],
+    [q.topic("t"), "retry:g skip:g deadLetters redrive:g discard:g stats"],
   ],
   change,
   streams: {

@@ -18,7 +18,7 @@ export const FEATURES = [
   ...["transact", "unawaited", "includeEarlier", "throw after"],
   ...["redrive", "discard", "retry", "skip", "reset", "deleteGroup"],
   ...["stop", "kill", "pause"],
-  ...["releases", "setPolicy", "by name", "shared topic", "traces"],
+  ...["releases", "setPolicy", "by name", "shared topic", "slowMs", "traces"],
 ];
 
 export const DAY_MS = 86_400_000;
@@ -109,6 +109,7 @@ export interface TopicProgram {
     readonly attempts?: number | undefined;
     readonly pauseMs?: number | undefined;
     readonly timeoutMs?: number | undefined;
+    readonly slowMs?: number | undefined;
     readonly schemaWaitMs?: number | undefined;
     readonly onFailure?: "dead-letter" | undefined;
   };
@@ -206,6 +207,7 @@ export function generate(draw: Draw<string>): TopicProgram {
     pauseMs: ms(1) % 2_000,
     timeoutMs,
     schemaWaitMs: draw.sometimes("schema", ms),
+    slowMs: draw.sometimes("slowMs", () => ms(1)),
     onFailure: often("dead-letter", "dead-letter" as const),
   };
   return { options, steps: [work(), ...steps] };

@@ -1,8 +1,10 @@
 /** The swarm test of topics and their groups: the steps, and the promises about the stored state. */
+import type { GroupLag } from "../../../../src/mechanisms/ordering/topic/consumer/lag.ts";
 import type { TopicHandle } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import { take, upTo } from "../../../support/shorthands.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
+import { totalsOf } from "./consumers.ts";
 import { definitionOf, Group } from "./swarm-group.ts";
 import { SharedTopic } from "./swarm-policy.ts";
 import {
@@ -241,6 +243,26 @@ class Run {
     );
   }
 
+  /** The workers go on meanwhile, so the counts lie between the positions before and after. */
+  async #checkCounts(group: Group, before: GroupLag): Promise<void> {
+    const totals = await totalsOf(this.#topic, group.name);
+    const { lag: after = before } = await this.#survey(group);
+    const [{ length }, ended] = [this.#published, totals.done + totals.failed];
+    // "An event that a reset or a redrive repeats counts again."
+    const least = group.resets > 0 ? 0 : length - before.lag;
+    const most = group.resets > 0 ? Infinity : length - after.lag;
+    const runs = this.#published.filter((each) => group.historyOf(each).hasRun).length;
+    this.#world.check(
+      "counts-are-true",
+      totals.added === length &&
+        totals.failed >= before.deadLetters &&
+        ended >= least &&
+        (group.redrives > 0 ? totals.done : ended) <= most &&
+        (group.resets > 0 || totals.done <= runs),
+      () => JSON.stringify({ totals, length, least, most, runs }),
+    );
+  }
+
   async #check(): Promise<void> {
     const world = this.#world;
     if (this.#published.length === 0) return;
@@ -257,6 +279,14 @@ class Run {
       const { lag, letters, trouble } = await this.#survey(group);
       const hasTrouble = lag !== undefined && lag.stopped + lag.deadLetters > 0;
       world.check("trouble", !hasTrouble || trouble !== undefined, () => "no trouble is shown");
+      const slowMs = this.#options.slowMs ?? 900_000;
+      const isSlow = (lag?.wait?.longestMs ?? 0) > slowMs;
+      const isShown = new RegExp(`group ${group.name} [^;]* behind`).test(trouble ?? "");
+      const hasWait = lag?.wait?.slowMs === (lag?.lag ? slowMs : undefined);
+      world.check("slow-is-trouble", hasWait && isSlow === isShown, () =>
+        JSON.stringify([trouble, lag]),
+      );
+      if (lag !== undefined) await this.#checkCounts(group, lag);
       for (const event of events) {
         const [{ payload }, history] = [event, group.historyOf(event.payload)];
         const name = `event ${payload.id} of ${group.name}`;
@@ -301,7 +331,7 @@ function liveWorkers({ workers }: Group): Group["workers"] {
 }
 
 swarmTest(
-  "[CON-3] [CON-8] [CON-10] [CON-12] [CON-13] [TOP-12] a topic keeps the promises of its guides",
+  "[CON-3] [CON-8] [CON-10] [CON-12] [CON-13] [TOP-12] [HIS-23] [HIS-30] a topic keeps the promises of its guides",
   {
     features: FEATURES,
     generate,

@@ -25,6 +25,8 @@ import {
 const CALLS_MAX = 250;
 const DRAIN_MS = 400_000;
 
+const slowMs = 100;
+
 class Run {
   readonly calls: Call[] = [];
   readonly processes: Process[] = [];
@@ -47,9 +49,11 @@ class Run {
 
   #handle(q: Primitives, { objects, label, permits = 1 }: Pick<Call, "objects"> & Partial<Call>) {
     const [object = "a"] = objects;
-    if (objects.length > 1) return q.locks(objects, { label });
-    if (object === "r") return q.rwlock("r", { label });
-    return object === "s" ? q.semaphore("s", { label, permits }) : q.lock(object, { label });
+    if (objects.length > 1) return q.locks(objects, { label, slowMs });
+    if (object === "r") return q.rwlock("r", { label, slowMs });
+    return object === "s"
+      ? q.semaphore("s", { label, slowMs, permits })
+      : q.lock(object, { label, slowMs });
   }
 
   #leases(objects: readonly ObjectName[]) {
@@ -273,7 +277,13 @@ class Run {
       const objects = [...new Set(this.calls.flatMap((call) => call.objects))];
       for (const object of objects) {
         const handle = this.#leases([object]) as { explain(): Promise<LockExplanation> };
-        this.#views.set(object, await world.wait("explain", handle.explain()));
+        const view = await world.wait("explain", handle.explain());
+        const isSlow =
+          view.kind !== "election" && view.waiters.some(({ sinceMs = 0 }) => sinceMs > slowMs);
+        world.check("slow-is-trouble", isSlow === (view.trouble !== undefined), () =>
+          JSON.stringify(view),
+        );
+        this.#views.set(object, view);
       }
       problem = objects
         .map((each) => disagreement(world, this.calls, each, this.#views))

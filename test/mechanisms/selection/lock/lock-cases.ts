@@ -21,6 +21,17 @@ import {
 } from "../../fixture.ts";
 
 export function lockCases(test: Test): void {
+  test("[HIS-22] a waiter's slowMs is stored with it", async ({ a, b }) => {
+    const held = await a.lock("slow").acquire();
+    const waiting = b.lock("slow", { slowMs: 1 }).run(() => {});
+    await until(
+      async () => (await a.lock("slow").explain()).trouble !== undefined,
+      () => "trouble",
+    );
+    await held.release();
+    await waiting;
+  });
+
   test("[SEL-10] tryAcquire on a held lock is refused, and the result names the holder", async ({
     a,
     b,

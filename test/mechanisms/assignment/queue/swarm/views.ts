@@ -28,7 +28,11 @@ export async function checkViews(
   const agrees = async (view: View): Promise<boolean> => {
     const [states, counts] = [[...view.values()].map(({ state }) => state), await queue.explain()];
     const count = (state: string): number => states.filter((each) => each === state).length;
+    const due = [...view.values()].filter(({ state }) => state === "ready" || state === "parked");
+    const longestMs = Math.max(-1, ...due.map(({ dueAt }) => world.now() - Number(dueAt)));
     return (
+      (counts.wait !== undefined) === due.length > 0 &&
+      Math.abs((counts.wait?.longestMs ?? -1) - longestMs) <= WAKE_MS &&
       [...UNFINISHED, "failed" as const].every((state) => count(state) === counts[state]) &&
       (await tenantsAgree(ledger, queue, view)) &&
       (await isFound(world, view))

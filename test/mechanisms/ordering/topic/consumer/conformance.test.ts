@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { must } from "../../../../../src/base/assert.ts";
 import type { TopicHandle } from "../../../../../src/mechanisms/ordering/topic/topic.ts";
 import { define } from "../../../../../src/sdk/index.ts";
-import { lagOf, publishNumbers } from "../consumers.ts";
+import { lagOf, publishNumbers, totalsOf } from "../consumers.ts";
 import { take, upTo } from "../../../../support/shorthands.ts";
 import { payloadsOf } from "../topics.ts";
 import { until } from "../../../../support/until.ts";
@@ -31,6 +31,33 @@ function untilGroup(
 }
 
 function positions(test: Test): void {
+  test("[HIS-23] [HIS-30] [HIS-32] another process sees a group's slowness and counts, until the group is deleted", async ({
+    a,
+    b,
+  }) => {
+    const [mine, theirs] = [
+      a.topic<number>("counts", { partitions: 2, slowMs: 1 }),
+      b.topic("counts"),
+    ];
+    for (const partition of [0, 1]) {
+      await publishNumbers(mine, 5, { partition });
+      const events = await take(mine.read(owner(1, partition)), 3);
+      for (const at of [1, 1, 0]) await events[at]?.ack();
+      await events[2]?.transact(() => {});
+    }
+    const { added, done } = await totalsOf(theirs);
+    assert.deepEqual([added, done], [10, 6]);
+    const isSlow = async () =>
+      (await theirs.explain()).trouble?.includes("behind (4 events)") === true;
+    await until(isSlow, () => "a slow group");
+    await theirs.deleteGroup(group);
+    assert.deepEqual(await theirs.stats({ group }), []);
+    await theirs.reset(group, "end", { create: true });
+    assert.equal((await totalsOf(theirs)).done, 0);
+    await theirs.delete();
+    assert.deepEqual(await theirs.stats(), []);
+  });
+
   test("[CON-2] a partition that moves away and back continues at the stored position, and a late ack changes nothing", async ({
     a,
     b,
