@@ -113,7 +113,7 @@ export function addCounts(
   const sums = latest?.[0] === now || latest?.[0] === now + 1 ? latest : undefined;
   let [value, earlier] = [String(sums?.[0] ?? now), sums ? others : all];
   FIELDS.forEach((name, at) => {
-    value += ` ${(sums?.[at + 1] ?? 0) + Math.max(0, Math.round(counts[name] ?? 0))}`;
+    value += ` ${plus(Math.max(0, Math.round(counts[name] ?? 0)), sums?.[at + 1])}`;
   });
   if (earlier.length > (isBrief ? LANE_BYTES_MAX : 0))
     earlier = moveToPages(tx, base, now, earlier);
@@ -238,10 +238,15 @@ function merged({ period, page, pages }: Scale, now: number, lines: readonly Lin
   const sums = new Map<number, Line>();
   for (const [minute, ...counts] of lines) {
     const start = minute - (minute % period);
-    const sum = counts.map((count, at) => count + (sums.get(start)?.[at + 1] ?? 0));
+    const sum = counts.map((count, at) => plus(count, sums.get(start)?.[at + 1]));
     if (start > now - page * pages) sums.set(start, [start, ...sum]);
   }
   return [...sums.values()].toSorted((a, b) => a[0] - b[0]);
+}
+
+/** The waits of a group that replays old events can exceed a safe integer, which would void the line. */
+function plus(a: number, b = 0): number {
+  return Math.min(a + b, Number.MAX_SAFE_INTEGER);
 }
 
 function linesOf(value = ""): Line[] {
