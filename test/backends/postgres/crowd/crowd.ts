@@ -14,7 +14,7 @@ import { until } from "../../../support/until.ts";
 import { connectWith } from "../executor-mode.ts";
 import { startPostgres } from "../postgres-process.ts";
 import { PostgresProxy } from "../proxy.ts";
-import { checkJournals, RECONNECT_MS, type Findings, type Strike } from "./journals.ts";
+import { checkJournals, type Findings, type Strike } from "./journals.ts";
 import type { Order } from "./member.ts";
 
 export const FAULTS = ["kill", "pause", "block", ...CUTS, "swallow", "crash"] as const;
@@ -24,6 +24,10 @@ export type Fault = (typeof FAULTS)[number];
 const STALL_MS = 1_500;
 /** These faults go on by themselves. A client gives up on a silent connection after 3.5 s. */
 const LASTS_MS: Partial<Record<Fault, number>> = { block: STALL_MS, swallow: 3_500 };
+/** A client pauses for up to 1,500 ms before it connects. A limit checks the backend every 250 ms. */
+const RECONNECT_MS = 2_000;
+/** After a crash, all processes log in at once. A busy machine needs further time for that. */
+const LOGIN_MS = 3_000;
 const PATIENCE_MS = 120_000;
 
 export interface CrowdOptions {
@@ -72,9 +76,17 @@ export async function runCrowd(options: CrowdOptions): Promise<Findings> {
       if (fault === "crash") await server.restart();
       if (fault === "pause") await sleep(STALL_MS).then(() => process.kill(pid, "SIGCONT"));
       if (fault === "kill") members.start();
-      const endsAt = Date.now() + (LASTS_MS[fault] ?? 0);
+      let endsAt = Date.now() + (LASTS_MS[fault] ?? 0) + RECONNECT_MS;
+      if (fault === "crash") {
+        await sleep(RECONNECT_MS);
+        await until(
+          () => !members.hasOpenLimit(),
+          () => "a limit stays open after the crash",
+          LOGIN_MS,
+        );
+        endsAt = Date.now();
+      } else await sleep(options.betweenFaultsMs);
       strikes.push({ fault, member: String(pid), from: at, until: endsAt });
-      await sleep(Math.max(options.betweenFaultsMs, fault === "crash" ? RECONNECT_MS : 0));
       added = members.countAdded();
       options.onProgress?.(`${fault} of process ${pid}; ${added} jobs added`);
     }
@@ -132,6 +144,18 @@ class Members {
   journals(): ReadonlyMap<string, string> {
     const read = (name: string): string => readFileSync(join(this.#directory, name), "latin1");
     return new Map(readdirSync(this.#directory).map((name) => [name, read(name)]));
+  }
+
+  /** Reports whether the latest decision of a running process was made without the backend. */
+  hasOpenLimit(): boolean {
+    return [...this.journals()].some(
+      ([pid, text]) =>
+        this.#running.has(Number(pid)) &&
+        text
+          .match(/ limit \S+ ok \w+/g)
+          ?.at(-1)
+          ?.endsWith("true"),
+    );
   }
 
   countAdded(): number {

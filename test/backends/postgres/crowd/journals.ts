@@ -3,7 +3,7 @@
 export interface Strike {
   readonly fault: string;
   readonly member: string;
-  /** In ms since 1970. */
+  /** In ms since 1970. The time includes the reconnection. */
   readonly from: number;
   readonly until: number;
 }
@@ -22,9 +22,6 @@ interface Line {
   readonly state: string;
   readonly value: string;
 }
-
-/** A client pauses for up to 1,500 ms before it connects. A limit checks the backend every 250 ms. */
-export const RECONNECT_MS = 2_000;
 
 export function checkJournals(
   journals: ReadonlyMap<string, string>,
@@ -98,7 +95,7 @@ function* checkLimit(select: Select, strikes: readonly Strike[]): Generator<stri
       continue;
     }
     const isStruck = last.fault === "crash" || last.member === member;
-    if (!isStruck || at > last.until + RECONNECT_MS)
+    if (!isStruck || at > last.until)
       yield `limit call ${id} opened ${at - last.from} ms after the fault "${last.fault}", which took ${last.until - last.from} ms`;
   }
 }
