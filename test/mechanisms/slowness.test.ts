@@ -1,7 +1,7 @@
 /** Tests that a long wait is trouble, for a reader that has only the object's name. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { define, type Quorate } from "../../src/sdk/index.ts";
+import { define, type Primitives } from "../../src/sdk/index.ts";
 import { collectMetrics } from "../../src/sdk/metrics/index.ts";
 import { virtual } from "../../src/testing/index.ts";
 import { upTo } from "../support/shorthands.ts";
@@ -15,7 +15,7 @@ async function contend(handle: { acquire(): Promise<unknown> }): Promise<void> {
   handle.acquire().catch(ignore);
 }
 
-type Start = (q: Quorate, options: { slowMs?: number }) => Promise<unknown>;
+type Start = (q: Primitives, options: { slowMs?: number }) => Promise<unknown>;
 const HELD = /^a caller has waited \d+ \w+, held by \S+@/;
 const KINDS: Record<string, readonly [defaultMinutes: number, trouble: RegExp, Start]> = {
   queue: [15, /^1 ready, oldest waits/, (q, options) => q.queue("a", options).add(1)],
