@@ -87,10 +87,12 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
   const bytes = load.bytes + traceBytes + (method.storesBytes ?? 0);
   const growth: Growth<object> = (result) =>
     bytes + keyBytesOf(commitment.prefix, name, input as object, result);
+  // A payload is new data, also if it replaces another.
+  const room = "payload" in input ? "quota" : method.room;
   const withRoom = (): Promise<object> =>
-    method.room === "none" || load.ledger === undefined
+    room === "none" || load.ledger === undefined
       ? run()
-      : load.ledger.run(growth, method.room, grant.tenant?.quotaBytes, run);
+      : load.ledger.run(growth, room, grant.tenant?.quotaBytes, run);
   const isRead = method.access === "read";
   const action = { kind: call.kind, name, action: call.name, input };
   const first = isRead ? withRoom : () => withActionLog(exchange, action, withRoom);

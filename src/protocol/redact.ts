@@ -1,8 +1,7 @@
 /** Hides named fields inside the values of users, such as payloads and results. */
 import type * as z from "zod";
+import { MASK } from "../mechanisms/kit/mask.ts";
 import { resultSchema } from "./json-schema.ts";
-
-const HIDDEN = "[redacted]";
 
 /** Returns the JSON of a result that has this schema. */
 export type Serialize = (result: unknown, schema: z.ZodType) => string;
@@ -12,7 +11,7 @@ export function redacting(fields: readonly string[]): Serialize {
   if (fields.length === 0) return (result) => JSON.stringify(result);
   const secrets = new Set(fields.map((field) => field.toLowerCase()));
   const hide = (name: string, value: unknown): unknown =>
-    secrets.has(name.toLowerCase()) ? HIDDEN : value;
+    secrets.has(name.toLowerCase()) ? MASK : value;
   const known = new Map<z.ZodType, ReadonlySet<string>>();
   return (result, schema) => {
     const carriers = known.get(schema) ?? fieldsWithUserValues(schema);

@@ -476,3 +476,11 @@ test("[PRO-18] the search for a date that a cron expression matches is short", a
   mock.restore();
   for (let day = 0; day < 7; day++) assert.equal((await add(`0 0 29 2 +${day}`))["ok"], true);
 });
+
+test("[HIS-63] a new payload counts against the quota, and a plain retry does not", async (t) => {
+  const { ask, fill } = await setUp(t, { ...TENANT, quotaBytes: QUOTA_BYTES });
+  const [job, payload] = [{ name: "jobs", id: "#1" }, "x".repeat(30_000)];
+  await fill("queue/add", () => ({ name: "jobs", payload, delayMs: 600_000 }));
+  assert.equal((await ask("queue/retry", { ...job, payload: payload + payload }))["code"], "QUOTA");
+  assert.deepEqual(await ask("queue/retry", job), { ok: true });
+});

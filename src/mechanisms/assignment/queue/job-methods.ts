@@ -1,5 +1,6 @@
 /** The methods that the queue and the outbox share in the protocol and the CLI. */
 import * as z from "zod";
+import { hasMask, unmask } from "../../kit/mask.ts";
 import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
 import {
@@ -41,6 +42,15 @@ interface Jobs {
 const STATES = Object.keys(STATE_LETTERS) as JobState[];
 export const state = z.enum(STATES);
 const id = is.word.describe("the id, or a number such as '#17'");
+
+const editWithoutTenant = {
+  payload: is.userValue.optional().describe("a new payload; redacted fields keep their values"),
+  key: is.word.optional().describe("the key for the new payload, if the policy needs one"),
+};
+const edit = {
+  ...editWithoutTenant,
+  tenant: is.word.optional().describe("the tenant for the new payload, if the policy needs one"),
+};
 
 const job = {
   id: z.string(),
@@ -158,7 +168,7 @@ function repairMethods({ item, handle, retryAll }: Jobs): Api["methods"] {
     retry: write({
       summary: `requeue a failed ${item}, or end the delay of a delayed one`,
       positional: ["id"],
-      input: { id },
+      input: { id, ...(item === "job" ? edit : (editWithoutTenant as typeof edit)) },
       result: z.union([
         is.ok(),
         is.refused([
@@ -168,7 +178,11 @@ function repairMethods({ item, handle, retryAll }: Jobs): Api["methods"] {
           ...(item === "job" ? ["children" as const] : []),
         ]),
       ]),
-      call: (at, { id }) => handle(at).retry(id, at.options),
+      call: async (at, { id, payload, ...parts }) => {
+        const stored = hasMask(payload) ? await handle(at).get(id, at.options) : undefined;
+        const options = { ...parts, payload: unmask(payload, stored?.payload), ...at.options };
+        return await handle(at).retry(stored?.number ?? id, options);
+      },
     }),
     retryAll: write({
       summary: retryAll,

@@ -71,7 +71,7 @@ export function addNotice(jobs: Jobs, name: string, job: Job, tries: Tries): voi
   else reporter.failures.push(failedJob(rest, notice, undefined, jobs.salt()));
 }
 
-/** Calls `remove`, which deletes a failed job. Its notice stays, because nobody has seen the failure. */
+/** Calls `remove`, which deletes or edits a failed job. Its notice stays, because nobody has seen the failure. */
 export function keepNotice(
   jobs: Jobs,
   name: string,

@@ -23,6 +23,7 @@ import {
   type SweepStep,
   type Swept,
 } from "./deletion.ts";
+import { editJob } from "./edit.ts";
 import { deleteEnding, type Ending, endingOf, type HowEnded } from "./endings.ts";
 import { countFailed, replaceFailed, replacementOf } from "./failed-ids.ts";
 import {
@@ -60,7 +61,9 @@ import {
   type Job,
   jobRecord,
   type JobRef,
+  type JobRequest,
   keys,
+  newJobSchema,
   notesSchema,
   ranges,
   refFields,
@@ -134,7 +137,7 @@ export type QueueStep = QueueArgs &
         readonly parts: readonly FlowPart[];
       }
     | ({ readonly do: "cancel"; readonly reason: string } & NamedJob)
-    | ({ readonly do: "retry" } & NamedJob)
+    | ({ readonly do: "retry"; readonly edit?: JobRequest | undefined } & NamedJob)
     | { readonly do: "look" | "follow"; readonly name: string }
     | ({ readonly do: "sweep" } & SweepStep)
     /** With `state`, it spares a job that somebody has retried since the caller listed it. */
@@ -155,7 +158,7 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
     },
     extend: { open: is.list(is.struct<JobRef>(refFields)), parts: is.list(partSchema) },
     cancel: { ...namedFields, reason: is.text },
-    retry: namedFields,
+    retry: { ...namedFields, edit: is.optional(newJobSchema) },
     delete: { ...namedFields, state: is.optional(is.oneOf("done", "failed")) },
     setPolicy: { policy: policySchema },
     override: { limits: is.optional(overrideSchema) },
@@ -321,7 +324,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
   "assignment/queue/steps@5",
   queueStep,
   onJobs("request", (jobs, step: QueueStep): QueueReply => {
-    if (step.do !== "add" && step.do !== "addMany" && step.do !== "extend")
+    if (step.do !== "add" && step.do !== "addMany" && step.do !== "extend" && !("edit" in step))
       jobs.tx.useReserve("work");
     if ("listedAt" in step && isNewerThanListed(jobs, step)) return { is: "none" };
     switch (step.do) {
@@ -352,7 +355,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "delete":
         return deleteEnded(jobs, nameOf(jobs, step.name), step.state);
       case "retry":
-        return retry(jobs, nameOf(jobs, step.name));
+        return retry(jobs, nameOf(jobs, step.name), step.edit);
       case "sweep":
         if (step.mark === undefined) changePolicy(jobs, { do: "override" });
         return sweep(jobs, step, (name, reason) => {
@@ -554,7 +557,7 @@ function failureOf(job: Job, { error }: Tries): HowEnded | undefined {
  * Requeues a failed job and resets its attempt count, or ends the delay of a delayed job. Throws
  * LAYOUT if the job is unreadable.
  */
-function retry(jobs: Jobs, name: string): QueueReply {
+function retry(jobs: Jobs, name: string, edit: JobRequest | undefined): QueueReply {
   const found = jobs.find(name);
   if (found?.job.isUnreadable === true) requireReadable(jobs, name);
   const action = ACTIONS[phaseOf(jobs, found)].retry;
@@ -563,8 +566,9 @@ function retry(jobs: Jobs, name: string): QueueReply {
   const { end, ...job } = found.job;
   if (action === "admit") {
     jobs.removeEntry(found);
-    jobs.admit(name, job, {
-      ...found.tries,
+    const next = edit ? editJob(jobs, found, edit) : found;
+    jobs.admit(name, next.job, {
+      ...next.tries,
       dueAt: Math.min(dueAtOf(job, found.tries), jobs.tx.now),
     });
     return { is: "ok" };
@@ -582,9 +586,10 @@ function retry(jobs: Jobs, name: string): QueueReply {
     return { is: "children", why };
   }
   const { history, wasClaimed } = found.tries;
-  const tries = { count: 0, history, wasClaimed, tenant: job.tenant, dueAt: jobs.tx.now };
   jobs.removeEntry(found);
-  jobs.put(keys.job(name), jobRecord.encode(job));
+  if (edit === undefined) jobs.put(keys.job(name), jobRecord.encode(job));
+  else Object.assign(job, editJob(jobs, found, edit).job);
+  const tries = { count: 0, history, wasClaimed, tenant: job.tenant, dueAt: jobs.tx.now };
   if (end !== undefined) {
     countFailed(jobs, job, -1);
     jobs.history.count("added");

@@ -33,6 +33,7 @@ export type {
   JobResult,
   QueueHandle,
   Retried,
+  RetryJobOptions,
 } from "./queue.ts";
 export type { Handler, JobFacts, RunningJob } from "./running-job.ts";
 export type { TenantInfo, TenantOptions } from "./tenant-views.ts";

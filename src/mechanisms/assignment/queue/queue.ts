@@ -155,6 +155,15 @@ export type JobResult<Result = unknown> =
   /** "not-found": the job is unknown or no longer kept. "timeout": the job has not ended. */
   | Refused<"failed" | "cancelled" | "replaced" | "not-found" | "timeout">;
 
+export interface RetryJobOptions<In = unknown> extends CallOptions {
+  /** Replaces the payload. It is validated as in `add`. Default: the payload stays. */
+  readonly payload?: In | undefined;
+  /** The key for the new payload. Default: the result of `key` of the definition, or else the old key. */
+  readonly key?: string | undefined;
+  /** The tenant for the new payload. Default: the result of `tenant` of the definition, or else the old tenant. */
+  readonly tenant?: string | undefined;
+}
+
 export type Retried =
   | { readonly ok: true }
   /** "taken": another job has the id, or has replaced this one. "children": the job's children would fail it again. */
@@ -216,8 +225,11 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
   /**
    * Requeues a failed job and resets its attempt count. Its history is kept. For a delayed job, ends
    * the delay and keeps the attempt count.
+   *
+   * With `payload`, it edits the job in the same transaction. The job keeps its id, number and
+   * `effectKey`. A refusal changes nothing, so a repeated call cannot edit a job that is ready or runs.
    */
-  retry(id: string, options?: CallOptions): Promise<Retried>;
+  retry(id: string, options?: RetryJobOptions<In>): Promise<Retried>;
   /** Requeues all failed jobs and returns their count. Works page by page, so it is not atomic. */
   retryAll(options?: BulkOptions & TenantOptions): Promise<number>;
   /**
@@ -437,8 +449,21 @@ export class Queue<K extends string> extends Claims<unknown> {
     return { ok: false, reason: "done", why: `${this.#on.itemName} ${id} is already done` };
   }
 
-  async retry(id: string, options?: CallOptions): Promise<Retried> {
-    const reply = await this.#step({ do: "retry", name: this.#nameOf(id) }, options);
+  async retry(id: string, options: RetryJobOptions = {}): Promise<Retried> {
+    const on = this.#on;
+    const names = { payload: 0, key: 0, ...(on.itemName === "job" && { tenant: 0 }) };
+    requireCallOptions(on.object, options, names);
+    const { payload, key, tenant, ...call } = options;
+    if (payload === undefined && (key ?? tenant) !== undefined)
+      throw on.invalid("key and tenant need a payload", "Give the payload too.");
+    const edited =
+      payload === undefined
+        ? undefined
+        : await prepareJob(on, this.#definition, payload, { key, tenant });
+    const step = { do: "retry", name: this.#nameOf(id), edit: edited?.job } as const;
+    const reply = await this.#step(step, call).catch((error: unknown) => {
+      throw edited ? explainSize(on, payload, error) : error;
+    });
     if (reply.is === "ok") return { ok: true };
     if (reply.is === "children") return { ok: false, reason: "children", why: reply.why };
     if (reply.is === "none" && reply.exists !== true) return notFound(`${this.#on.itemName} ${id}`);
@@ -446,12 +471,12 @@ export class Queue<K extends string> extends Claims<unknown> {
       return {
         ok: false,
         reason: "not-failed",
-        why: `${this.#on.itemName} ${id} is neither failed nor delayed`,
+        why: `${this.#on.itemName} ${id} is neither failed nor delayed, so it needs no retry`,
       };
     return {
       ok: false,
       reason: "taken",
-      why: `${this.#on.itemName} ${formatJobNumber(reply.name)} has taken its id`,
+      why: `${this.#on.itemName} ${formatJobNumber(reply.name)} has taken its id: delete this one, or add its payload with another id`,
     };
   }
 
@@ -669,7 +694,8 @@ export class Queue<K extends string> extends Claims<unknown> {
 
   #step(step: StepOf<QueueStep>, options?: CallOptions): Promise<QueueReply> {
     const given = { ...step, prefix: this.#on.prefix } as QueueStep;
-    const changesOne = step.do === "cancel" || step.do === "retry" || step.do === "delete";
+    const changesOne =
+      step.do === "cancel" || (step.do === "retry" && !step.edit) || step.do === "delete";
     const items = step.do === "add" ? [step.job] : changesOne ? [{ id: step.name }] : undefined;
     return this.#on.step(queueSteps, given, options, items);
   }

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import * as z from "zod";
 import { define } from "../../../../src/sdk/define.ts";
 import { HOUR_MS, type WorkerTest } from "./fixture.ts";
+import { checkQueue } from "./invariants.ts";
 
 /** It refuses its own output, which JSON cannot store either. */
 const digits = z.string().transform(BigInt);
@@ -16,6 +17,39 @@ async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
 }
 
 export function schemaCases(test: WorkerTest): void {
+  for (const state of ["failed", "delayed"])
+    test(`[HIS-62] an edit moves a ${state} job to the key and tenant of its new payload`, async ({
+      a,
+      b,
+    }) => {
+      const name = `edited-${state}`;
+      const jobs = a.queue(name, { ...typed, key: (n) => `k${n}`, tenant: (n) => `t${n}` });
+      for (const id of ["edited", "behind"]) await jobs.add("1", { id });
+      const [first] = (await jobs.claim()).jobs;
+      await jobs.fail(
+        first?.claimId ?? "",
+        "typo",
+        state === "failed" ? { final: true } : { delayMs: HOUR_MS },
+      );
+      // @ts-expect-error -- the schema takes text
+      await assert.rejects(jobs.retry("edited", { payload: 2 }), /does not match the schema/);
+      await assert.rejects(b.queue(name).retry("edited", { payload: "2" }), /needs a key/);
+      await assert.rejects(jobs.retry("edited", { key: "k2" }), /need a payload/);
+      assert.equal((await jobs.get("edited"))?.state, state);
+
+      assert.deepEqual(await jobs.retry("edited", { payload: "2" }), { ok: true });
+      assert.equal((await jobs.retry("edited", { payload: "3" })).ok, false);
+      await checkQueue(a, name);
+      const claimed = (await jobs.claim({ limit: 2 })).jobs;
+      assert.deepEqual(
+        claimed
+          .map(({ id, payload, key, tenant }) => `${id} ${payload} ${key} ${tenant}`)
+          .toSorted(),
+        ["behind 1 k1 t1", "edited 2 k2 t2"],
+      );
+      assert.equal(claimed.find(({ id }) => id === "edited")?.effectKey, first?.effectKey);
+    });
+
   test("[QUE-60] every reader gets the output of the schemas, and the input is stored", async ({
     a,
     b,

@@ -36,7 +36,7 @@ function needsView(step: Step, { isExact, options: { caps } }: Ledger): boolean 
   if (/^(add|echo)$/.test(step.do) && (caps?.maxWaiting ?? caps?.tenantWaiting)) return isExact;
   if (step.do === "wait") return step.ms >= WAKE_MS;
   if (step.do === "add") return isExact && step.options.id !== undefined;
-  return ["cancel", "retry", "cancelAll", "retryAll", "delete"].includes(step.do);
+  return ["cancel", "retry", "edit", "cancelAll", "retryAll", "delete"].includes(step.do);
 }
 
 function optionsOf({ slots, perSecond, tenantWaiting, maxWaiting }: Caps = {}) {
@@ -132,6 +132,8 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
         return await workers.settle(step.do, step.which);
       case "cancel":
         return await operator.cancel(step.which, step.options.byId, view);
+      case "edit":
+        return await operator.edit(step.which);
       case "retry":
         return await operator.retry(step.which, step.options.byId);
       case "cancelAll":

@@ -6,6 +6,7 @@ import type { JobSpec, Options } from "./program.ts";
 export interface Payload {
   readonly n: number;
   readonly pad?: string;
+  readonly edits?: number;
 }
 
 /** One call of a handler, or one claim by id. */
@@ -50,6 +51,8 @@ export interface Entry {
   lostClaims?: number;
   isRolledBack?: boolean;
   wasRetried?: boolean;
+  /** How many edits were accepted. */
+  edits?: number;
   wasReported?: boolean;
 }
 
@@ -181,6 +184,8 @@ export class Ledger {
       isItsOwn && isItsTime && lost >= 0 && lost < attempt,
       "with wrong facts",
     );
+    const isCurrent = (given.payload.edits ?? 0) >= (job.edits ?? 0);
+    check("edit-applies", isCurrent || wasPaused || this.hasStalled, "with an old payload");
     check("token-grows", token > (last?.token ?? 0), "with an old token");
     if (last !== undefined) {
       // On a busy machine, a claim can expire before the outcome is stored.

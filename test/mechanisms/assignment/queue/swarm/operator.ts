@@ -298,6 +298,19 @@ export class Operator {
     this.#ledger.world.note(`retry ${name}`, await this.#queue.retry(name));
   }
 
+  /** Reference: "it edits the job in the same transaction", and "A refusal changes nothing". */
+  async edit(which: number): Promise<void> {
+    const [name, [job]] = this.#target(which, false);
+    if (name === undefined || job === undefined) return;
+    job.wasRetried = true;
+    const { key, tenant } = this.#ledger.policyOf(job.spec);
+    const payload = { n: job.n, edits: (job.edits ?? 0) + 1 };
+    if ((await this.#queue.retry(name, { payload, key, tenant })).ok) job.edits = payload.edits;
+    const after = await this.#queue.get(name);
+    const isTrue = after === undefined || after.payload?.edits === job.edits;
+    this.#ledger.world.check("edit-applies", isTrue, () => `job ${job.n}`);
+  }
+
   async retryAll(view: View, tenant?: string): Promise<void> {
     const ledger = this.#ledger;
     // On a real backend, any job may have failed since the view.

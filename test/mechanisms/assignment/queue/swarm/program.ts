@@ -7,7 +7,7 @@ export const FEATURES = [
   ...(["id", "replace", "delayMs", "priority", "key", "perKey", "keyRate", "tenant"] as const),
   ...(["tx", "sql", "large", "flow", "largeFlow", "onSuccess", "progress", "observe"] as const),
   ...(["slow", "throw", "reject", "ignoreSignal", "batches", "batchWait", "claim"] as const),
-  ...(["cancel", "retry", "cancelAll", "retryAll", "pause", "backlog", "delete"] as const),
+  ...(["cancel", "retry", "edit", "cancelAll", "retryAll", "pause", "backlog", "delete"] as const),
   ...(["stop", "close", "kill", "pauseProcess", "hang", "crash"] as const),
   ...(["echo", "burst", "override", "setPolicy", "addMany", "deleteQueue"] as const),
   ...(["tenantSlots", "tenantRate", "tenantWaiting", "maxWaiting", "omit"] as const),
@@ -72,7 +72,7 @@ export type Step =
   | { do: "stop" | "close" | "kill" | "pauseProcess"; which: number; ms: number }
   | { do: "claim"; options: Some<{ limit: number; claimMs: number }> }
   | { do: "complete" | "fail" | "release" | "extend"; which: number }
-  | { do: "cancel" | "retry"; which: number; options: Some<{ byId: boolean }> }
+  | { do: "cancel" | "retry" | "edit"; which: number; options: Some<{ byId: boolean }> }
   | { do: "cancelAll"; state: JobState; tenant?: string | undefined }
   | { do: "delete"; which: number }
   | { do: "deleteQueue" }
@@ -123,7 +123,7 @@ export function generate(given: Draw<Feature>): QueueProgram {
   const which = (): number => draw.pick([0, 0, 1, draw.below(8)]);
   const fault = (kind: "stop" | "close" | "kill" | "pauseProcess") =>
     [kind, 1, (): Step => ({ do: kind, which: which(), ms: draw.durationMs() })] as const;
-  const byName = (kind: "cancel" | "retry") => (): Step => ({
+  const byName = (kind: "cancel" | "retry" | "edit") => (): Step => ({
     do: kind,
     which: which(),
     options: { byId: draw.sometimes("id", () => true) },
@@ -160,6 +160,7 @@ export function generate(given: Draw<Feature>): QueueProgram {
       ["claim", 4, settle],
       ["cancel", 4, byName("cancel")],
       ["retry", 2, byName("retry")],
+      ["edit", 2, byName("edit")],
       ["cancelAll", 2, () => ({ do: "cancelAll", state: draw.pick(STATES), tenant: tenant() })],
       ["deleteQueue", 1, () => ({ do: "deleteQueue" })],
       ["delete", 3, () => ({ do: "delete", which: draw.below(6) })],

@@ -1,0 +1,32 @@
+/** Replaces the payload of a failed or delayed job, in the transaction that retries it. */
+import type { FoundJob, Jobs } from "./jobs.ts";
+import { freeSlot } from "./key-slots.ts";
+import { jobRecord, type JobRequest, keys, requireRoom } from "./layout.ts";
+import { keepNotice } from "./notices.ts";
+
+/** A correction helps a full store to drain. A job that grows by more than this is new data. */
+const CORRECTION_BYTES = 1_024;
+
+/** Stores and returns the edited job. The caller has deleted its state entry, and adds the next one. */
+export function editJob(
+  jobs: Jobs,
+  { name, job: old, tries }: FoundJob,
+  edit: JobRequest,
+): Pick<FoundJob, "job" | "tries"> {
+  const given = jobs.withPolicy(edit, old);
+  const { payload, key = old.key, tenant = old.tenant, slots, rate } = given;
+  const { weight = tenant === old.tenant ? old.weight : undefined } = given;
+  const ordering = key !== old.key && { key, slots, rate };
+  const job = { ...old, payload, tenant, weight, ...ordering, end: undefined };
+  const stored = jobRecord.encode(job);
+  requireRoom(jobs.tx, stored);
+  const growth = stored.length - (jobs.get(keys.job(name))?.value.length ?? 0);
+  if (growth <= CORRECTION_BYTES) jobs.tx.useReserve("work");
+  // A listener that has not had the failure yet gets the payload that failed.
+  keepNotice(jobs, name, old, () => jobs.put(keys.job(name), stored));
+  if (tenant !== old.tenant) jobs.tenants.track(old.tenant, name, "");
+  if (ordering && tries.slot && old.key !== undefined) freeSlot(jobs, name, old.key);
+  // A late outcome of the old payload must not end the job.
+  const slot = ordering ? undefined : tries.slot;
+  return { job, tries: { ...tries, tenant, slot, lostClaim: undefined } };
+}

@@ -1,0 +1,59 @@
+/** The limits of `retry` with a new payload. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MASK, unmask } from "../../../../src/mechanisms/kit/mask.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+import { fill, withSmallStore } from "../../../store/capacity/small-store.ts";
+import { HOUR_MS } from "./fixture.ts";
+
+test("[HIS-62] a listener gets the payload that failed, and the handler gets the new one", async () => {
+  await using world = await virtual({ strict: true });
+  const hooks = world.q.outbox<string>("hooks");
+  await hooks.publish("old", { id: "a" });
+  await hooks.fail((await hooks.claim()).messages[0]?.claimId ?? "", "no", { final: true });
+  await hooks.retry("a", { payload: "new" });
+  const seen: string[] = [];
+  hooks.relay(({ payload }) => void seen.push(`sent ${payload}`), {
+    onError: (_, { payload }) => void seen.push(`failed ${payload}`),
+  });
+  await world.clock.advance(1_000);
+  assert.deepEqual(seen.toSorted(), ["failed old", "sent new"]);
+});
+
+test("[HIS-63] an edit obeys the size of a job, and the backlog of its new tenant", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue<string>("jobs", {
+    tenant: (text) => text.charAt(0),
+    perTenant: { maxWaiting: 1 },
+  });
+  for (const id of ["a", "b"]) await jobs.add(id, { id, delayMs: HOUR_MS });
+  await assert.rejects(jobs.retry("a", { payload: "b" }), { code: "OVERLOADED" });
+  await assert.rejects(jobs.retry("a", { payload: "a".repeat(3_700_000) }), /payload has 3.7 MB/);
+  assert.deepEqual(await jobs.retry("a", { payload: "a2" }), { ok: true });
+});
+
+test("[HIS-63] a full store takes a correction, but no payload that is much larger", () =>
+  withSmallStore(200_000, async ({ connect }) => {
+    const jobs = (await connect()).q.queue("jobs");
+    await fill(() => jobs.add("x".repeat(2_000), { delayMs: HOUR_MS }));
+    await fill(() => jobs.add(0));
+    await assert.rejects(jobs.retry("#1", { payload: "y".repeat(5_000) }), { code: "QUOTA" });
+    assert.deepEqual(await jobs.retry("#1", { payload: "y".repeat(3_000) }), { ok: true });
+  }));
+
+test("[HIS-64] a mask gets its stored value back, unless its place may have changed", () => {
+  const stored = [
+    { to: "a", card: 1 },
+    { to: "b", card: null },
+  ];
+  const edit = (...names: string[]) =>
+    unmask(
+      names.map((to) => ({ to, card: MASK })),
+      stored,
+    );
+  assert.deepEqual(edit("a", "c"), [stored[0], { to: "c", card: null }]);
+  for (const names of [["b", "a"], ["b"], ["a", "b", "c"]])
+    assert.throws(() => edit(...names), { code: "INVALID" });
+  assert.throws(() => unmask({ constructor: MASK }, {}), { code: "INVALID" });
+  assert.deepEqual(unmask({ card: MASK, to: [3] }, { card: 1, to: [1, 2] }), { card: 1, to: [3] });
+});
