@@ -59,7 +59,7 @@ describe("explain", { timeout: 60_000 }, () => {
     await q.counter("a/b").add(5);
     await waitForSummary("counter", /^counter a\/b: value 5$/);
     await q.limit("a/b", { rate: "9/h", onOutage: "open" }).allow(["tenant", "ann"]);
-    await waitForSummary("limit", /^limit a\/b: 1 key in use$/);
+    await waitForSummary("limit", /^limit a\/b: \d+\/\w+, 1 key in use/);
     await q.once("a/b", { keepMs: 60_000, onUnknown: "hold" }).run("k", () => 1);
     await waitForSummary("once", /^once a\/b: 1 key$/);
   });

@@ -7,6 +7,7 @@ import { aboutOf, type Description } from "./messages.ts";
 import { DocumentPage } from "./pages/document.tsx";
 import { GroupPage } from "./pages/group.tsx";
 import { JobPage } from "./pages/job.tsx";
+import { LimitPage } from "./pages/limit.tsx";
 import { KindPage } from "./pages/lists.tsx";
 import { MeshesPage } from "./pages/meshes.tsx";
 import { ObjectPage } from "./pages/object.tsx";
@@ -85,6 +86,7 @@ function CurrentPage({ page, name, id }: Route) {
     ) : (
       <JobPage subject={subject} id={id} />
     );
+  if (page === "limit") return <LimitPage subject={subject} />;
   if (page === "group") return <GroupPage subject={subject} />;
   if (page === "topic") return <TopicPage subject={subject} />;
   if (page === "document") return <DocumentPage subject={subject} />;

@@ -20,3 +20,12 @@ export function parseRate(
   const periodMs = Number(units) * UNIT_MS[unit as keyof typeof UNIT_MS];
   return count >= 1 && periodMs <= PERIOD_MS_MAX ? { count, periodMs } : undefined;
 }
+
+/** The inverse of `parseRate`, with the largest unit that fits. */
+export function formatRate(count: number, periodMs: number): Rate {
+  const [unit, ms] = Object.entries(UNIT_MS).findLast(([, each]) => periodMs % each === 0) ?? [
+    "s",
+    1_000,
+  ];
+  return `${count}/${periodMs === ms ? "" : periodMs / ms}${unit}` as Rate;
+}

@@ -22,10 +22,10 @@ end
 -- Returns the state, the end of the block, and "since". Returns nothing for a malformed value.
 local function parseEntry(value)
   local tag = byte(value) or 0
-  if tag < ${TAGS.long} or #value % 8 ~= 1 or #value < (tag == ${TAGS.long} and 33 or 17) then return end
+  if tag < ${TAGS.long} or #value % 8 ~= 1 or #value < (tag == ${TAGS.long} and 49 or 33) then return end
   local state = {0, 0, nil, nil}
-  for i = 1, (#value - 1) / 8 do
-    local number = struct.unpack('>d', value, 8 * i - 6)
+  for i = 1, (#value - 17) / 8 do
+    local number = struct.unpack('>d', value, 8 * i + 10)
     if number - number ~= 0 then return end
     state[i] = number
   end

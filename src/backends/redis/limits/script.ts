@@ -102,10 +102,11 @@ local function entryOf(key)
 end
 
 -- Sets the row that replaces the entry, and returns how much larger it is.
-local function change(entry, state, blockedUntil)
+local function change(entry, policy, state, blockedUntil)
   if blockedUntil <= now then blockedUntil = 0 end
   entry.ends = max(state[1] or 0, blockedUntil)
-  local start = (blockedUntil > 0 or entry.since > 0) and struct.pack('>Bdd', ${TAGS.long}, blockedUntil, entry.since + 0) or '\\${TAGS.short}'
+  local start = (blockedUntil > 0 or entry.since > 0) and struct.pack('>Bdddd', ${TAGS.long}, policy.count, policy.burst, blockedUntil, entry.since + 0)
+    or struct.pack('>Bdd', ${TAGS.short}, policy.count, policy.burst)
   entry.after = entry.ends > now and entry.head .. start .. packAll(state)
   return #(entry.after or '') - #(entry.row or '')
 end
@@ -123,7 +124,7 @@ local function takeOne(step, first)
   local growth = 0
   for i = 1, #(states or NONE) do
     if found[i].since == 0 and step.mayRefund then found[i].since = now end
-    growth = growth + change(found[i], states[i], i == 1 and blockedUntil or 0)
+    growth = growth + change(found[i], step.policies[i], states[i], i == 1 and blockedUntil or 0)
   end
   local purpose = found[1].row and found[#found].row and ${RESERVES.work} or ${RESERVES.data}
   if growth > 0 and reserve > purpose then return struct.pack('b', ${NO_ROOM}) end
@@ -146,15 +147,15 @@ local function takeUsual(key, policy, cost)
   local head, tag, ends, at, taken, back = NEW_HEAD, ${TAGS.short}, 0, 0, 0, 0
   if row then
     head = withoutValue(row)
-    if not head or #row ~= #head + 33 then return end
-    tag, ends, at, taken, back = struct.unpack('>Bdddd', row, #head + 1)
+    if not head or #row ~= #head + 49 then return end
+    tag, ends, at, taken, back = byte(row, #head + 1), struct.unpack('>dddd', row, #head + 18)
   end
   if tag ~= ${TAGS.short} or at > now or (ends + at + taken + back) * 0 ~= 0 then return end
   level.at, level.taken = at, min(taken, policy.burst + tokensIn(ends - at, policy))
   taken = takenAt(level, now, policy) + cost
   if not (taken <= policy.burst) then return end
   ends = max(ends, now + min(${KEEP_MS}, policy.periodMs), now + msFor(taken, policy))
-  pending[key] = struct.pack('>c0Bdddd', head, tag, ends, now, taken, back + 0)
+  pending[key] = struct.pack('>c0Bdddddd', head, tag, policy.count, policy.burst, ends, now, taken, back + 0)
   if not row then expiries[key] = ceil(ends) end
   visited = visited + ${VISIT_BYTES} + #(row or '')
   level.at, level.taken = now, taken

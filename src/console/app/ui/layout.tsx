@@ -102,10 +102,10 @@ export interface Stat {
 export function Stats({ stats }: { readonly stats: readonly Stat[] }) {
   return (
     <div className="stats">
-      {stats.map(({ label, value, tone = "", place }) => {
+      {stats.map(({ label, value, tone = "", place }, at) => {
         const Box = place === undefined ? "div" : "a";
         return (
-          <Box key={label} className={`card stat ${tone}`} href={place && linkTo(place)}>
+          <Box key={at} className={`card stat ${tone}`} href={place && linkTo(place)}>
             <span>{label}</span> <b>{value}</b>
           </Box>
         );

@@ -1,5 +1,6 @@
 /** Describes the rate limit for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
+import type { LimitExplanation } from "./explanation.ts";
 import { limit, LIMIT } from "./limit.ts";
 
 export const limitDescriptor: Descriptor = {
@@ -24,14 +25,22 @@ export const limitDescriptor: Descriptor = {
   ],
   layout: [
     "l/<name>/<last letter of the algorithm><period in seconds>/<key>; a capital letter for `within`",
-    "value: a tag, and then doubles: optionally the end of a block and the time of the first reservation, then the expiry time, the time of the last call and the algorithm's data",
+    "value: a tag, and then doubles: the count and burst of the latest call, optionally the end of a block and the time of the first reservation, then the expiry time, the time of the last call and the algorithm's data",
     "l/<name>/: marks that a sweep of expired entries is scheduled",
   ],
   examples: [
     "api allow ann --rate 100/min",
     "api allow ann --rate 100/min --cost 5",
+    "api list --state limited",
     "api reset ann --rate 100/min --yes",
   ],
   handle: limit,
+  tables: ({ limited }: LimitExplanation) => [
+    limited.map(({ key, isGroup, rate, retryAt }) => ({
+      "at the limit": [...key, ...(isGroup ? ["*"] : [])].join("/"),
+      rate,
+      until: retryAt?.toISOString(),
+    })),
+  ],
   inspectOptions: { rate: "1/s", onOutage: "closed" },
 };

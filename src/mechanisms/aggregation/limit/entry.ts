@@ -5,7 +5,7 @@
 import { type Bytes, fromArray } from "../../../base/bytes.ts";
 import { OPEN_END } from "../../../contract/requests.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import type { State } from "./rules.ts";
+import type { Policy, State } from "./rules.ts";
 
 export interface Entry {
   readonly state: State;
@@ -14,7 +14,10 @@ export interface Entry {
   readonly since: number;
 }
 
-/** After `long`, the other two fields precede the state. No UTF-8 text begins with either tag. */
+/** The policy of the latest write. Only `explain` and `list` read it. */
+type Rated = Pick<Policy, "count" | "burst">;
+
+/** `Rated` follows the tag. After `long`, the other two fields precede the state. No UTF-8 text begins with either tag. */
 export const TAGS = { short: 0xff, long: 0xfe };
 
 const ENTRY_KEY = /^((?:ns\/[^/]*\/)*)(l\/[^/]+\/)[tgrwTGRW]\d+\//;
@@ -47,11 +50,16 @@ export function splitEntryKey(key: string): readonly [string, string] | undefine
   return ENTRY_KEY.exec(key)?.slice(1) as [string, string] | undefined;
 }
 
-export function encodeEntry({ state, blockedUntil, since }: Entry, now: number): Bytes {
+export function encodeEntry(
+  { state, blockedUntil, since }: Entry,
+  { count, burst }: Rated,
+  now: number,
+): Bytes {
   const until = blockedUntil > now ? blockedUntil : 0;
-  const numbers = until > 0 || since > 0 ? [until, since, ...state] : state;
+  const isLong = until > 0 || since > 0;
+  const numbers = isLong ? [count, burst, until, since, ...state] : [count, burst, ...state];
   const bytes = new Uint8Array(1 + 8 * numbers.length);
-  bytes[0] = numbers === state ? TAGS.short : TAGS.long;
+  bytes[0] = isLong ? TAGS.long : TAGS.short;
   numbers.forEach((number, i) => {
     // Adding 0 turns -0 into 0.
     DOUBLE.setFloat64(0, number + 0);
@@ -61,7 +69,7 @@ export function encodeEntry({ state, blockedUntil, since }: Entry, now: number):
 }
 
 /** Returns undefined for a malformed value. */
-export function parseEntry(value: Bytes): Entry | undefined {
+export function parseEntry(value: Bytes): (Entry & Rated) | undefined {
   const tag = value.charCodeAt(0);
   if (!(tag >= TAGS.long) || value.length % 8 !== 1) return undefined;
   const state: number[] = [];
@@ -69,9 +77,10 @@ export function parseEntry(value: Bytes): Entry | undefined {
     for (let at = 0; at < 8; at++) BYTES[at] = value.charCodeAt(from + at);
     state.push(DOUBLE.getFloat64(0));
   }
+  const [count = 0, burst = 0] = [state.shift(), state.shift()];
   if (!state.every(Number.isFinite)) return undefined;
   const [blockedUntil = 0, since = 0] = tag === TAGS.long ? state.splice(0, 2) : [];
-  return state.length < 2 ? undefined : { state, blockedUntil, since };
+  return state.length < 2 ? undefined : { state, blockedUntil, since, count, burst };
 }
 
 export function expiryOf({ state, blockedUntil }: Entry): number {

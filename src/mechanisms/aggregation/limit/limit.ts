@@ -14,9 +14,8 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
-import { plural } from "../../../base/plural.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
-import { type Explanation, explanationOf } from "../../kit/explanation.ts";
+import type { Listed, ListOptions } from "../../kit/list.ts";
 import { pollChanges, type WaitOptions } from "../../kit/follow.ts";
 import { isPart, keyPart, nameText, type Name } from "../../kit/name.ts";
 import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
@@ -25,6 +24,7 @@ import { interruptionError } from "../../kit/retry-waiting.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import { type Reply, unpackReply } from "./admission.ts";
 import { ASK_AGAIN_MS, decideCall, type Decision, forgetRefusals } from "./decision.ts";
+import { explainLimit, type LimitExplanation, type LimitKey, listKeys } from "./explanation.ts";
 import { decideLocally } from "./local.ts";
 import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
 import { requireSweepable, take, type TakeStep } from "./procedures.ts";
@@ -61,11 +61,6 @@ export interface LimitUsage {
   readonly resetMs: number;
 }
 
-export interface LimitExplanation extends Explanation<"limit"> {
-  /** The number of keys with recorded usage. */
-  readonly keys: number;
-}
-
 export interface LimitHandle {
   readonly name: string;
   /**
@@ -96,7 +91,12 @@ export interface LimitHandle {
   get(key: Name, options?: CallOptions): Promise<LimitUsage>;
   /** Yields the result of `get` now and after each change, at most once a second. */
   follow(key: Name, options?: CallOptions): AsyncGenerator<LimitUsage, void>;
-  /** Counts the keys in use. Cost: 1 round trip. */
+  /** Lists the keys in use, each with the rate of its latest call. Cost: 2 round trips for up to 512 keys. */
+  list(options?: ListOptions<LimitKey["state"]>): AsyncGenerator<Listed<LimitKey>, void>;
+  /**
+   * Counts the keys in use. Among the first 1,000, it finds the rates and the keys that are at their
+   * limit. Cost: usually 2 to 4 round trips.
+   */
   explain(options?: CallOptions): Promise<LimitExplanation>;
   /** Yields the result of `explain` now and after each change, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<LimitExplanation, void>;
@@ -228,13 +228,12 @@ class Limit implements LimitHandle {
     return pollChanges(this.#object, options.signal, read, ({ remaining }) => `${remaining}`);
   }
 
-  async explain(options?: CallOptions): Promise<LimitExplanation> {
-    const object = this.#object;
-    // Count only keys that start with a lowercase letter. Keys with a capital letter belong to the
-    // `within` limit, and the bare prefix marks a scheduled cleanup.
-    const keys = await object.count(object.key("a"), object.key("{"), options);
-    const summary = `${plural(keys, "key")} in use`;
-    return { ...explanationOf("limit", object, summary), keys };
+  list(options?: ListOptions<LimitKey["state"]>): AsyncGenerator<Listed<LimitKey>, void> {
+    return listKeys(this.#object, options);
+  }
+
+  explain(options?: CallOptions): Promise<LimitExplanation> {
+    return explainLimit(this.#object, options);
   }
 
   watch(options: CallOptions = {}): AsyncGenerator<LimitExplanation, void> {

@@ -7,11 +7,13 @@
 import * as z from "zod";
 import { fail } from "../../../base/errors.ts";
 import { TIMEOUT_MS } from "../../../contract/keyspace.ts";
+import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
 import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
 import type { Rate } from "../../kit/rate.ts";
 import { limitDescriptor } from "./descriptor.ts";
-import { limit, type LimitExplanation, type LimitHandle } from "./limit.ts";
+import { ALGORITHMS, type LimitExplanation } from "./explanation.ts";
+import { limit, type LimitHandle } from "./limit.ts";
 import type { LimitOptions } from "./policy.ts";
 import type { Admitted, NotAdmitted } from "./result.ts";
 
@@ -20,7 +22,7 @@ const rate = is.word
   .describe("calls per period, such as 100/min or 5/15min") as unknown as z.ZodType<Rate, string>;
 const burst = is.positive.optional().describe("calls allowed at once after an idle period");
 
-/** The rate is not stored, so each method needs it. Each period and algorithm counts apart. */
+/** Each call brings its own rate. Each period and algorithm counts apart. */
 const ofKey = {
   key: z
     .union([
@@ -56,6 +58,21 @@ const admission = z.union([
   is.refused(["limited"], { retryAfterMs, remaining, headers }),
 ]);
 
+const state = z.enum(["limited", "free"]);
+const rateInUse = {
+  rate: z.string(),
+  burst,
+  algorithm: z.enum(ALGORITHMS),
+  isGroup: z.boolean().describe("it belongs to within"),
+};
+const keyInUse = {
+  key: z.array(z.string()),
+  state,
+  remaining,
+  retryAt: is.instant.optional(),
+  ...rateInUse,
+};
+
 const handle = (at: Target, options: Omit<LimitOptions, "onOutage">): LimitHandle =>
   limit(at, at.name, { ...options, onOutage: "closed" });
 
@@ -79,7 +96,15 @@ function admissionOf(at: Target, result: Admitted | NotAdmitted): z.output<typeo
 export const limitApi: Api = {
   descriptor: limitDescriptor,
   explanation: explains<LimitExplanation>()(
-    is.object({ ...is.explanation, keys: is.count.describe("the keys with recorded usage") }),
+    is.object({
+      ...is.explanation,
+      keys: is.count.describe("the keys with recorded usage"),
+      rates: z.array(is.object(rateInUse)),
+      limited: z
+        .array(is.object(keyInUse))
+        .describe("up to 20 of the keys that are at their limit"),
+      isComplete: z.boolean().describe("false if further keys may be at their limit"),
+    }),
   ),
   methods: {
     allow: write({
@@ -116,6 +141,19 @@ export const limitApi: Api = {
         ...(await handle(at, options).get(key, at.options)),
       }),
     }),
+    list: read({
+      summary: "list the keys in use",
+      cost: "2 round trips for up to 512 keys",
+      input: { state: state.optional(), ...paging },
+      result: pageOf(keyInUse),
+      call: (at, { state, limit, after }) =>
+        scanPage(
+          at,
+          handle(at, { rate: "1/s" }).list({ after, ...at.options }),
+          limit,
+          (key) => key.state === (state ?? key.state),
+        ),
+    }),
     reset: write({
       summary: "clear the usage and the block of a key",
       destructive: true,
@@ -135,8 +173,8 @@ export const limitApi: Api = {
       call: (at, { key, ...options }) => handle(at, options).follow(key, at.options),
     }),
     watch: stream({
-      summary: "show the number of keys in use, then each change",
-      cost: "1 round trip a second",
+      summary: "show the rates and the keys at their limit, then each change",
+      cost: "2 to 4 round trips a second",
       input: {},
       call: (at) => handle(at, { rate: "1/s" }).watch(at.options),
     }),

@@ -80,7 +80,7 @@ function takeOne(tx: Tx, step: TakeStep): Reply {
     const key = keys[i] as Bytes;
     const end = expiryOf(entry);
     if (end > now) {
-      tx.put(key, encodeEntry(entry, now));
+      tx.put(key, encodeEntry(entry, step.policies[i] as Policy, now));
       if (kvs[i] === undefined) sweepLater(tx, sweep, prefix, end);
     } else if (kvs[i] !== undefined) tx.delete(key);
   };

@@ -1,10 +1,5 @@
 /** The public types of `q.limit`. */
-export type {
-  CostOptions,
-  LimitExplanation,
-  LimitHandle,
-  LimitUsage,
-  Reservation,
-} from "./limit.ts";
+export type { CostOptions, LimitHandle, LimitUsage, Reservation } from "./limit.ts";
+export type { LimitExplanation, LimitKey, LimitRate } from "./explanation.ts";
 export type { LimitOptions } from "./policy.ts";
 export type { Admitted, NotAdmitted } from "./result.ts";

@@ -47,6 +47,34 @@ for (const variant of variants) {
   onVariant("limit", variant, (test) => {
     beforeEach(avoidFullHour);
 
+    test("[HIS-65] a process without the options sees the rates, and who is at the limit", async ({
+      a,
+      b,
+    }) => {
+      for (const algorithm of ALGORITHMS) {
+        const name = `seen-${algorithm}`;
+        const api = limitOf(a, name, { ...daily, algorithm });
+        await Promise.all([api.allow("ä/b", { cost: 5 }), api.allow("bob", { cost: 4 })]);
+        const [seen] = await b.explain(name, { kind: "limit" });
+        assert.equal(seen?.summary, "5/d, 2 keys in use, 1 at the limit");
+        assert.deepEqual(seen.rates, [{ rate: "5/d", algorithm, isGroup: false }]);
+        assert.deepEqual([seen.limited[0]?.key, seen.isComplete], [["ä/b"], true]);
+      }
+      const options = { ...daily, burst: 2, blockMs: 1e9, within: { rate: "2/36h" } } as const;
+      const logins = limitOf(a, "seen", options);
+      await logins.allow(["acme", "ann"]);
+      expectLimited(await logins.allow(["acme", "ann"], { cost: 2 }));
+      await logins.allow(["acme", "bob"]);
+      const { limited } = await b.limit("seen", daily).explain();
+      assert.deepEqual(
+        limited.map(({ key, rate, burst, isGroup }) => [key.join(), rate, burst, isGroup]),
+        [
+          ["acme,ann", "5/d", 2, false],
+          ["acme", "2/36h", undefined, true],
+        ],
+      );
+    });
+
     for (const algorithm of ALGORITHMS)
       test(`[LIM-1] concurrent calls from two sessions share one quota: ${algorithm}`, async ({
         a,

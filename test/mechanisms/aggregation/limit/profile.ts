@@ -19,7 +19,7 @@ if (!call.ok) console.log("try again in", call.retryAfterMs);`,
     [q, "limit:a"],
     [
       q.limit("m", { rate: "9/s", onOutage: "open" }),
-      "allow:k reserve:k wait:k reset:k get:k follow:k explain watch",
+      "allow:k reserve:k wait:k reset:k get:k follow:k list explain watch",
     ],
   ],
   change,
@@ -29,7 +29,7 @@ if (!call.ok) console.log("try again in", call.retryAfterMs);`,
   filler: {
     size: {
       item: "a key",
-      bytes: 170,
+      bytes: 190,
       keptUntil:
         "its full allowance is back and 10 s have passed since its last call, at most the period of the rate",
     },

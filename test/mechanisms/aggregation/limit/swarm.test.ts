@@ -1,5 +1,6 @@
 /** The features and steps of the rate limit's swarm. Its promises are in `swarm-promises.ts`. */
 import type { LimitHandle, LimitOptions, NotAdmitted } from "../../../../src/sdk/index.ts";
+import { take } from "../../../support/shorthands.ts";
 import type { Draw } from "../../swarm/draw.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
@@ -8,7 +9,7 @@ import { type Call, checkCalls, type Options } from "./swarm-promises.ts";
 const FEATURES = [
   ...["windows", "burst", "within", "share", "blockMs", "cost", "keys", "groups", "processes"],
   ...["wait", "reserve", "waitMs", "backlog", "cancel", "cancel-all", "early-abort", "restart"],
-  ...["get", "reset"],
+  ...["get", "reset", "list"],
 ] as const;
 type Feature = (typeof FEATURES)[number];
 
@@ -30,7 +31,7 @@ interface Ask extends Target {
 
 type Step =
   | { readonly do: "allow" | "wait" | "reserve"; readonly options: Ask }
-  | { readonly do: "get" | "reset" | "restart"; readonly options: Target }
+  | { readonly do: "get" | "reset" | "restart" | "list"; readonly options: Target }
   /** `back` counts from the latest call that can be cancelled. */
   | { readonly do: "cancel"; readonly back: number; readonly count: number }
   | { readonly do: "advance"; readonly ms: number };
@@ -78,6 +79,7 @@ function generate(draw: Draw<Feature>): Program {
     ["cancel-all", 1, () => ({ do: "cancel", back: draw.below(2), count: 1_000 })],
     ["restart", 1, () => ({ do: "restart", options: target() })],
     ["get", 2, () => ({ do: "get", options: target() })],
+    ["list", 2, () => ({ do: "list", options: target() })],
     ["reset", 1, () => ({ do: "reset", options: target() })],
   ]);
   return { options: { ...policy(), algorithm, within, share, blockMs }, steps };
@@ -91,6 +93,22 @@ interface Open {
 
 /** Calls that wait longer than this after the last step are aborted. */
 const DRAIN_MS = 5_000;
+
+/** A key that has nothing left is listed as limited, or its group is. In real time it may refill meanwhile. */
+async function checkList(
+  world: World,
+  limit: LimitHandle,
+  { user = "ann", group = "acme" }: Target,
+): Promise<void> {
+  const listed = await world.wait("list", take(limit.list({ state: "limited" })));
+  const { remaining } = await world.wait("get", limit.get([group, user]));
+  const isListed = listed.some(({ key }) => key[0] === group && (key[1] ?? user) === user);
+  world.check(
+    "list-is-true",
+    isListed === (remaining === 0) || !world.isExact,
+    () => `${user} has ${remaining}`,
+  );
+}
 
 async function run(world: World, program: Program): Promise<void> {
   const options: Options = { rate: "2/s", ...program.options };
@@ -163,6 +181,7 @@ async function run(world: World, program: Program): Promise<void> {
   for (const each of program.steps) {
     step++;
     if (each.do === "advance") await world.advance(each.ms);
+    else if (each.do === "list") await checkList(world, limitOf(0), each.options);
     else if (each.do === "cancel")
       await cancel(
         [...open]
