@@ -17,6 +17,7 @@ import { type Grant, inNamespace } from "./access.ts";
 import { parseBasePath } from "./base-path.ts";
 import { refuseForeignOrigin, requireOrigins } from "./browsers.ts";
 import { calls, runCall } from "./calls.ts";
+import { runCheck } from "./check.ts";
 import { compressed } from "./compression.ts";
 import { describe } from "./describe.ts";
 import { streamEvents } from "./events.ts";
@@ -104,6 +105,7 @@ export function createApp(options: AppOptions): App {
   );
   app.get("/v1/openapi.json", route(openApi));
   app.get("/v1/events", route(streamEvents));
+  app.post("/v1/check", route(runCheck));
   app.post(KEYSPACE_PATH, route(serveKeyspace));
   for (const [path, each] of Object.entries(queries))
     app.get(

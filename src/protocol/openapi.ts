@@ -2,6 +2,7 @@
 import * as z from "zod";
 import { apis } from "../mechanisms/apis.ts";
 import { type Call, calls } from "./calls.ts";
+import { checkInput, checkResult } from "./check.ts";
 import { descriptionSchema } from "./describe.ts";
 import { eventsInput } from "./events.ts";
 import { claimFieldOf } from "./idempotency.ts";
@@ -67,6 +68,13 @@ export function openApiDocument(): object {
   const paths: Record<string, object> = {
     "/v1": { get: operation("describe", "store", "Describe this server", descriptionSchema) },
     "/v1/events": { get: EVENTS },
+    "/v1/check": {
+      post: {
+        ...operation("check", "store", "Tell whether a call would be refused", checkResult),
+        parameters: [NAMESPACE],
+        requestBody: requestBody("check", checkInput),
+      },
+    },
     "/v1/login": {
       post: {
         ...operation("login", "store", "Get a token from a server that has users", loginResult),

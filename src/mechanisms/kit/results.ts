@@ -17,7 +17,11 @@ export function notFound(what: string): Refused<"not-found"> {
 
 /** Returns the result of deleting an item that has not ended. */
 export function stillOpen(what: string): Refused<"open"> {
-  return { ok: false, reason: "open", why: `${what} has not ended` };
+  return {
+    ok: false,
+    reason: "open",
+    why: `${what} has not ended: wait for its end, or end it first`,
+  };
 }
 
 /** Returns the result of a deletion: `ok` if the item existed, otherwise `not-found`. */

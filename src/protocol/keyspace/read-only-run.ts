@@ -23,12 +23,13 @@ export interface Reader {
 
 type Read = Omit<contract.RangeRequest, "kind">;
 
-/** Throws PERMISSION_DENIED if the procedure writes. */
+/** Throws PERMISSION_DENIED if the procedure writes. With `onWrite`, calls that and drops the writes. */
 export async function runReadOnly(
   reader: Reader,
   procedure: Procedure<unknown, unknown>,
   args: unknown,
   prefix: Bytes,
+  onWrite?: () => void,
 ): Promise<contract.RunResponse> {
   const object = `procedure ${procedure.name}`;
   const status = await reader.status();
@@ -39,7 +40,8 @@ export async function runReadOnly(
     try {
       const result = withBudget(object, () => procedure.run(withKeyPrefix(tx, prefix), args));
       if (tx.poisoned) throw new Suspension();
-      if (tx.writes.length > 0) {
+      if (tx.writes.length > 0 && onWrite) onWrite();
+      else if (tx.writes.length > 0) {
         const what = "changes the store, but this caller may only read";
         throw fail("PERMISSION_DENIED", {
           object,

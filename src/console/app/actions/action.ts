@@ -17,6 +17,10 @@ export interface Action {
   readonly summary?: string | undefined;
   /** The part of the input that the page knows. */
   readonly given?: Fields | undefined;
+  /** The values with which the form begins. */
+  readonly initial?: Fields | undefined;
+  /** True if a check has foretold a refusal. The dialog then opens, and explains it. */
+  readonly isRefused?: boolean | undefined;
   /** Calls the method once for each of these items. */
   readonly ids?: readonly string[] | undefined;
   /** What the action changes, such as `312 failed jobs`. If it is set, the console asks first. */

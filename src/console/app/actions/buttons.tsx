@@ -4,7 +4,9 @@ import { capitalize } from "../format.ts";
 import type { Method } from "../messages.ts";
 import { type Subject, useSession } from "../session.ts";
 import { Dropdown } from "../ui/dropdown.tsx";
+import { Icon } from "../ui/icon.tsx";
 import { type Action, StartAction, titleOf } from "./action.ts";
+import { useRefusal } from "./refusal.ts";
 
 /** Programs call these methods to take and finish work. A person rarely does. */
 const FOR_PROGRAMS =
@@ -22,17 +24,35 @@ export function useAllowedMethods({ primitive }: Subject): readonly Method[] {
 export function ActionButton(
   props: Omit<Action, "method"> & { readonly method: string; readonly isPrimary?: boolean },
 ) {
-  const start = use(StartAction);
   const method = useAllowedMethods(props.subject).find(({ name }) => name === props.method);
-  if (method === undefined) return null;
-  const action = { ...props, method };
-  const className = props.isPrimary ? "primary" : method.destructive ? "bad" : "";
+  return method && <Button {...props} method={method} />;
+}
+
+function Button(props: Action & { readonly isPrimary?: boolean }) {
+  const start = use(StartAction);
+  const { method, affects } = props;
+  // A list has many buttons. Each of them asks first, so its dialog makes the check.
+  const reasons = method.result.anyOf?.flatMap(
+    ({ properties }) => properties?.["reason"]?.enum ?? [],
+  );
+  const isChecked = affects === undefined && reasons?.some((each) => each !== "not-found") === true;
+  const refusal = useRefusal(props, undefined, isChecked);
+  const action = { ...props, isRefused: refusal !== undefined };
+  const className = refusal
+    ? "refused"
+    : props.isPrimary
+      ? "primary"
+      : method.destructive
+        ? "bad"
+        : "";
   return (
     <button
       type="button"
       className={className}
+      title={refusal && `This would be refused: ${refusal.why}`}
       onClick={({ detail: clicks }) => clicks < 2 && start(action)}
     >
+      {refusal && <Icon name="warn" />}
       {titleOf(action)}
     </button>
   );

@@ -10,8 +10,11 @@ import { Loaded, ProblemNotice } from "../ui/loaded.tsx";
 import { Facts, type Fields, Json } from "../ui/value.tsx";
 import { type Action, type Outcome, perform, StartAction, targetOf, titleOf } from "./action.ts";
 import { FormFields, openFields, readForm } from "./form.tsx";
+import { useRefusal } from "./refusal.ts";
 
 const TOAST_MS = 6_000;
+/** The input is checked after this pause in typing. */
+const TYPING_MS = 300;
 
 interface Open {
   readonly action: Action;
@@ -46,7 +49,12 @@ export function Actions({ children }: { readonly children: ReactNode }) {
   };
   const start = (action: Action): void => {
     const { method, affects } = action;
-    if (method.destructive || affects !== undefined || openFields(action).length > 0)
+    if (
+      action.isRefused ||
+      method.destructive ||
+      affects !== undefined ||
+      openFields(action).length > 0
+    )
       return setOpen({ action, session });
     // An impatient second click must not call the method again.
     if (toast?.isWorking) return;
@@ -91,10 +99,25 @@ function Dialog(props: {
   const fields = openFields(action);
   const hasPreview = affects === undefined && method.preview !== undefined;
   const needsPreview = hasPreview && fields.length > 0 && previewed === undefined;
-  // Only a definite error leaves the form open. Repeating anything else could have a second effect.
+  // Only a refusal or a definite error leaves the form open. Repeating anything else could have a second effect.
   const isOver =
     outcome !== undefined &&
-    ("result" in outcome || !outcome.problem.isDefinite || outcome.done > 0);
+    ("result" in outcome
+      ? outcome.result.ok || fields.length === 0 || ids !== undefined
+      : !outcome.problem.isDefinite || outcome.done > 0);
+  const [entered, setEntered] = useState<Fields>();
+  const typing = useRef<ReturnType<typeof setTimeout>>(undefined);
+  const onInput = ({ currentTarget: form }: SyntheticEvent<HTMLFormElement>): void => {
+    setPreviewed(undefined);
+    clearTimeout(typing.current);
+    typing.current = setTimeout(
+      () => form.checkValidity() && setEntered(readForm(form, fields)),
+      TYPING_MS,
+    );
+  };
+  const refusal = useRefusal(action, entered, !isOver && progress === undefined);
+  const isRefused = refusal?.isTotal === true;
+  const asked = fields.filter(({ name }) => !isRefused || name !== "reason");
   const submit = (event: SyntheticEvent<HTMLFormElement>): void => {
     event.preventDefault();
     const input = readForm(event.currentTarget, fields);
@@ -108,16 +131,21 @@ function Dialog(props: {
   const working = ids === undefined ? "Working…" : `${progress} of ${ids.length}…`;
   return (
     <dialog ref={dialog} onClose={onClose} aria-labelledby="action">
-      <form className="stack" onSubmit={submit} onInput={() => setPreviewed(undefined)}>
+      <form className="stack" onSubmit={submit} onInput={onInput}>
         <div>
           <h2 id="action">{titleOf(action)}</h2>
           <p className="muted">
             {capitalize(targetOf(action))}: {action.summary ?? method.summary}.
           </p>
         </div>
-        {!isOver && <FormFields fields={fields} method={method} />}
+        {!isOver && <FormFields fields={asked} method={method} />}
         {!isOver && hasPreview && !needsPreview && <Preview action={action} input={previewed} />}
-        {!isOver && (affects !== undefined || method.destructive) && (
+        {refusal && (
+          <Notice tone={isRefused ? "bad" : "warn"}>
+            <b>{isRefused ? "This" : "At least one item"} would be refused:</b> {refusal.why}
+          </Notice>
+        )}
+        {!isOver && !isRefused && (affects !== undefined || method.destructive) && (
           <Notice tone="warn">
             {affects !== undefined && <b>This affects {affects}. </b>}
             {method.destructive && "It cannot be undone."}
@@ -131,7 +159,7 @@ function Dialog(props: {
           {!isOver && (
             <button
               className={`primary ${method.destructive ? "bad" : ""}`}
-              disabled={progress !== undefined}
+              disabled={isRefused || progress !== undefined}
             >
               {progress !== undefined ? working : needsPreview ? "Preview" : titleOf(action)}
             </button>

@@ -8,16 +8,30 @@ export interface Field {
   readonly name: string;
   readonly schema: Schema;
   readonly isRequired: boolean;
+  readonly initial: unknown;
 }
 
+const OF_ONE_ITEM = ["id", "payload", "key", "tenant"];
+
 /** The fields that a person must or may fill in, because the page does not know them. */
-export function openFields({ method: { input }, given = {}, ids }: Action): readonly Field[] {
-  const known = ["name", "client", ...Object.keys(given), ...(ids === undefined ? [] : ["id"])];
+export function openFields({
+  method: { input },
+  given = {},
+  initial,
+  ids,
+}: Action): readonly Field[] {
+  const known = [
+    "name",
+    "client",
+    ...Object.keys(given),
+    ...(ids === undefined ? [] : OF_ONE_ITEM),
+  ];
   return Object.entries(input.properties ?? {})
     .filter(([name]) => !known.includes(name))
     .map(([name, schema]) => ({
       name,
       schema,
+      initial: initial?.[name],
       isRequired: input.required?.includes(name) === true,
     }));
 }
@@ -48,9 +62,10 @@ export function FormFields({
   );
 }
 
-function Input({ name, schema, isRequired }: Field) {
+function Input({ name, schema, isRequired, initial }: Field) {
   const { type, format, minimum, maximum, description } = schema;
-  const common = { name, required: isRequired };
+  const text = type === "string" ? (initial as string) : JSON.stringify(initial, undefined, 2);
+  const common = { name, required: isRequired, defaultValue: text };
   const choices = schema.enum ?? (type === "boolean" ? ["true", "false"] : undefined);
   const isNumber = type === "integer" || type === "number";
   const unit = name.endsWith("Ms") ? "in ms" : format === "date-time" ? "local time" : "";
@@ -73,7 +88,12 @@ function Input({ name, schema, isRequired }: Field) {
       ) : isNumber ? (
         <input {...common} type="number" min={minimum} max={maximum} step="any" />
       ) : isJson ? (
-        <textarea {...common} rows={3} spellCheck={false} onInput={checkJson} />
+        <textarea
+          {...common}
+          rows={initial === undefined ? 3 : 10}
+          spellCheck={false}
+          onInput={checkJson}
+        />
       ) : format === "date-time" ? (
         <input {...common} type="datetime-local" step={1} />
       ) : (

@@ -24,6 +24,10 @@ export function JobPage({ subject, id }: { readonly subject: Subject; readonly i
   const job = live.data ?? undefined;
   const noun = nounOf(subject);
   const action = { subject, given: { id: job?.number } };
+  const retry = {
+    subject,
+    given: { ...action.given, payload: undefined, key: undefined, tenant: undefined },
+  };
   return (
     <>
       <Heading title={job?.id ?? id} crumbs={crumbsOf(subject)} state={job?.state}>
@@ -32,9 +36,19 @@ export function JobPage({ subject, id }: { readonly subject: Subject; readonly i
         )}
         {job !== undefined && job.state !== "done" && (
           <div className="row">
-            {job.state === "failed" && <ActionButton {...action} method="retry" isPrimary />}
+            {job.state === "failed" && <ActionButton {...retry} method="retry" isPrimary />}
             {job.state === "delayed" && (
-              <ActionButton {...action} method="retry" title="Run now" isPrimary />
+              <ActionButton {...retry} method="retry" title="Run now" isPrimary />
+            )}
+            {(job.state === "failed" || job.state === "delayed") && (
+              <ActionButton
+                {...action}
+                method="retry"
+                title="Edit and retry"
+                summary="replace its payload, and run it. Its worker checks the payload against the schema"
+                initial={{ payload: job.payload, key: job.key, tenant: job.tenant }}
+                affects={`1 ${noun}`}
+              />
             )}
             <ActionButton
               {...action}

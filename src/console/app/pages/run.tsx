@@ -69,7 +69,16 @@ function Buttons({ subject, run }: { readonly subject: Subject; readonly run: Ru
   const ask = (method: string): ReactNode => (
     <ActionButton {...action} method={method} affects="1 run" />
   );
-  const awaited = steps.find((step) => step.kind === "signal" && step.state === "waiting");
+  // A value that the workers refuse can be sent again.
+  const isRefused = ({ name }: Step): boolean =>
+    steps.some(
+      (each) =>
+        /running|failed/.test(each.state) &&
+        each.error?.includes(`the signal ${name} does not match`),
+    );
+  const awaited = steps.find(
+    (step) => step.kind === "signal" && (step.state === "waiting" || (!cause && isRefused(step))),
+  );
   return (
     <div className="row">
       {state === "needs-attention" && (

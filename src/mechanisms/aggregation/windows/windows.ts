@@ -190,7 +190,7 @@ async function deleteJob(
   const form = await readForm(on, options);
   if (form !== undefined) {
     if ((await readWorkers(on, form.source, options)).count > 0)
-      return { ok: false, reason: "running", why: "it has a worker, which would start it again" };
+      return { ok: false, reason: "running", why: "a worker would start it again: stop it first" };
     const [prefix, group] = [sourcePrefix(form), groupName(on.name)];
     const counts = rangeOfPrefix(on, countsBase(prefix, group));
     await deletePages(on, rangeOfPrefix(on, groupKey({ prefix, group })), options, () => [counts]);

@@ -207,7 +207,10 @@ function cancelRun(machine: Machine, reason: string): RunReply {
   if (machine.run.cause !== undefined) return { is: "ok", duplicate: true };
   if (machine.run.state === "done") return refuse("done", "is already done");
   if (isPastPivot(machine.run))
-    return refuse("pivot", "has begun its pivot, so it can only go forward");
+    return refuse(
+      "pivot",
+      "has begun its pivot, so it can only go forward: if a step fails, retry or skip it",
+    );
   machine.turnBack(`cancelled: ${reason}`);
   return { is: "ok" };
 }
@@ -393,7 +396,10 @@ function remove(runs: Runs, id: string, ifFinished = false): RunReply {
   )
     return refuse("open", `is ${run.state}: cancel it first`);
   if (run?.parent && runs.sagas.ancestryOf(run).isOpen)
-    return refuse("open", `is kept for its parent, ${runText(run.parent)}`);
+    return refuse(
+      "open",
+      `is kept for its parent, ${runText(run.parent)}: wait until that has ended`,
+    );
   const isOpen = run
     ? run.endedAt === undefined
     : RUN_STATES.some((state) => jobs.get(STATE_PARTS[state] + id));

@@ -301,6 +301,6 @@ function busyOrMissing(
   state: ScheduleState | undefined,
 ): Refused<"not-found" | "busy"> {
   if (state?.backfill === undefined) return notFound(on.object);
-  const why = `${on.object} has not finished its backfill up to ${dateOf(state.backfill.to).toISOString()}`;
+  const why = `${on.object} has not finished its backfill up to ${dateOf(state.backfill.to).toISOString()}: try again when it has`;
   return { ok: false, reason: "busy", why };
 }

@@ -63,14 +63,18 @@ function split(map: ShardMap, shard: Shard, given: string | undefined): ShardMap
     return refuse("outside", `boundary must be ${BOUNDARY_FORMS[map.by]}`);
   if (at === shard.start || !contains(shard, at))
     return refuse("outside", `${JSON.stringify(at)} is not inside shard ${shard.id}`);
-  if (map.shards.length >= SHARDS_MAX) return refuse("too-many", `there are ${SHARDS_MAX} shards`);
+  if (map.shards.length >= SHARDS_MAX)
+    return refuse("too-many", `there are ${SHARDS_MAX} shards: merge two first`);
   return replace(map, [shard], [shard.start, at]);
 }
 
 function merge(map: ShardMap, a: Shard, b: Shard): ShardMap | Refusal {
   if (a.end === b.start) return replace(map, [a, b], [a.start]);
   if (b.end === a.start) return replace(map, [b, a], [b.start]);
-  return refuse("not-adjacent", `shards ${a.id} and ${b.id} are not neighbours`);
+  return refuse(
+    "not-adjacent",
+    `shards ${a.id} and ${b.id} are not neighbours: choose the one before or after`,
+  );
 }
 
 /** Retires adjacent shards, and puts new ones in their place. These inherit a pin. */

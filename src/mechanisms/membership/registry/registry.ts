@@ -171,7 +171,7 @@ export function registry(
     delete: async (call) => {
       const outcome = await stored.run(forget, { prefix }, call);
       if (outcome !== "in-use") return deleteResult(object, outcome === "deleted");
-      return { ok: false, reason: outcome, why: `${object} still has members` };
+      return { ok: false, reason: outcome, why: `${object} still has members: stop them first` };
     },
     explain: async (call) => explainView(stored, await view(call)),
     async *watch(call) {

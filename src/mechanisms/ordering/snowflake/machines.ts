@@ -40,7 +40,7 @@ export async function deleteMachines(
   object: PrimitiveObject,
   call: CallOptions = {},
 ): Promise<Deleted | Refused<"in-use">> {
-  const why = `${object.object} still has leased machine ids`;
+  const why = `${object.object} still has leased machine ids: stop their processes first`;
   const inUse = { ok: false, reason: "in-use", why } as const;
   const { revision } = await object.read(object.key("epoch"), call);
   if ((await explainMachines(object, call)).holding > 0) return inUse;

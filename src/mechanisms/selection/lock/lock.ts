@@ -14,6 +14,7 @@
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
+import { formatDuration } from "../../kit/explanation.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, Refused } from "../../kit/object.ts";
 import { requireSlowMs } from "../../kit/slowness.ts";
@@ -105,8 +106,13 @@ async function revoke(on: LockObject, options: RevokeOptions): Promise<Revoked> 
     throw on.invalid(`reason is ${String(reason)}`, "Give the reason as a string.");
   const { service, host } = on.layer.identity;
   const args = { prefix: on.prefix, reason, by: `${service}@${host}` };
-  const { state, holder } = await on.run(markRevoked, args, { signal, timeoutMs });
+  const { state, holder, leftMs } = await on.run(markRevoked, args, { signal, timeoutMs });
   if (state === "asked") return { ok: true, holder: holder ?? "" };
-  const why = state === "free" ? "the lock is free" : `${holder} did not acquire it as revocable`;
+  const remedy =
+    leftMs === undefined
+      ? "restart that process, and the lock is free when its session ends"
+      : `its lease ends in ${formatDuration(leftMs)}; stop that process if it keeps extending it`;
+  const why =
+    state === "free" ? "the lock is free" : `${holder} did not acquire it as revocable: ${remedy}`;
   return { ok: false, reason: state, why, holder };
 }

@@ -13,6 +13,8 @@ import { decodeRecord, describe, isContender, updateRecord } from "../contention
 export interface RevokeResult {
   readonly state: "asked" | "free" | "not-revocable";
   readonly holder?: string | undefined;
+  /** Set for a holder with a deadline, which outlasts its process. */
+  readonly leftMs?: number | undefined;
 }
 
 /** Writes a revocation into the holder's record, if the holder acquired with `revocable`. */
@@ -31,7 +33,8 @@ export const markRevoked = lockProcedure(
     if (owner === undefined) return { state: "free" };
     const record = decodeRecord(owner);
     const holder = describe(record, owner.key);
-    if (record.revocable !== true) return { state: "not-revocable", holder };
+    const leftMs = record.expiresAt && record.expiresAt - tx.now;
+    if (record.revocable !== true) return { state: "not-revocable", holder, leftMs };
     tx.put(owner.key, updateRecord(owner, { revoked: { reason, by } }), { lease: owner.lease });
     return { state: "asked", holder };
   },

@@ -27,7 +27,7 @@ for (const variant of variants) {
       const refusal = await b.lock("asked").revoke({ reason: "x" });
       assert.ok(!refusal.ok);
       assert.equal(refusal.reason, "not-revocable");
-      assert.match(refusal.why, /^ann@.* did not acquire it as revocable$/);
+      assert.match(refusal.why, /^ann@.* did not acquire it as revocable: restart that process/);
       assert.equal(irrevocable.signal.aborted, false);
       await irrevocable.release();
       const held = await a.lock("asked").acquire({ revocable: true });

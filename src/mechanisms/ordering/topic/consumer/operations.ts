@@ -135,7 +135,11 @@ export async function deleteGroup(
   const object = groupObject({ commitment: on.layer }, group, on.name);
   const [member] = (await object.run(survey, { prefix: object.prefix }, options)).members;
   if (member !== undefined)
-    return { ok: false, reason: "in-use", why: `${member.who} is a member of group ${group}` };
+    return {
+      ok: false,
+      reason: "in-use",
+      why: `${member.who} is a member of group ${group}: stop it first`,
+    };
   const key = groupKey({ prefix: on.prefix, group });
   const positions = await on.count(key, prefixEnd(key), options);
   const last = [key, countsBase(on.prefix, group)].map((each) => rangeOfPrefix(on, each));

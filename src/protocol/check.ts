@@ -1,0 +1,92 @@
+/**
+ * `POST /v1/check`: tells whether a call would be refused now. It runs the method itself, so no rule
+ * of a primitive is repeated here or in the console.
+ *
+ * Invariants:
+ * - I1 No write reaches the backend.
+ * - I2 After a dropped write, a read would be wrong. The check then ends, and reports no refusal.
+ */
+import * as z from "zod";
+import { EMPTY } from "../base/bytes.ts";
+import { fail, QuorateError } from "../base/errors.ts";
+import { changesState } from "../contract/await-reply.ts";
+import { decodeData, encodeArgs } from "../contract/json-data.ts";
+import type { Keyspace } from "../contract/keyspace.ts";
+import type { Request } from "../contract/requests.ts";
+import * as is from "../mechanisms/kit/method-schemas.ts";
+import type { Refused } from "../mechanisms/kit/object.ts";
+import { requireWrite } from "./access.ts";
+import { calls } from "./calls.ts";
+import type { Exchange } from "./exchange.ts";
+import { validate } from "./input.ts";
+import { runReadOnly } from "./keyspace/read-only-run.ts";
+
+export const checkInput: z.ZodObject = is.object({
+  method: is.word.describe("a method that writes and does not wait, such as lock/revoke"),
+  input: z.unknown().describe("the body of the call"),
+});
+export const checkResult: z.ZodType = z.union([
+  is.ok(),
+  is.object({
+    ok: z.literal(false),
+    reason: z.string().describe("a reason of the method, or the code of its error"),
+    why: z.string(),
+  }),
+]);
+
+/** A method refuses early. One that has read this often is doing its work. */
+const READS_MAX = 64;
+
+export async function runCheck(exchange: Exchange): Promise<string> {
+  const { grant, load } = exchange;
+  requireWrite(grant, "check");
+  const given = validate("check", checkInput, await exchange.json());
+  const call = calls.find(({ kind, name }) => `${kind}/${name}` === given["method"]);
+  if (call?.method.access !== "write" || call.method.waits) {
+    const remedy = "Give a method that writes and does not wait, such as lock/revoke.";
+    throw fail("INVALID", { object: "check", what: "cannot check this method", remedy });
+  }
+  let hasEnded = false;
+  const end = (): never => {
+    hasEnded = true;
+    throw fail("PERMISSION_DENIED", { object: "check", what: "has ended", remedy: "" });
+  };
+  const { channels: _, tracer: _tracer, ...layer } = load.reading(grant).commitment;
+  const keyspace = withoutWrites(layer.keyspace, end);
+  const commitment = { ...layer, keyspace, session: end, logger: { warn: () => {} } };
+  try {
+    const { name, client: _client, ...input } = validate("input", call.body, given["input"]);
+    const target = { commitment, name: String(name), options: {}, isTenant: Boolean(grant.tenant) };
+    const { ok, reason, why } = (await call.method.call(target, input)) as Refused<string>;
+    if (!ok && !hasEnded) return JSON.stringify({ ok, reason, why });
+  } catch (error) {
+    if (!hasEnded) return JSON.stringify(refusalOf(error));
+  }
+  return JSON.stringify({ ok: true });
+}
+
+/** Rethrows an error that concerns the check, and not the call. */
+function refusalOf(error: unknown): Refused<string> {
+  if (!QuorateError.is(error)) throw error;
+  const { code, object, what, remedy, details } = error.failure;
+  if (!["INVALID", "TOO_LARGE", "LAYOUT"].includes(code) && !details?.["maxWaiting"]) throw error;
+  return { ok: false, reason: code, why: `${object}: ${what}. ${remedy}` };
+}
+
+function withoutWrites(inner: Keyspace, end: () => never): Keyspace {
+  let readsLeft = READS_MAX;
+  const call = async (request: Request): Promise<never> =>
+    readsLeft-- <= 0 || changesState(request) ? end() : ((await inner.call(request)) as never);
+  const reader = { status: () => call({ kind: "status" }), range: call };
+  return {
+    ...{ guarantee: inner.guarantee, label: inner.label, call, watch: end, close: end },
+    // Without a transaction of the caller, a method can only read through this.
+    ...(inner.sql && { sql: inner.sql.bind(inner) }),
+    observe: () => () => {},
+    async run(procedure, args, { prefix = EMPTY } = {}) {
+      const sent = decodeData(encodeArgs(args, procedure.name));
+      const ran = await runReadOnly(reader, procedure, sent, prefix, () => (readsLeft = 0));
+      return { revision: ran.revision, result: decodeData(ran.result) as never };
+    },
+  };
+}
