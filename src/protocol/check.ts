@@ -75,8 +75,28 @@ function refusalOf(error: unknown): Refused<string> {
 
 function withoutWrites(inner: Keyspace, end: () => never): Keyspace {
   let readsLeft = READS_MAX;
-  const call = async (request: Request): Promise<never> =>
-    readsLeft-- <= 0 || changesState(request) ? end() : ((await inner.call(request)) as never);
+  const call = async (request: Request): Promise<never> => (await simulate(request)) as never;
+  const simulate = async (request: Request): Promise<object> => {
+    if (readsLeft-- <= 0) end();
+    if (!changesState(request)) return await inner.call(request);
+    if (request.kind === "deleteRange") {
+      const range = {
+        key: request.key,
+        end: request.end,
+        limit: 1,
+        keysOnly: true,
+        skipCount: true,
+      };
+      const { kvs, revision } = await inner.call({ kind: "range", ...range });
+      return kvs.length > 0 ? end() : { revision, deleted: 0, prevKvs: [] };
+    }
+    if (request.kind !== "txn") return end();
+    const compared = await inner.call({ ...request, success: [], failure: [] });
+    const responses: object[] = [];
+    for (const each of compared.succeeded ? request.success : request.failure)
+      responses.push({ ...(await simulate(each)), kind: each.kind });
+    return { ...compared, responses };
+  };
   const reader = { status: () => call({ kind: "status" }), range: call };
   return {
     ...{ guarantee: inner.guarantee, label: inner.label, call, watch: end, close: end },
