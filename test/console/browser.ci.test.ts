@@ -6,6 +6,7 @@ import { guest } from "./guest.ts";
 import { hostileValues } from "./hostile-values.ts";
 import { meshPage } from "./mesh-page.ts";
 import { mounts } from "./mounts.ts";
+import { noDeadEnds } from "./no-dead-ends.ts";
 import { onCall } from "./on-call.ts";
 import { proxies } from "./proxies.ts";
 import { runPage } from "./run-page.ts";
@@ -19,7 +20,16 @@ describe("the console in a browser", { skip }, () => {
     async () => void (browser = await launch("--host-resolver-rules=MAP *.example 127.0.0.1")),
   );
   after(() => browser.close());
-  for (const suite of [onCall, hostileValues, mounts, proxies, meshPage, runPage, searchPage])
+  for (const suite of [
+    onCall,
+    hostileValues,
+    mounts,
+    proxies,
+    meshPage,
+    runPage,
+    noDeadEnds,
+    searchPage,
+  ])
     suite((options) => Tab.open(browser, options));
   guest(() => browser.newContext());
 });

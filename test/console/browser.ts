@@ -35,6 +35,7 @@ export const VIEWS = {
   topic: ["#/topic?name=page-views", "/teapot"],
   document: ["#/document?name=pages/returns", "first draft"],
   lock: ["#/lock?name=stock/teapot", "Waiters"],
+  limit: ["#/limit?name=checkout", "At the limit"],
   config: ["#/config?name=flags", "freeShippingCents"],
   shards: ["#/shards?name=carts", "mia"],
   registry: ["#/registry?name=search", "10.0.1.3:9200"],

@@ -27,11 +27,13 @@ export const scheduleDescriptor: Descriptor = {
   ],
   layout: [
     "schedule/<name>/state",
-    'value: JSON {"layout":1,"plan","definitions","installer","since","former","last","begun","run","ended","busy","skipped","paused","pauses","resumedAt","backfill","added","waitedAt","dueAt"}',
+    'value: JSON {"layout":1,"plan","definitions","installer","since","former","last","begun","run","ended","done","failed","busy","skipped","paused","pauses","resumedAt","backfill","added","waitedAt","dueAt"}',
+    "state.d<slot> and state.f<slot>: JSON; the last runs that have succeeded and failed",
     "state/<definition>/<session>: empty; a process holds it for a definition that has replaced another",
   ],
   examples: [
     "list",
+    "report last-ended",
     "report pause",
     "report resume",
     "report backfill 2026-03-01 2026-03-08 --dry-run",

@@ -14,6 +14,7 @@ import {
   write,
 } from "../../kit/method.ts";
 import type { Accepted } from "../../kit/results.ts";
+import { END_STATES } from "../queue/history.ts";
 import { scheduleDescriptor } from "./descriptor.ts";
 import type { ScheduleExplanation } from "./explanation.ts";
 import type { ScheduleOptions } from "./plan.ts";
@@ -53,6 +54,16 @@ const run = {
   lostClaims: is.count.describe("the attempts whose process stopped responding"),
   history: z.array(is.object(is.attempt)),
 };
+const endedRun = is.object({
+  plannedAt,
+  state: z.enum(END_STATES),
+  startedAt: is.instant.optional(),
+  endedAt: is.instant,
+  attempts: is.count,
+  by: z.string().optional(),
+  id: z.string().optional().describe("the id of its job"),
+  error: z.string().optional(),
+});
 const range = { firstAt: is.instant, lastAt: is.instant };
 const explanation = is.object({
   ...is.explanation,
@@ -167,6 +178,13 @@ export const scheduleApi: Api = {
       input: {},
       result: toggled,
       call: (at) => handle(at).resume(at.options),
+    }),
+    lastEnded: read({
+      summary: "list the last runs, newest first",
+      cost: "1 round trip, or 2 if it adds jobs",
+      input: {},
+      result: is.ok({ items: z.array(endedRun) }),
+      call: async (at) => ({ ok: true, items: await handle(at).lastEnded(at.options) }),
     }),
     pastTimes: read({
       summary: "list the planned times in a past time range",

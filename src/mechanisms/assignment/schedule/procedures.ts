@@ -9,8 +9,8 @@
  * - I3 Only a schedule that adds jobs to a queue has a deadline. It has exactly one, unless it is
  *   paused or has no planned time left.
  *
- * Cost: each step reads at most five keys and writes at most four, unless it cancels a job or looks
- * at the holders of definitions.
+ * Cost: each step reads at most five keys and writes at most five, unless it cancels a job, deletes
+ * the last runs or looks at the holders of definitions.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
@@ -30,6 +30,7 @@ import {
   withAttempt,
 } from "../../kit/attempt-history.ts";
 import { define, type Define, defineFields, type Later, readHolders } from "./define.ts";
+import { dropRuns, keepRun } from "./history.ts";
 import {
   type Added,
   planSchema,
@@ -169,6 +170,7 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
     const target = step.do === "define" && step.how !== "repeat" ? step.plan.target : undefined;
     if (target !== undefined && after?.plan !== before?.plan) requireAddable(tx, target);
     if (after !== undefined && after !== before) store(tx, key, after);
+    if (after?.ended && after.ended !== before?.ended) keepRun(tx, key, after);
     const ok = after !== undefined && didClaim(step, after);
     const state = after ?? before;
     const dropped =
@@ -279,6 +281,7 @@ function remove(tx: Tx, key: Bytes, kv: KeyValue | undefined): ScheduleReply {
   const state = kv && scheduleState.read(kv);
   if (state?.dueAt !== undefined) tx.cancelDeadline(state.dueAt, key);
   tx.delete(key);
+  dropRuns(tx, key);
   // Further holders go with their sessions.
   if (state?.definitions) for (const holder of readHolders(tx, key, "", 64)) tx.delete(holder.key);
   return { now: tx.now, ok: kv !== undefined, revision: 0, tokenBase: 0 };
@@ -449,6 +452,9 @@ function endRun(now: number, state: ScheduleState, run: CurrentRun, ender: strin
         );
   return {
     ...state,
+    ...(error === undefined
+      ? { done: (state.done ?? 0) + 1 }
+      : { failed: (state.failed ?? 0) + 1 }),
     untold,
     run: undefined,
     ended: { ...ended, endedAt: now, ok: error === undefined },

@@ -22,6 +22,7 @@ import type { WorkerEvents } from "../../kit/work-source.ts";
 import { startWorker, type Work, type WorkOptions } from "../../kit/worker.ts";
 import { Declaration } from "./declaration.ts";
 import { explainSchedule, type ScheduleExplanation } from "./explanation.ts";
+import { type EndedRun, readLastRuns } from "./history.ts";
 import {
   planOf,
   requireCron,
@@ -153,6 +154,13 @@ export interface ScheduleHandle {
    * round trip.
    */
   explain(options?: CallOptions): Promise<ScheduleExplanation>;
+  /**
+   * Returns the last 20 runs that have succeeded and the last 20 that have failed, newest first. With
+   * `addTo`, it returns the schedule's jobs among the `lastEnded` of its queue.
+   *
+   * Cost: one round trip, or two with `addTo`.
+   */
+  lastEnded(options?: CallOptions): Promise<EndedRun[]>;
   /** Yields the current status and then every change. */
   watch(options?: CallOptions): AsyncGenerator<ScheduleStatus, void>;
 }
@@ -236,6 +244,7 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
     resume: (call) => toggle("resume", call),
     delete: async (call) => deleteResult(object.object, (await step("delete", call)).ok),
     explain: async (call) => await explainSchedule(object, await step("look", call)),
+    lastEnded: (call = {}) => readLastRuns(object, call),
     watch: (call) =>
       watchKey(object, key, call, ({ kv }) => statusOf(kv && scheduleState.decode(kv))),
   };

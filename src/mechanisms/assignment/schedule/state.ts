@@ -131,6 +131,9 @@ export const scheduleState = record(
     ),
     /** The most recently ended run. */
     ended: is.optional(is.shape({ ...run, endedAt: is.instantMs, ok: is.flag })),
+    /** How many runs have ended in each way. */
+    done: is.optional(is.count),
+    failed: is.optional(is.count),
     /** The failed runs that no listener has had yet. The worker with `claim` has stored the failure. */
     untold: is.optional(
       is.list(

@@ -4,6 +4,7 @@ import { utf8 } from "../../../../src/base/bytes.ts";
 import { prefixEnd } from "../../../../src/mechanisms/kit/name.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
 import type { ScheduledRun, ScheduleExplanation, Quorate } from "../../../../src/sdk/index.ts";
+import { keysOf } from "../../../support/shorthands.ts";
 import { until as eventually } from "../../../support/until.ts";
 import { variants } from "../../../conformance/variants.ts";
 import { onVariant } from "../../fixture.ts";
@@ -37,6 +38,25 @@ async function plannedJobs(q: Quorate, queue: string, count: number): Promise<re
 
 for (const variant of variants) {
   onVariant("schedule", variant, (test) => {
+    test("[HIS-67] another process sees a failure after the recovery, until the schedule is deleted", async ({
+      a,
+      b,
+    }) => {
+      const ending = new AbortController();
+      let runs = 0;
+      await a
+        .schedule("kept", { everyMs: 20, retry: { attempts: 1 } })
+        .work(() => (++runs === 1 ? Promise.reject(new Error("disk full")) : ending.abort()), {
+          signal: ending.signal,
+          onError: () => {},
+        }).done;
+      const [second, first, ...others] = await b.schedule("kept").lastEnded();
+      assert.deepEqual([second?.state, first?.state, others], ["done", "failed", []]);
+      assert.match(first?.error ?? "", /disk full/);
+      await b.schedule("kept").delete();
+      assert.deepEqual(await keysOf(b, "schedule/kept/"), []);
+    });
+
     test("[SCH-1] with four workers, each scheduled run happens once and the tokens increase", async ({
       a,
       b,

@@ -2,6 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { virtual } from "../../../../src/testing/index.ts";
+import { fill, withSmallStore } from "../../../store/capacity/small-store.ts";
+import { keysOf, upTo } from "../../../support/shorthands.ts";
 
 const MINUTE_MS = 60_000;
 const HOURLY = { cron: "0 * * * *" };
@@ -67,3 +69,34 @@ test("[SCH-26] a run that no worker starts for a minute is overdue, unless the s
   await report.runNow();
   assert.match((await troubleAfter(3)) ?? "", /^overdue by 3 min/);
 });
+
+test("[HIS-67] the last runs are bounded, and successes push out no failure", async () => {
+  await using world = await virtual();
+  const report = world.q.schedule("report", { everyMs: 1_000, retry: { attempts: 1 } });
+  const planned: Date[] = [];
+  report.work(({ plannedAt }) => assert.ok(planned.push(plannedAt) > 25, "no"), {
+    onError: () => {},
+  });
+  await world.clock.advance(70_500);
+  assert.deepEqual(
+    (await report.lastEnded()).map(({ plannedAt, state }) => [plannedAt, state]),
+    [
+      ...upTo(20).map((at) => [planned[69 - at], "done"]),
+      ...upTo(20).map((at) => [planned[24 - at], "failed"]),
+    ],
+  );
+  assert.equal((await keysOf(world.q, "schedule/report/")).length, 41);
+});
+
+test("[HIS-68] on a full store, a schedule drops its last runs and goes on", () =>
+  withSmallStore(200_000, async ({ connect, clock }) => {
+    const { q } = await connect();
+    const report = q.schedule("report", { everyMs: MINUTE_MS });
+    let runs = 0;
+    report.work(() => void runs++);
+    await clock.sleep(2.5 * MINUTE_MS);
+    assert.equal((await report.lastEnded()).length, 2);
+    await fill((at) => q.kv.put(`filler/${at}`, "x".repeat(1_000)));
+    await clock.sleep(2 * MINUTE_MS);
+    assert.deepEqual([runs, await report.lastEnded()], [4, []]);
+  }));

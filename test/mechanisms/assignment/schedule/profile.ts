@@ -20,7 +20,10 @@ nightly.work(({ plannedAt }) => console.log("the report for", plannedAt));`,
   },
   withOptions: (q) => [
     [q, "schedule:a"],
-    [q.schedule("t", { everyMs: 60_000 }), "work:work runNow pause resume delete explain watch"],
+    [
+      q.schedule("t", { everyMs: 60_000 }),
+      "work:work runNow pause resume delete lastEnded explain watch",
+    ],
   ],
   change: async (q, name) => {
     await q.schedule(name, { delayMs: 3_600_000 }).addTo("leaveWaiting", 1);

@@ -277,7 +277,17 @@ async function run(world: World, drawn: Program): Promise<void> {
   world.check("work-drains", hasDrained, () => "a request or a planned time is still waiting");
   await deployment.endDeployment(withinMs);
   history.checkAll(declaredAt, endedAt);
-  const { trouble = "" } = await schedule.explain();
+  const { trouble = "", last } = await schedule.explain();
+  const ends = await schedule.lastEnded();
+  const hasLast =
+    !last || ends.some(({ plannedAt }) => Number(plannedAt) === Number(last.plannedAt));
+  world.check("last-runs", hasLast, () => "the last run is missing");
+  for (const { plannedAt, state } of ends) {
+    const own = history.attempts.filter(({ at }) => at === Number(plannedAt));
+    const isTrue =
+      state !== "done" || Number(plannedAt) < first || own.some(({ end }) => end === "done");
+    world.check("last-runs", isTrue, () => `${Number(plannedAt) - first} is ${state}`);
+  }
   world.check("trouble-ends", !trouble.includes("overdue"), () => trouble);
 }
 

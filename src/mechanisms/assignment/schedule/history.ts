@@ -1,0 +1,89 @@
+/**
+ * Keeps the last runs of a schedule, each in a key of its own that is reused.
+ *
+ * Invariants:
+ * - I1 A run is stored by the transaction that ends it, with one small write and no read.
+ * - I2 Successes and failures have separate keys, so a frequent schedule keeps last night's failures.
+ * - I3 While room is scarce, the end of a run deletes the history instead.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import { requireCallOptions } from "../../../contract/call-options.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { Tx } from "../../../contract/procedure.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import { prefixEnd } from "../../kit/name.ts";
+import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
+import { record } from "../../kit/record.ts";
+import * as is from "../../kit/schema.ts";
+import { QUEUE } from "../queue/definition.ts";
+import { type EndedJob, readLastEnded } from "../queue/history.ts";
+import { scheduleState, type ScheduleState } from "./state.ts";
+
+/** A run of a schedule that has ended. */
+export interface EndedRun extends Omit<EndedJob, "id" | "startedAt"> {
+  readonly plannedAt: Date;
+  /** When its first attempt began. With `addTo`, when the last attempt of its job began. */
+  readonly startedAt?: Date | undefined;
+  /** With `work`: the worker of its last attempt, as `service@host`. */
+  readonly by?: string | undefined;
+  /** With `addTo`: the id of its job. */
+  readonly id?: string | undefined;
+}
+
+const KEPT = 20;
+const ERROR_LENGTH_MAX = 200;
+
+const endedRun = record(
+  "schedule",
+  is.shape({
+    /** How many runs have ended before it. */
+    number: is.count,
+    at: is.instantMs,
+    startedAt: is.instantMs,
+    endedAt: is.instantMs,
+    attempt: is.count,
+    by: is.shortText,
+    error: is.optional(is.shortText),
+  }),
+);
+
+/** Stores the run that has just ended. `key` is that of the schedule's record. */
+export function keepRun(tx: Tx, key: string, { ended, done = 0, failed = 0 }: ScheduleState): void {
+  if (ended === undefined || tx.room !== "ample") return dropRuns(tx, key);
+  const { at, startedAt, endedAt, attempt, by, ok } = ended;
+  const [number, error] = [done + failed - 1, ended.error?.slice(0, ERROR_LENGTH_MAX)];
+  const slot = ok ? `d${done % KEPT}` : `f${failed % KEPT}`;
+  tx.put(
+    `${key}.${slot}` as Bytes,
+    endedRun.encode({ number, at, startedAt, endedAt, attempt, by, error }),
+  );
+}
+
+export function dropRuns(tx: Tx, key: string): void {
+  const from = `${key}.` as Bytes;
+  for (const kv of tx.range(from, prefixEnd(from), { limit: 2 * KEPT })) tx.delete(kv.key);
+}
+
+export async function readLastRuns(on: PrimitiveObject, call: CallOptions): Promise<EndedRun[]> {
+  requireCallOptions(on.object, call, {});
+  const key = on.withNamespace(on.key("state"));
+  const range = { key, end: prefixEnd(`${key}.` as Bytes), limit: 1 + 2 * KEPT, skipCount: true };
+  const { kvs } = await on.call({ kind: "range", ...range }, call);
+  const runs = kvs
+    .flatMap((kv) => endedRun.read(kv) ?? [])
+    .sort((a, b) => b.number - a.number)
+    .map(({ at, startedAt, endedAt, attempt: attempts, by, error }): EndedRun => ({
+      plannedAt: dateOf(at),
+      state: error === undefined ? "done" : "failed",
+      ...{ startedAt: dateOf(startedAt), endedAt: dateOf(endedAt), attempts, by },
+      ...(error !== undefined && { error }),
+    }));
+  const target = kvs[0] && scheduleState.read(kvs[0])?.plan.target;
+  if (target === undefined) return runs;
+  const jobs = await readLastEnded(objectOf({ commitment: on.layer }, QUEUE, target.queue), call);
+  const own = jobs.flatMap((job) => {
+    const plannedAt = is.date.read(job.id.slice(on.name.length + 1));
+    return plannedAt && job.id.startsWith(`${on.name}@`) ? { plannedAt, ...job } : [];
+  });
+  return [...own, ...runs].sort((a, b) => Number(b.endedAt) - Number(a.endedAt));
+}
