@@ -68,6 +68,7 @@ export function withActionLog(
       object: `${kind} ${name}`,
       namespace: namespaceOf(grant.commitment.prefix),
       ...Object.fromEntries(selectors),
+      edited: action === "retry" && "payload" in input ? "payload" : undefined,
       outcome,
       ...more,
     }) as Record<string, string | number>;
