@@ -2,7 +2,7 @@
 import type { CounterExplanation } from "./aggregation/counter/counter.ts";
 import { counterDescriptor } from "./aggregation/counter/descriptor.ts";
 import { limitDescriptor } from "./aggregation/limit/descriptor.ts";
-import type { LimitExplanation } from "./aggregation/limit/limit.ts";
+import type { LimitExplanation } from "./aggregation/limit/explanation.ts";
 import { windowsDescriptor } from "./aggregation/windows/descriptor.ts";
 import type { WindowsExplanation } from "./aggregation/windows/explanation.ts";
 import { configDescriptor } from "./agreement/config/descriptor.ts";

@@ -44,7 +44,9 @@ function Limited({ subject, limit }: { readonly subject: Subject; readonly limit
     [pages],
     async (signal) => {
       const read = (after?: string) => call<Page<Key>>("list", { state: "limited", after }, signal);
-      return pages > 0 ? await scan(read, { wanted: pages, pages }) : undefined;
+      return pages > 0
+        ? await scan(read, { wanted: pages, pages })
+        : { items: [], isComplete: false };
     },
     { everyMs: 30_000 },
   );

@@ -451,9 +451,10 @@ export class Queue<K extends string> extends Claims<unknown> {
 
   async retry(id: string, options: RetryJobOptions = {}): Promise<Retried> {
     const on = this.#on;
-    const names = { payload: 0, key: 0, ...(on.itemName === "job" && { tenant: 0 }) };
-    requireCallOptions(on.object, options, names);
+    requireCallOptions(on.object, options, { payload: true, key: true, tenant: true });
     const { payload, key, tenant, ...call } = options;
+    if (tenant !== undefined && on.itemName !== "job")
+      throw on.invalid("has no tenants", "Leave tenant out.");
     if (payload === undefined && (key ?? tenant) !== undefined)
       throw on.invalid("key and tenant need a payload", "Give the payload too.");
     const edited =
