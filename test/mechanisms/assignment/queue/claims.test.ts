@@ -135,8 +135,8 @@ test("[QUE-54] a caller that stops waiting delays no other, and leaves no key", 
   await Promise.all([left, jobs.add(1), clock.advance(100)]);
   assert.ok(isDone);
   await clock.advance(100_000);
-  const left = (await keysOf(q, "q/jobs/")).filter((key) => !key.startsWith("q/jobs/H"));
-  assert.deepEqual(left, ["q/jobs/n", "q/jobs/ns"]);
+  const kept = (await keysOf(q, "q/jobs/")).filter((key) => !key.startsWith("q/jobs/H"));
+  assert.deepEqual(kept, ["q/jobs/n", "q/jobs/ns"]);
 });
 
 test("[QUE-55] a process counts as a worker between its polls and while it holds a claim", async () => {
