@@ -18,8 +18,9 @@ import { allBlocks, filesIn, imports, importsOf, root, type Block } from "./bloc
 const { here, elsewhere } = allBlocks();
 /** The sources of the tests that read a page. */
 const tests = filesIn("test")
-  .filter((path) => path.endsWith(".test.ts") && !path.startsWith("test/docs/programs/"))
+  .filter((path) => path.endsWith(".ts") && !path.startsWith("test/docs/programs/"))
   .map((path) => readFileSync(join(root, path), "utf8"))
+  .filter((source) => /node:test|\btest\(/.test(source))
   .filter((source) => /recipe|docs\/guide|"docs"/i.test(source));
 
 function isProgram(block: Block): boolean {
