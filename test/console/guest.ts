@@ -1,17 +1,12 @@
-/** The console shares a browser's connections, and lets the programs of docs/guide/shutdown.md stop. */
+/** Stops the programs of docs/guide/shutdown.md while a tab shows their console. */
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import type { BrowserContext } from "playwright-core";
-import { consoleHandler } from "../../src/console/index.ts";
 import { connect } from "../../src/sdk/index.ts";
 import { startServer } from "../../src/server/index.ts";
 import { Recipe } from "../docs/guide/recipe.ts";
 import { Caller } from "../protocol/secured.ts";
 import { freePort } from "../support/free-ports.ts";
-import { upTo } from "../support/shorthands.ts";
 import { until } from "../support/until.ts";
 
 /** The request, the job and a poll of the tab all run until after SIGTERM. The job ends last. */
@@ -34,36 +29,6 @@ const PAYMENTS = `import { once } from "node:events";
   export const sendReceipt = ({ signal }) => outlast("sending", 1_500, signal);`;
 
 export function guest(openProfile: () => Promise<BrowserContext>): void {
-  test("[CONSOLE-1] ten windows of one profile stay current and send an action, over plain HTTP/1.1", async (t) => {
-    await using q = await connect("memory:");
-    const { node } = consoleHandler(q, { authorize: () => ({ access: "write" }) });
-    const server = createServer(node).listen(0, "127.0.0.1");
-    t.after(() => server.close().closeAllConnections());
-    await once(server, "listening");
-    const base = `http://ops.example:${(server.address() as AddressInfo).port}/`;
-    await using profile = await openProfile();
-    const windows = [];
-    for (const at of upTo(10)) {
-      const [page, queue] = [await profile.newPage(), q.queue(`q${at}`)];
-      await queue.add(1);
-      await page.goto(`${base}#/queue?name=q${at}`);
-      const button = (name: string) => page.getByRole("button", { name, exact: true });
-      await button("Pause").waitFor();
-      windows.push({ page, queue, button });
-    }
-    for (const { queue } of windows) await queue.pause();
-    for (const { page, button } of windows) {
-      await button("Resume").waitFor();
-      assert.deepEqual(await page.evaluate("[document.hidden, isSecureContext]"), [false, false]);
-    }
-    await windows[0]?.button("Resume").click();
-    await until(
-      async () => !(await q.queue("q0").explain()).paused,
-      () => "the action",
-      5_000,
-    );
-  });
-
   for (const program of ["express.mjs", "fastify.mjs"])
     test(`[FRW-9] [DOC-13] at SIGTERM, ${program} finishes a request and a job, and exits beside an open tab`, async (t) => {
       using recipe = new Recipe("shutdown", { "payments.mjs": PAYMENTS });

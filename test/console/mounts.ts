@@ -36,6 +36,7 @@ async function assertLive(tab: Tab, countDown: () => Promise<number>): Promise<v
     tookMs.push(performance.now() - beganMs);
   }
   assert.ok(Math.min(...tookMs) < 1_000, `a change showed after ${tookMs.join(", ")} ms`);
+  assert.ok(!tab.requests.some((url) => url.includes("/v1/events")), "the page holds a stream");
 }
 
 export function mounts(open: OpenTab): void {
