@@ -3,6 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../../src/base/bytes.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { FILLERS } from "../../mechanisms/tables.ts";
 import { type Filler, idOf, KEEP_MS } from "./fillers.ts";
@@ -60,7 +61,17 @@ async function fillAndDrain(
     await forEach(items, async (item) => assert.ok(await remove(q, idOf(item)), "it was dropped"));
     await forEach(padding, (item) => q.kv.delete(`padding/${item}`));
   }
-  const leftBytes = await store.usedBytes();
+  // The counts and last ends of a queue stay. They have a bound of their own.
+  const { kvs } = await q.commitment.keyspace.call({
+    kind: "range",
+    key: utf8("a"),
+    end: utf8("z"),
+  });
+  const history = kvs.filter(({ key }) => /^(q|outbox)\/\w+\/H..$/.test(key));
+  const leftBytes = history.reduce(
+    (left, { value }) => left - value.length,
+    await store.usedBytes(),
+  );
   assert.ok(leftBytes < 4_096, `${leftBytes} bytes are left`);
   assert.deepEqual(driver.status().alarms, []);
   await put();

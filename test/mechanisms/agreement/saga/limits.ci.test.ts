@@ -163,7 +163,10 @@ test("[SAG-25] many finished runs are purged in pages", () => {
     store.request(String(at), { do: "cancel", reason: "" });
   }
   store.pass(2 * KEEP_MS);
-  assert.deepEqual(store.keys(""), [`${PREFIX}P`, `${PREFIX}n`, `${PREFIX}nw`]);
+  assert.deepEqual(
+    store.keys(""),
+    ["Hcp", "Hcw", "P", "n", "nw"].map((part) => PREFIX + part),
+  );
 });
 
 test("[SAG-25] the record of the largest run stays below 512 KiB, whatever its errors are", () => {

@@ -106,7 +106,7 @@ test("[QUE-51] exactly the first outcome of a job's latest claim counts, and key
     }
     run.store.tick(100_000);
     assert.deepEqual(
-      [...run.store.kvs.keys()].filter((key) => !/\/(ns?|P)$/.test(key)),
+      [...run.store.kvs.keys()].filter((key) => !/\/(ns?|P|H..)$/.test(key)),
       [],
     );
   });

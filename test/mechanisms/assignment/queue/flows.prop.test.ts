@@ -238,7 +238,7 @@ test("[QUE-45] random trees of parent and child jobs match the reference model a
       // A deleted parent with unfinished descendants checks its own parent once an hour.
       for (const _ of plan) both.store.tick(3_600_000);
       assert.deepEqual(
-        [...both.store.kvs.keys()].filter((key) => !/\/(ns?|P)$/.test(key)),
+        [...both.store.kvs.keys()].filter((key) => !/\/(ns?|P|H..)$/.test(key)),
         [],
       );
     }),

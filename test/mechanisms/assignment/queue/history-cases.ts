@@ -49,6 +49,7 @@ export function historyCases(test: WorkerTest): void {
     const list = steps(Order)
       .step("hold", { run: () => {}, compensate: () => {} })
       .step("pay", {
+        compensate: () => {},
         run: ({ input }) => input || Promise.reject(new JobError("no", { retry: false })),
       });
     b.saga(Order).work(list, working);
@@ -59,8 +60,8 @@ export function historyCases(test: WorkerTest): void {
       done: 1,
       failed: 1,
       cancelled: 1,
-      started: 5,
-      attempts: 5,
+      started: 6,
+      attempts: 6,
     });
     assert.equal(
       (await runs.explain()).activity?.ended.reduce((x, y) => x + y),

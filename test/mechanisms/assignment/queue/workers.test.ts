@@ -151,7 +151,7 @@ describe("queue workers", () => {
     const { entries } = await world.q.kv.range({ prefix: "q/j/" });
     const ofJobs = entries
       .map(({ key }) => key.slice(4, 5) + key.slice(-2))
-      .filter((key) => /^[^bnw]/.test(key));
+      .filter((key) => /^[^bnwH]/.test(key));
     assert.deepEqual(ofJobs, ["fa3", "ja3"]);
   });
 
