@@ -92,6 +92,17 @@ export async function* listNamespaces(
   }
 }
 
+/** Returns the kinds that have any key in the namespace of `on`. Cost: one round trip. */
+export async function kindsInUse({ commitment }: OnCommitment): Promise<Primitive[]> {
+  const first = { kind: "range", limit: 1, keysOnly: true, skipCount: true } as const;
+  const keys = EXPLAINABLE.map((kind) => `${commitment.prefix}${rootOf(kind)}/` as Bytes);
+  const success = keys.map((key) => ({ ...first, key, end: prefixEnd(key) }));
+  const reply = commitment.keyspace.call({ kind: "txn", compare: [], success, failure: [] });
+  const { responses } = await withObjectName({ object: "list" }, reply);
+  const isUsed = responses.map((each) => each.kind === "range" && each.kvs.length > 0);
+  return EXPLAINABLE.filter((_, at) => isUsed[at]).map(({ name }) => name as Primitive);
+}
+
 type Root = Pick<Descriptor, "name" | "keyPrefix">;
 
 /** Yields the names under each of `kinds` without explaining them. It does not apply `limit`. */

@@ -7,7 +7,7 @@ import { page, pageOf, paging } from "../mechanisms/kit/method-pages.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
 import type { Returned } from "../mechanisms/kit/method.ts";
 import { notFound } from "../mechanisms/kit/results.ts";
-import { listNamespaces, listObjects } from "../mechanisms/list-objects.ts";
+import { kindsInUse, listNamespaces, listObjects } from "../mechanisms/list-objects.ts";
 import { waitGraph } from "../mechanisms/selection/contention/wait-graph.ts";
 import { waitGraphSchema } from "../mechanisms/selection/contention/wait-graph-schema.ts";
 import { fail } from "../base/errors.ts";
@@ -155,6 +155,12 @@ export const queries: Readonly<Record<string, Query>> = {
     input: listing,
     result: pageOf({ name: z.string() }),
     call: (on, { limit, ...list }) => page(listNamespaces(on, list), limit),
+  }),
+  kinds: query({
+    summary: "List the kinds that are in use in this namespace",
+    input: {},
+    result: is.ok({ kinds: z.array(kindSchema) }),
+    call: async (on) => ({ ok: true as const, kinds: await kindsInUse(on) }),
   }),
   waits: query({
     summary: "Show who waits for whom, and probable deadlocks",

@@ -253,7 +253,7 @@ export function onCall(open: OpenTab): void {
     test("[CONSOLE-12] without a response, an action may have happened, and nothing looks well", async () => {
       await using tab = await open();
       await tab.show(base, ["#/?namespace=staging", "Nothing needs attention"]);
-      await tab.page.route("**/v1/saga?*", (route) => route.abort());
+      await tab.page.route("**/v1/config?*", (route) => route.abort());
       await tab.sees("This page is incomplete or out of date");
       assert.equal(await tab.page.getByText("Nothing needs attention").count(), 0);
 

@@ -18,7 +18,7 @@ const LOOKS = {
   phone: { viewport: { width: 375, height: 700 }, colorScheme: "light" },
 } as const;
 /** The charts need this long to fill. */
-const CHART_MS = 32_000;
+const CHART_MS = 360_000;
 
 /** The shop has none, and the overview has lines for it. */
 async function addTroubleInNamespaces(url: string): Promise<void> {
@@ -33,11 +33,13 @@ const server = await startServer({ listen: "127.0.0.1:0" });
 const base = `${server.clientUrls[0]}/`;
 try {
   await using _shop = await openShop(server.url);
+  // The last minute of a chart is nearly complete then.
+  if (folder === undefined) await sleep(CHART_MS - ((Date.now() + 8_000) % 60_000));
   await using browser = await launch();
   if (folder === undefined) {
     await using tab = await Tab.open(browser, LOOKS.light);
     await tab.show(base, VIEWS.queue);
-    await sleep(CHART_MS);
+    await tab.sees("Handler time");
     await tab.page.screenshot({
       path: join(import.meta.dirname, "../../../docs/guide/console.png"),
     });

@@ -26,7 +26,9 @@ const Imports = define.queue<{ readonly seller: string; readonly product: number
   tenant: ({ seller }) => seller,
   perTenant: { concurrency: 2 },
   concurrency: 5,
+  slowMs: 20_000,
 });
+const OnboardSeller = define.saga<{ readonly staff: number }>("onboard-seller", { retry });
 
 const CUSTOMERS = ["ada", "grace", "edsger", "barbara", "leslie", "nancy", "tony"];
 const ITEMS = ["teapot", "kettle", "mug", "strainer"];
@@ -96,13 +98,28 @@ export async function workOnEmails(q: Quorate): Promise<void> {
   );
 }
 
-/** Three sellers import their products, and one of them has far more than the others. */
+/** One seller floods the queue of imports. The others still get their turns. */
 export async function workOnImports(q: Quorate): Promise<void> {
-  for (const [seller, length] of Object.entries({ acme: 400, globex: 60, initech: 30 }))
+  for (const [seller, length] of Object.entries({ acme: 2_000, globex: 60, initech: 30 }))
     await q
       .queue(Imports)
       .addMany(Array.from({ length }, (_, product) => ({ payload: { seller, product } })));
-  q.queue(Imports).work(({ signal }) => sleep(15_000, undefined, { signal }), { concurrency: 8 });
+  q.queue(Imports).work(({ signal }) => sleep(5_000, undefined, { signal }), { concurrency: 8 });
+}
+
+/** A run fans out into one invitation for each member of a seller's staff. */
+export async function onboardSellers(q: Quorate): Promise<void> {
+  const onboarding = steps(OnboardSeller)
+    .pivot("open-account", { run: ({ id }) => respond(100, { account: id }) })
+    .each("invite", {
+      items: ({ id, input }) =>
+        Array.from({ length: input.staff }, (_, at) => `staff-${at}@${id}.example`),
+      concurrency: 2,
+      run: ({ signal }) => sleep(3_000, "sent", { signal }),
+    });
+  q.saga(OnboardSeller).work(onboarding);
+  for (const [id, staff] of Object.entries({ acme: 400, initech: 6 }))
+    await q.saga(OnboardSeller).start({ staff }, { id });
 }
 
 function respond<T>(afterMs: number, value: T): Promise<T> {

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, define, type Quorate, type Build, type RunningEvent } from "../../sdk/index.ts";
-import { placeOrder, workOnEmails, workOnImports, workOnOrders } from "./orders.ts";
+import { onboardSellers, placeOrder, workOnEmails, workOnImports, workOnOrders } from "./orders.ts";
 
 const DAY_MS = 86_400_000;
 
@@ -14,6 +14,7 @@ const PageViews = define.topic<{ readonly visitor: string; readonly page: string
   retention: { ageMs: 3_600_000 },
   retry: { attempts: 2, minMs: 100 },
   onFailure: "dead-letter",
+  slowMs: 20_000,
 });
 
 function viewOf(number: number): { payload: { visitor: string; page: string } } {
@@ -49,11 +50,15 @@ export async function openShop(url: string): Promise<AsyncDisposable> {
   await writeReturnsPolicy(web);
   await web.topic(PageViews).publishMany(Array.from({ length: 120 }, (_, at) => viewOf(at)));
   for (const q of [orders, warehouse])
-    q.topic(PageViews).work(() => sleep(300), { group: "analytics", drainMs: 500 });
+    q.topic(PageViews).work(({ signal }) => sleep(2_000, undefined, { signal }), {
+      group: "analytics",
+      drainMs: 500,
+    });
   mailer.topic(PageViews).work(recommend, { group: "recommendations" });
   workOnOrders(orders);
   await workOnEmails(mailer);
   await workOnImports(warehouse);
+  await onboardSellers(billing);
   billing
     .schedule("sales-report", { cron: "*/10 * * * * *" })
     .work(({ signal }) => sleep(1_200, undefined, { signal }));

@@ -20,8 +20,10 @@ export interface Live<T> {
   readonly problem?: Problem | undefined;
 }
 
-interface Options {
+interface Options<T> {
   readonly everyMs?: number;
+  /** Replaces `everyMs` after a load that has succeeded. */
+  readonly pauseMsOf?: (data: T) => number;
   /** When this changes, the data loads again. Unlike with a new key, the old data stays meanwhile. */
   readonly size?: number;
 }
@@ -30,7 +32,7 @@ interface Options {
 export function useLive<T>(
   key: readonly unknown[],
   load: (signal: AbortSignal) => Promise<T>,
-  { everyMs = EVERY_MS, size }: Options = {},
+  { everyMs = EVERY_MS, pauseMsOf, size }: Options<T> = {},
 ): Live<T> {
   const id = JSON.stringify(key);
   const [live, setLive] = useState<Live<T> & { readonly id?: string }>({});
@@ -55,7 +57,9 @@ export function useLive<T>(
       );
       if (signal.aborted) return;
       setLive((old) => ({ id, data: old.id === id ? old.data : undefined, ...loaded }));
-      const pauseMs = loaded.problem ? Math.min(everyMs, EVERY_MS) : everyMs;
+      const pauseMs = loaded.problem
+        ? Math.min(everyMs, EVERY_MS)
+        : (pauseMsOf?.(loaded.data as T) ?? everyMs);
       const nowMs = performance.now();
       dueMs = Math.min(dueMs, nowMs + pauseMs);
       restedMs = Math.min(restedMs, nowMs + REST_FACTOR * (nowMs - beganMs));

@@ -68,7 +68,7 @@ export interface Description extends Omit<About, "primitives"> {
 }
 
 /** These kinds need a person most often, so they come first. */
-export const MAIN_KINDS: readonly string[] = ["queue", "outbox", "saga", "schedule", "lock"];
+const MAIN_KINDS: readonly string[] = ["queue", "outbox", "saga", "topic", "schedule", "lock"];
 
 export function aboutOf(description: Description): About {
   const rank = (kind: string): number => [...MAIN_KINDS, kind].indexOf(kind);

@@ -18,6 +18,7 @@ const FIELDS = [
   "error",
   "tenant",
   "step",
+  "sort",
 ] as const;
 
 export type Place = { readonly [Field in (typeof FIELDS)[number]]?: string | undefined } & {

@@ -17,6 +17,9 @@ export function useSession(): Session {
   return session;
 }
 
+/** The kinds that have objects in the namespace. The menu reads them, and the overview uses them too. */
+export const KindsInUse = createContext<Live<readonly string[]>>({});
+
 /** One object of a primitive. */
 export interface Subject {
   readonly primitive: Primitive;

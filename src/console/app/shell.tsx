@@ -3,17 +3,17 @@ import { type ReactNode, useEffect, useRef, useState } from "react";
 import { hasToken, setToken } from "./client.ts";
 import { label, plural } from "./format.ts";
 import { useLive } from "./live.ts";
-import { MAIN_KINDS, type Page } from "./messages.ts";
+import type { Page } from "./messages.ts";
 import { useBackendTime } from "./pages/store.tsx";
 import { go, linkTo, useRoute } from "./route.ts";
-import { useSession } from "./session.ts";
+import { KindsInUse, useSession } from "./session.ts";
 import { switchTheme } from "./theme.ts";
 import { Dropdown } from "./ui/dropdown.tsx";
 import { Icon } from "./ui/icon.tsx";
 import { Copy } from "./ui/value.tsx";
 
 export function Shell({ children }: { readonly children: ReactNode }) {
-  const { about } = useSession();
+  const { about, client } = useSession();
   const { page, name, id } = useRoute();
   const [isMenuOpen, setMenuOpen] = useState(false);
   const main = useRef<HTMLElement>(null);
@@ -35,9 +35,14 @@ export function Shell({ children }: { readonly children: ReactNode }) {
       </a>
     </li>
   );
-  const kinds = (areMain: boolean) =>
+  const inUse = useLive(
+    [],
+    async (signal) => (await client.get<{ kinds: string[] }>("/kinds", {}, signal)).kinds,
+    { everyMs: page === "" ? 3_000 : 30_000, size: Number(page === "") },
+  );
+  const kinds = (areUsed: boolean) =>
     about.primitives
-      .filter(({ kind }) => MAIN_KINDS.includes(kind) === areMain)
+      .filter(({ kind }) => [page, ...(inUse.data ?? [])].includes(kind) === areUsed)
       .map(({ kind }) => link(kind, label(plural(kind))));
   return (
     <div className="shell">
@@ -65,11 +70,13 @@ export function Shell({ children }: { readonly children: ReactNode }) {
         </ul>
         <h2>Primitives</h2>
         <ul>{kinds(true)}</ul>
-        <h2>More</h2>
-        <ul>{kinds(false)}</ul>
+        <details>
+          <summary>More</summary>
+          <ul>{kinds(false)}</ul>
+        </details>
       </nav>
       <main ref={main} tabIndex={-1} className="stack">
-        {children}
+        <KindsInUse value={inUse}>{children}</KindsInUse>
       </main>
     </div>
   );

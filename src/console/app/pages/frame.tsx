@@ -53,7 +53,7 @@ export function ObjectFrame<T extends Framed>(props: {
       {trouble !== undefined && (
         <Notice tone="bad">
           <b>
-            <Sentence text={capitalize(trouble)} />
+            <Sentence text={trouble} />
           </b>
         </Notice>
       )}

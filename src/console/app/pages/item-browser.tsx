@@ -25,7 +25,9 @@ export interface BrowserProps<Item> {
   /** Such as `job`. */
   readonly noun: string;
   /** The states, with their number of items if that is known. */
-  readonly states: readonly (readonly [state: string, count?: number])[];
+  readonly states: readonly (readonly [state: string, count?: number, title?: string])[];
+  /** Shown in place of the list for the state `ended`. */
+  readonly ended?: ReactNode;
   /** The state to show if the link names none. It stays while the page is open. */
   readonly first: string;
   readonly columns: (state: string) => readonly Column<Item>[];
@@ -52,13 +54,13 @@ export function ItemBrowser<Item>(props: BrowserProps<Item>) {
   return (
     <section ref={card} className="card" aria-label={label(plural(noun))}>
       <nav className="tabs" aria-label="States">
-        {[["all"] as const, ...states].map(([each, count = 0]) => (
+        {[["all"] as const, ...states].map(([each, count = 0, title = label(each)]) => (
           <a
             key={each}
             href={linkTo({ page, name, search, tenant, step, state: each })}
             aria-current={each === state || undefined}
           >
-            {label(each)}
+            {title}
             {count > 0 && !tenant && !step && (
               <span className={`badge ${toneOf(each) === "bad" ? "bad" : "idle"}`}>
                 {formatCount(count)}
@@ -67,39 +69,43 @@ export function ItemBrowser<Item>(props: BrowserProps<Item>) {
           </a>
         ))}
       </nav>
-      <Items
-        {...props}
-        state={state}
-        search={search}
-        view={JSON.stringify([state, search, tenant, step, filter?.text])}
-      >
-        <input
-          type="search"
-          aria-label={`Search ${plural(noun)}`}
-          placeholder="Search by id, data or error"
-          value={search}
-          onChange={({ target }) => go({ ...route, search: target.value }, "replace")}
-        />
-        {FILTERS.filter(([field]) => list?.input.properties?.[field]).map(([field, text]) => (
+      {state === "ended" ? (
+        props.ended
+      ) : (
+        <Items
+          {...props}
+          state={state}
+          search={search}
+          view={JSON.stringify([state, search, tenant, step, filter?.text])}
+        >
           <input
-            key={field}
             type="search"
-            aria-label={text}
-            placeholder={text}
-            value={route[field] ?? ""}
-            onChange={({ target }) => go({ ...route, [field]: target.value }, "replace")}
+            aria-label={`Search ${plural(noun)}`}
+            placeholder="Search by id, data or error"
+            value={search}
+            onChange={({ target }) => go({ ...route, search: target.value }, "replace")}
           />
-        ))}
-        {filter && (
-          <a
-            className="badge bad"
-            href={linkTo({ ...route, error: undefined })}
-            title={filter.text}
-          >
-            One error only ×
-          </a>
-        )}
-      </Items>
+          {FILTERS.filter(([field]) => list?.input.properties?.[field]).map(([field, text]) => (
+            <input
+              key={field}
+              type="search"
+              aria-label={text}
+              placeholder={text}
+              value={route[field] ?? ""}
+              onChange={({ target }) => go({ ...route, [field]: target.value }, "replace")}
+            />
+          ))}
+          {filter && (
+            <a
+              className="badge bad"
+              href={linkTo({ ...route, error: undefined })}
+              title={filter.text}
+            >
+              One error only ×
+            </a>
+          )}
+        </Items>
+      )}
     </section>
   );
 }

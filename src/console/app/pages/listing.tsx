@@ -7,7 +7,7 @@ import { useLive } from "../live.ts";
 import type { Method, Page } from "../messages.ts";
 import { go, useRoute } from "../route.ts";
 import { type Subject, useMethods } from "../session.ts";
-import { Card, Quiet } from "../ui/layout.tsx";
+import { Card, More, Quiet } from "../ui/layout.tsx";
 import { Loaded } from "../ui/loaded.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 import { type Fields, labelOfField, Value } from "../ui/value.tsx";
@@ -66,13 +66,7 @@ export function Listing(props: Props) {
             ) : (
               <Table columns={props.columns ?? columnsOf(props, items)} rows={items} />
             )}
-            {!isComplete && (
-              <footer className="small">
-                <button type="button" onClick={() => setWanted(wanted * 2)}>
-                  Show more
-                </button>
-              </footer>
-            )}
+            {!isComplete && <More onClick={() => setWanted(wanted * 2)} />}
           </>
         )}
       </Loaded>

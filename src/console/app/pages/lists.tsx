@@ -1,17 +1,17 @@
-/** Lists of objects: those of one kind, and those of any kind whose name begins with a text. */
-import { type ReactNode, useState } from "react";
-import { scan } from "../client.ts";
-import { label, plural, words } from "../format.ts";
-import { useLive } from "../live.ts";
-import type { AnyObject, Page, Primitive } from "../messages.ts";
+/** Objects as lines, as a table, and as the page of one kind, on which the table can be sorted. */
+import { useState } from "react";
+import { formatCount, formatMs, label, plural, words } from "../format.ts";
+import type { AnyObject, Primitive } from "../messages.ts";
+import { backlogOf, countIn, COUNTS, slownessOf, useRanked } from "../ranking.ts";
 import { go, linkTo, useRoute } from "../route.ts";
-import { useSession } from "../session.ts";
-import { Heading, Quiet } from "../ui/layout.tsx";
+import { Sparkline } from "../ui/chart.tsx";
+import { Heading, More, Quiet, toneOf } from "../ui/layout.tsx";
 import { Loaded } from "../ui/loaded.tsx";
+import { type Column, sorted, Table } from "../ui/table.tsx";
 import { Sentence } from "../ui/time.tsx";
 import { Sample } from "./samples.tsx";
 
-const SHOWN = 50;
+const [SHOWN, READ] = [50, 1_000];
 
 export function ObjectLine(props: { readonly object: AnyObject; readonly showsKind?: boolean }) {
   const { kind, name, summary, trouble } = props.object;
@@ -27,15 +27,75 @@ export function ObjectLine(props: { readonly object: AnyObject; readonly showsKi
   );
 }
 
+export function hasStats({ kind, methods }: Primitive): boolean {
+  return kind in COUNTS && methods.some(({ name }) => name === "stats");
+}
+
+/** Leaves out a zero, so that the other figures stand out. */
+function figure(
+  title: string,
+  sortBy: (object: AnyObject) => number,
+  format: (value: number) => string,
+  isBad?: (object: AnyObject) => boolean,
+): Column<AnyObject> {
+  const cell = (object: AnyObject) =>
+    sortBy(object) > 0 && (
+      <span className={isBad?.(object) ? "bad toned" : ""}>{format(sortBy(object))}</span>
+    );
+  return { label: title, fits: true, sortBy, cell };
+}
+
+const WAIT = figure(
+  "Longest wait",
+  ({ wait }) => wait?.longestMs ?? 0,
+  formatMs,
+  (object) => slownessOf(object) > 0,
+);
+const DRAIN = figure(
+  "Drains in",
+  (object) => object.activity?.etaMs ?? (object.wait && backlogOf(object) > 0 ? Infinity : 0),
+  (ms) => (ms < Infinity ? formatMs(ms) : "not shrinking"),
+);
+const RATE: Column<AnyObject> = {
+  label: "Ended per min",
+  fits: true,
+  sortBy: ({ activity }) => activity?.endedPerMin ?? 0,
+  cell: ({ activity }) =>
+    activity && (
+      <span title="The chart shows the last 30 minutes">
+        <Sparkline values={activity.ended} /> {formatCount(activity.endedPerMin)}
+      </span>
+    ),
+};
+
+export function columnsOf(primitive: Primitive, showsTrouble: boolean): Column<AnyObject>[] {
+  const counts = (COUNTS[primitive.kind] ?? []).map((field) => {
+    const isBad = (): boolean => toneOf(words(field)) === "bad";
+    return figure(label(field), (object) => countIn(object, field), formatCount, isBad);
+  });
+  const cell = ({ kind, name, trouble }: AnyObject) => (
+    <>
+      <a href={linkTo({ page: kind, name })}>{name}</a>
+      {showsTrouble && trouble && (
+        <div className="bad toned clamp">
+          <Sentence text={trouble} />
+        </div>
+      )}
+    </>
+  );
+  const first: Column<AnyObject> = { label: "Name", sortBy: ({ name }) => name, cell };
+  if (hasStats(primitive)) return [first, ...counts, WAIT, DRAIN, RATE];
+  const state = { label: "State", cell: ({ summary }: AnyObject) => <Sentence text={summary} /> };
+  return [first, state, ...(counts.length > 0 ? [...counts, WAIT] : [])];
+}
+
 export function KindPage({ primitive }: { readonly primitive: Primitive }) {
   const { kind, summary } = primitive;
-  const { search = "" } = useRoute();
-  const empty = (
-    <div className="padded stack tight">
-      <p className="muted">There are no {words(plural(kind))} in this namespace. This makes one:</p>
-      <Sample primitive={primitive} />
-    </div>
-  );
+  const route = useRoute();
+  const { search = "", sort = "" } = route;
+  const [shown, setShown] = useState(SHOWN);
+  const [wanted, setWanted] = useState(READ);
+  const [columns, kinds] = [columnsOf(primitive, true), words(plural(kind))];
   return (
     <>
       <Heading title={label(plural(kind))} summary={`${summary}.`}>
@@ -44,57 +104,40 @@ export function KindPage({ primitive }: { readonly primitive: Primitive }) {
           aria-label="Name begins with"
           placeholder="Name begins with…"
           value={search}
-          onChange={({ target }) => go({ page: kind, search: target.value }, "replace")}
+          onChange={({ target }) => go({ ...route, search: target.value }, "replace")}
         />
       </Heading>
-      <Objects key={search} kind={kind} prefix={search} empty={search === "" ? empty : undefined} />
+      <Loaded live={useRanked(kind, wanted, search)}>
+        {({ items, isComplete }) => (
+          <div className="card objects">
+            {!isComplete && (
+              <header className="small">
+                Only the first {formatCount(items.length)} {kinds} by name are compared.
+                <button type="button" onClick={() => setWanted(wanted * 4)}>
+                  Read more
+                </button>
+              </header>
+            )}
+            {items.length > 0 ? (
+              <Table
+                columns={columns}
+                rows={sorted(items, columns, sort).slice(0, shown)}
+                keyOf={({ name }) => name}
+                sort={sort}
+                onSort={(next) => go({ ...route, sort: next }, "replace")}
+              />
+            ) : search === "" ? (
+              <div className="padded stack tight">
+                <p className="muted">There are no {kinds} in this namespace. This makes one:</p>
+                <Sample primitive={primitive} />
+              </div>
+            ) : (
+              <Quiet>No name begins with “{search}”.</Quiet>
+            )}
+            <More left={items.length - shown} onClick={() => setShown(shown * 4)} />
+          </div>
+        )}
+      </Loaded>
     </>
-  );
-}
-
-function Objects(props: {
-  readonly kind?: string;
-  readonly prefix: string;
-  readonly empty?: ReactNode;
-}) {
-  const { kind, prefix, empty } = props;
-  const { client } = useSession();
-  const [wanted, setWanted] = useState(SHOWN);
-  const live = useLive(
-    [],
-    (signal) => {
-      const query = { kind, prefix, limit: Math.min(wanted, 1_000) };
-      const read = (after?: string) =>
-        client.get<Page<AnyObject>>("/objects", { ...query, after }, signal);
-      return scan(read, { wanted, pages: Infinity });
-    },
-    { size: wanted },
-  );
-  return (
-    <Loaded live={live}>
-      {({ items, isComplete }) => (
-        <div className="card">
-          {items.length === 0 && (empty ?? <Quiet>No name begins with “{prefix}”.</Quiet>)}
-          <ul className="lines">
-            {items
-              .toSorted((a, b) => Number(b.name === prefix) - Number(a.name === prefix))
-              .map((object) => (
-                <ObjectLine
-                  key={`${object.kind} ${object.name}`}
-                  object={object}
-                  showsKind={kind === undefined}
-                />
-              ))}
-          </ul>
-          {!isComplete && (
-            <footer className="small">
-              <button type="button" onClick={() => setWanted(wanted * 2)}>
-                Show more
-              </button>
-            </footer>
-          )}
-        </div>
-      )}
-    </Loaded>
   );
 }

@@ -11,8 +11,8 @@ import { DataCards, ObjectFrame } from "./frame.tsx";
 import { columnOf, Listing } from "./listing.tsx";
 import { useWaits } from "./waits.tsx";
 
-/** The heading shows these fields of an explanation. */
-const IN_HEADING = ["kind", "name", "summary", "trouble"];
+/** The heading and the waiters show these fields of an explanation. */
+const IN_HEADING = ["kind", "name", "summary", "trouble", "wait"];
 /** `who` has these fields of a holder or waiter. */
 const IN_WHO = ["service", "host", "pid", "label"];
 

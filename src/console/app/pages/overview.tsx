@@ -1,50 +1,52 @@
 /**
- * The first page: what needs a person, and then the first objects of each kind.
+ * The first page: what needs a person, and then the busiest objects of each kind.
  *
  * Invariants:
  * - I1 The page says that all is well only if it has checked everything without an error.
  * - I2 Each kind loads by itself, so that 5,000 locks do not delay the news of one queue.
+ * - I3 The kinds take turns in the list of trouble, so that 50 failing queues do not hide one lock.
  */
-import { type ReactNode, useEffect, useState } from "react";
-import { type Scan, scan } from "../client.ts";
-import { label, plural, words } from "../format.ts";
-import { type Live, useLive } from "../live.ts";
-import type { AnyObject, Page } from "../messages.ts";
+import { type ReactNode, use, useEffect, useState } from "react";
+import type { Scan } from "../client.ts";
+import { formatCount, label, plural, words } from "../format.ts";
+import type { Live } from "../live.ts";
+import type { AnyObject, Primitive } from "../messages.ts";
+import { byRank, useRanked } from "../ranking.ts";
 import { linkTo, useRoute } from "../route.ts";
-import { useSession } from "../session.ts";
+import { KindsInUse, useSession } from "../session.ts";
 import { Icon } from "../ui/icon.tsx";
-import { Card, Heading, Notice } from "../ui/layout.tsx";
+import { Card, Heading, More, Notice } from "../ui/layout.tsx";
 import { ProblemNotice } from "../ui/loaded.tsx";
+import { Table } from "../ui/table.tsx";
 import { Sentence } from "../ui/time.tsx";
 import { type Concern, useInnerTrouble } from "./inner-trouble.ts";
-import { ObjectLine } from "./lists.tsx";
+import { columnsOf, hasStats, ObjectLine } from "./lists.tsx";
 import { Sample } from "./samples.tsx";
 import { concernsOf, useStatus } from "./store.tsx";
 import { useWaits } from "./waits.tsx";
 
 const SHOWN = 5;
 const EVERY_MS = 5_000;
-/** The server examines a bounded number of objects for each page. */
-const TROUBLE = { wanted: 20, pages: 30 };
+const CONCERNS_SHOWN = 8;
+const CHECKED_MAX = 6_000;
 
-interface Survey {
-  readonly first: Live<Page<AnyObject>>;
-  /** Has no data until the check has ended. */
-  readonly trouble: Live<Scan<AnyObject> | undefined>;
-}
+type Survey = Live<Scan<AnyObject>>;
 
 export function OverviewPage() {
   const { primitives } = useSession().about;
   const { namespace } = useRoute();
   const [surveys, setSurveys] = useState<Readonly<Record<string, Survey>>>({});
-  const isEmpty = primitives.every(({ kind }) => surveys[kind]?.first.data?.items.length === 0);
+  const inUse = use(KindsInUse);
+  // A user who may read only some kinds cannot ask which are in use.
+  const used = primitives.filter(({ kind }) => inUse.data?.includes(kind) ?? inUse.problem);
+  const isEmpty = inUse.data && used.every(({ kind }) => surveys[kind]?.data?.items.length === 0);
   return (
     <>
       <Heading
         title="Overview"
         summary={namespace.length > 0 && `Namespace ${namespace.join(" / ")}`}
       />
-      <Attention surveys={primitives.map(({ kind }) => [kind, surveys[kind]])} />
+      <Attention surveys={used.map(({ kind }) => [kind, surveys[kind]])} />
       {isEmpty && primitives[0] && (
         <Card title="Nothing is stored here yet">
           <div className="padded stack tight">
@@ -57,11 +59,11 @@ export function OverviewPage() {
         </Card>
       )}
       <div className="columns">
-        {primitives.map(({ kind }) => (
+        {used.map((primitive) => (
           <Kind
-            key={kind}
-            kind={kind}
-            onSurvey={(survey) => setSurveys((all) => ({ ...all, [kind]: survey }))}
+            key={primitive.kind}
+            primitive={primitive}
+            onSurvey={(survey) => setSurveys((all) => ({ ...all, [primitive.kind]: survey }))}
           />
         ))}
       </div>
@@ -69,35 +71,33 @@ export function OverviewPage() {
   );
 }
 
-function Kind({
-  kind,
-  onSurvey,
-}: {
-  readonly kind: string;
+function Kind(props: {
+  readonly primitive: Primitive;
   readonly onSurvey: (survey: Survey) => void;
 }) {
-  const { client } = useSession();
-  const list = (query: object, signal: AbortSignal) =>
-    client.get<Page<AnyObject>>(`/${kind}`, { ...query }, signal);
-  const first = useLive([], (signal) => list({ limit: SHOWN }, signal), { everyMs: EVERY_MS });
-  const { items = [], next } = first.data ?? {};
-  const hasMore = next !== undefined;
-  const all = useLive(
-    [hasMore],
-    async (signal) =>
-      hasMore ? await scan((after) => list({ trouble: true, after }, signal), TROUBLE) : undefined,
-    { everyMs: EVERY_MS },
-  );
-  useEffect(() => {
-    const seen = { items: items.filter(({ trouble }) => trouble !== undefined), isComplete: true };
-    onSurvey({ first, trouble: hasMore ? all : { data: first.data && seen } });
-  }, [first.data, first.problem, all.data, all.problem]);
+  const { primitive, onSurvey } = props;
+  const { kind } = primitive;
+  const survey = useRanked(kind, CHECKED_MAX);
+  useEffect(() => onSurvey(survey), [survey.data, survey.problem]);
+  const { items = [], isComplete } = survey.data ?? {};
   if (items.length === 0) return null;
-  const more = <a href={linkTo({ page: kind })}>All {words(plural(kind))}</a>;
-  return (
-    <Card title={label(plural(kind))} icon={kind} aside={hasMore && more}>
+  // Many small troubles must not hide the busiest of the others.
+  const well = items.filter((each) => !each.trouble && each.activity).slice(0, SHOWN - 2);
+  const shown = [...new Set([...well, ...items])].slice(0, SHOWN).sort(byRank);
+  const aside = items.length > SHOWN && (
+    <a href={linkTo({ page: kind })}>
+      All {isComplete && formatCount(items.length)} {words(plural(kind))}
+    </a>
+  );
+  const card = { title: label(plural(kind)), icon: kind, aside };
+  return hasStats(primitive) ? (
+    <Card {...card} className="objects">
+      <Table columns={columnsOf(primitive, false)} rows={shown} keyOf={({ name }) => name} />
+    </Card>
+  ) : (
+    <Card {...card}>
       <ul className="lines">
-        {items.map((object) => (
+        {shown.map((object) => (
           <ObjectLine key={object.name} object={object} />
         ))}
       </ul>
@@ -111,30 +111,29 @@ function Attention({
   readonly surveys: readonly (readonly [string, Survey | undefined])[];
 }) {
   const [status, waits, inner] = [useStatus(), useWaits(EVERY_MS), useInnerTrouble()];
+  const [shown, setShown] = useState(CONCERNS_SHOWN);
   const lines = [
     ...(status.data ? concernsOf(status.data) : []).map((text) =>
       line({ page: "store", title: "Store", text }),
     ),
-    ...surveys
-      .flatMap(([, survey]) => survey?.trouble.data?.items ?? [])
-      .map(({ kind, name, trouble = "" }) =>
-        line({ page: kind, name, title: name, text: trouble }),
-      ),
     ...(waits.data?.deadlocks ?? []).map(({ summary }) =>
       line({ page: "waits", title: "Deadlock", text: summary }),
     ),
+    ...surveys
+      .flatMap(([, survey]) => [
+        ...(survey?.data?.items ?? []).filter(({ trouble }) => trouble).entries(),
+      ])
+      .sort(([turnOfA, a], [turnOfB, b]) => turnOfA - turnOfB || byRank(a, b))
+      .map(([, { kind, name, trouble = "" }]) =>
+        line({ page: kind, name, title: name, text: trouble }),
+      ),
     ...(inner.data?.items ?? []).map(line),
   ];
-  const lives = [
-    status,
-    waits,
-    inner,
-    ...surveys.flatMap(([, each]) => [each?.first, each?.trouble]),
-  ];
+  const lives = [status, waits, inner, use(KindsInUse), ...surveys.map(([, each]) => each)];
   const problem = lives.find((live) => live?.problem !== undefined)?.problem;
   const kindsWhere = (isComplete: boolean | undefined): string =>
     surveys
-      .filter(([, survey]) => survey?.trouble.data?.isComplete === isComplete)
+      .filter(([, survey]) => survey?.data?.isComplete === isComplete)
       .map(([kind]) => words(plural(kind)))
       .join(", ");
   const [pending, partial] = [kindsWhere(undefined), kindsWhere(false)];
@@ -162,7 +161,8 @@ function Attention({
           title={`Needs attention (${lines.length})`}
           aside={note}
         >
-          <ul className="lines">{lines}</ul>
+          <ul className="lines">{lines.slice(0, shown)}</ul>
+          <More left={lines.length - shown} onClick={() => setShown(shown * 8)} />
         </Card>
       )}
       {lines.length === 0 && !problem && (

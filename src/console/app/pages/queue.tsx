@@ -3,18 +3,20 @@ import type { QueueExplanation } from "../../../mechanisms/assignment/queue/expl
 import { ActionButton } from "../actions/buttons.tsx";
 import { countOf, formatCount, formatMs, label } from "../format.ts";
 import type { Wire } from "../messages.ts";
+import { backlogOf, slownessOf } from "../ranking.ts";
 import { linkTo, useRoute } from "../route.ts";
 import { type Subject, useObject } from "../session.ts";
 import { Badge, type Stat, Stats } from "../ui/layout.tsx";
 import type { Column } from "../ui/table.tsx";
-import { Time } from "../ui/time.tsx";
+import { nowMs, Time } from "../ui/time.tsx";
 import { Failures, patternOf } from "./failures.tsx";
 import { ObjectFrame } from "./frame.tsx";
+import { History } from "./history.tsx";
 import { ItemBrowser } from "./item-browser.tsx";
 import { type Job, nounOf } from "./job.tsx";
+import { LastEnded } from "./last-ended.tsx";
 import { Parties } from "./object.tsx";
-import { oldestMsOf, QueueCharts } from "./queue-charts.tsx";
-import { Tenants } from "./tenants.tsx";
+import { backlogRemedy, Tenants } from "./tenants.tsx";
 
 type Queue = Wire<QueueExplanation>;
 
@@ -40,7 +42,12 @@ export function QueuePage({ subject }: { readonly subject: Subject }) {
         <>
           <Stats stats={statsOf(queue)} />
           {queue.failed > 0 && !tenant && <Failures subject={subject} count={queue.failed} />}
-          <QueueCharts queue={queue} />
+          <History
+            subject={subject}
+            of={queue}
+            backlog={backlogOf(queue)}
+            remedy={backlogRemedy(queue)}
+          />
           <Tenants subject={subject} of={queue} />
           <ItemBrowser<Job>
             subject={subject}
@@ -49,8 +56,10 @@ export function QueuePage({ subject }: { readonly subject: Subject }) {
               ...STATES.filter((state) => noun === "job" || state !== "blocked").map(
                 (state) => [state, queue[state]] as const,
               ),
-              ...(noun === "job" ? [["done"] as const] : []),
+              ["ended", 0, "Done"],
+              ...(noun === "job" ? [["done", 0, "Kept"] as const] : []),
             ]}
+            ended={<LastEnded subject={subject} />}
             first={STATES.find((state) => queue[state] > 0) ?? "all"}
             idOf={({ number }) => number}
             filter={filter}
@@ -76,11 +85,11 @@ function statsOf(queue: Queue): readonly Stat[] {
   }));
   const oldest = queue.oldest && {
     place: { page: kind, name, id: queue.oldest.id },
-    value: formatMs(oldestMsOf(queue)),
+    value: formatMs(nowMs() - Date.parse(queue.oldest.dueAt ?? queue.oldest.addedAt)),
   };
   return [
     ...counts,
-    { label: "Oldest", value: "–", ...oldest },
+    { label: "Oldest", value: "–", tone: slownessOf(queue) > 0 ? "bad" : undefined, ...oldest },
     {
       label: "Workers",
       value: formatCount(workers),

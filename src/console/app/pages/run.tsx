@@ -277,7 +277,7 @@ function PhaseEntry({
       )}
       {isCurrent && step.dueAt !== undefined && (
         <p className="muted">
-          {state === "waiting" ? "The wait ends" : "Next attempt"} <Time at={step.dueAt} />
+          {state === "waiting" ? "The wait ends" : "Next attempt"} <Time at={step.dueAt} isDue />
         </p>
       )}
       {!isUndo && step.result !== undefined && (

@@ -9,9 +9,10 @@ import { Badge, Card, Stats } from "../ui/layout.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 import { Sentence, Time } from "../ui/time.tsx";
 import { ObjectFrame } from "./frame.tsx";
+import { History } from "./history.tsx";
 import { ItemBrowser } from "./item-browser.tsx";
 import type { Run } from "./run.tsx";
-import { Tenants } from "./tenants.tsx";
+import { backlogRemedy, Tenants } from "./tenants.tsx";
 
 type Saga = Wire<SagaExplanation>;
 
@@ -41,6 +42,12 @@ export function SagaPage({ subject }: { readonly subject: Subject }) {
         return (
           <>
             <Stats stats={stats} />
+            <History
+              subject={subject}
+              of={saga}
+              backlog={running + compensating}
+              remedy={backlogRemedy(saga)}
+            />
             <Tenants subject={subject} of={saga} />
             <ItemBrowser<Run>
               subject={subject}

@@ -7,6 +7,19 @@ import type { Subject } from "../session.ts";
 import { Badge, Card } from "../ui/layout.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 
+/** Says what a person can do about a backlog of jobs or steps. */
+export function backlogRemedy(
+  of: Pick<QueueExplanation, "tenants" | "workers"> & { readonly paused?: boolean },
+): string {
+  if (of.paused) return "Resume it.";
+  if (of.workers === 0) return "Start its workers.";
+  const [largest] = of.tenants ?? [];
+  const remedy = "Add workers, or raise their concurrency. If the policy limits them, override it.";
+  return largest
+    ? `${remedy} Tenant ${largest.tenant} has the most work: you can pause it, or cancel its work.`
+    : remedy;
+}
+
 export function Tenants(props: {
   readonly subject: Subject;
   readonly of: Pick<QueueExplanation, "tenants" | "pausedTenants">;

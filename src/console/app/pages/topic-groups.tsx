@@ -6,11 +6,13 @@ import { ActionButton } from "../actions/buttons.tsx";
 import { countOf, formatCount } from "../format.ts";
 import { useLive } from "../live.ts";
 import type { Page, Wire } from "../messages.ts";
+import { slownessOf } from "../ranking.ts";
 import { type Subject, useMethods } from "../session.ts";
-import { Badge, Card, Quiet } from "../ui/layout.tsx";
+import { Badge, Card, More, Quiet } from "../ui/layout.tsx";
 import { Loaded } from "../ui/loaded.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 import { Attempts } from "../ui/timeline.tsx";
+import { History } from "./history.tsx";
 
 type Group = Wire<GroupLag>;
 type Partition = Group["partitions"][number];
@@ -23,6 +25,44 @@ interface Props {
 
 const SHOWN = 16;
 const LETTERS_MAX = 1_000;
+
+/** The history of one group. At first, that is the group which is furthest behind. */
+export function GroupHistory(props: {
+  readonly subject: Subject;
+  readonly groups: readonly Group[];
+}) {
+  const { subject, groups } = props;
+  const [worst] = groups.toSorted((a, b) => slownessOf(b) - slownessOf(a) || b.lag - a.lag);
+  const [name, setName] = useState(worst?.group);
+  const chosen = groups.find(({ group }) => group === name) ?? worst;
+  if (chosen === undefined) return null;
+  return (
+    <History subject={subject} of={chosen} backlog={chosen.lag} remedy={remedyOf(chosen)}>
+      <select
+        aria-label="Group"
+        value={chosen.group}
+        onChange={({ target }) => setName(target.value)}
+      >
+        {groups.map(({ group }) => (
+          <option key={group} value={group}>
+            Group {group}
+          </option>
+        ))}
+      </select>
+    </History>
+  );
+}
+
+function remedyOf({ group, members, partitions }: Group): string {
+  if (members === 0) return `Start the workers of group ${group}, or delete it if it is not used.`;
+  if (partitions.some(({ failing }) => failing))
+    return `An event of group ${group} keeps failing. Remove the cause and retry it, or skip it.`;
+  const behind = partitions.filter(({ lag }) => lag > 0);
+  const faster = "the handler faster, or use workBatches.";
+  return new Set(behind.map(({ owner }) => owner)).size < behind.length
+    ? `Group ${group} can handle ${behind.length} partitions at once: add workers, or raise their concurrency. Beyond that, make ${faster}`
+    : `More workers do not help group ${group}, because a partition has one handler at a time. Make ${faster}`;
+}
 
 export function TopicGroup({ subject, group }: Props) {
   const { group: name, members, lag, missed, deadLetters, partitions } = group;
@@ -143,14 +183,4 @@ function actionsColumn<Row>(
     );
   };
   return { label: "Actions", isPlain: true, fits: true, cell };
-}
-
-function More({ onClick }: { readonly onClick: () => void }) {
-  return (
-    <footer className="small">
-      <button type="button" onClick={onClick}>
-        Show more
-      </button>
-    </footer>
-  );
 }

@@ -11,7 +11,7 @@ import { Loaded } from "../ui/loaded.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 import { Time } from "../ui/time.tsx";
 import { ObjectFrame } from "./frame.tsx";
-import { TopicGroup } from "./topic-groups.tsx";
+import { GroupHistory, TopicGroup } from "./topic-groups.tsx";
 
 type Topic = Wire<TopicExplanation>;
 type Partition = Topic["partitions"][number];
@@ -24,6 +24,7 @@ export function TopicPage({ subject }: { readonly subject: Subject }) {
     <ObjectFrame subject={subject} live={useObject<Topic>(subject)}>
       {(topic) => (
         <>
+          <GroupHistory subject={subject} groups={topic.groups} />
           {topic.groups.map((group) => (
             <TopicGroup key={group.group} subject={subject} group={group} />
           ))}

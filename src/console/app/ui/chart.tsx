@@ -1,4 +1,4 @@
-/** A small chart of values over time. Its caption has the latest values, or those at the pointer. */
+/** Small charts of values over time. A caption has the overall values, or those at the pointer. */
 import { useEffect, useRef, useState } from "react";
 import uPlot from "uplot";
 
@@ -6,7 +6,8 @@ export interface Series {
   readonly label: string;
   /** Six hexadecimal digits after `#`. It must be visible on a light and on a dark page. */
   readonly colour: string;
-  readonly values: readonly (number | null)[];
+  readonly values: readonly (number | undefined)[];
+  readonly overall: number | undefined;
 }
 
 interface Props {
@@ -19,7 +20,17 @@ interface Props {
 }
 
 const HEIGHT = 124;
-const SPAN_S_MIN = 30;
+const TICKS_S = [1, 2, 5, 15, 30, 60, 120, 360, 720, 1_440, 2_880, 5_760].map((min) => min * 60);
+
+export function Sparkline({ values }: { readonly values: readonly number[] }) {
+  const most = Math.max(1, ...values);
+  const bars = values.map((value, at) => `M${3 * at + 1} 18v${-Math.ceil((18 * value) / most)}`);
+  return (
+    <svg className="sparkline" width={3 * values.length} height={19} aria-hidden="true">
+      <path d={bars.join("")} />
+    </svg>
+  );
+}
 
 export function Chart(props: Props) {
   const { title, timesMs, series, format } = props;
@@ -42,14 +53,17 @@ export function Chart(props: Props) {
   }, []);
   useEffect(() => {
     const seconds = timesMs.map((ms) => ms / 1_000);
-    plot.current?.setData([seconds, ...series.map(({ values }) => [...values])]);
+    plot.current?.setData([
+      seconds,
+      ...series.map(({ values }) => values.map((value) => value ?? 0)),
+    ]);
   });
   return (
     <figure className="chart">
       <figcaption className="row">
-        <b>{title}</b>
-        {series.map(({ label, colour, values }) => {
-          const value = values.at(pointed ?? -1);
+        <b>{pointed === undefined ? title : clock((timesMs[pointed] ?? 0) / 1_000)}</b>
+        {series.map(({ label, colour, values, overall }) => {
+          const value = pointed === undefined ? overall : values[pointed];
           return (
             <span key={label}>
               <i style={{ background: colour }} />
@@ -74,21 +88,26 @@ function optionsOf(
     ticks: { show: false },
     grid: { stroke: "#8884", width: 1 },
   };
-  const clock = (s: number): string => new Date(s * 1_000).toLocaleTimeString("en-GB");
   return {
     width: element.clientWidth,
     height: HEIGHT,
-    padding: [10, 8, 0, 0],
+    padding: [10, 18, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false } },
     hooks: { setCursor: [({ cursor }) => onPoint(cursor.idx ?? undefined)] },
     scales: {
-      x: { range: ({ data: [times] }) => spanOf(times[0] ?? 0, times[times.length - 1] ?? 0) },
       y: { range: (_, __, max) => [0, Math.max(least, max * 1.1)] },
     },
     axes: [
-      { ...axis, size: 24, space: 90, grid: { show: false }, values: (_, at) => at.map(clock) },
-      { ...axis, size: 50, space: 28, values: (_, at) => at.map((v) => (v ? format(v) : "0")) },
+      {
+        ...axis,
+        size: 24,
+        space: 70,
+        incrs: TICKS_S,
+        grid: { show: false },
+        values: (_, at) => at.map(clock),
+      },
+      { ...axis, size: 56, space: 28, values: (_, at) => at.map((v) => (v ? format(v) : "0")) },
     ],
     series: [
       {},
@@ -102,6 +121,9 @@ function optionsOf(
   };
 }
 
-function spanOf(first: number, last: number): [number, number] {
-  return [Math.min(first, last - SPAN_S_MIN), last];
+/** Such as `14:05`, or `Tue 14:05` on another day. */
+function clock(s: number): string {
+  const date = new Date(s * 1_000);
+  const weekday = date.toDateString() === new Date().toDateString() ? undefined : "short";
+  return date.toLocaleString("en-GB", { weekday, hour: "2-digit", minute: "2-digit" });
 }

@@ -92,6 +92,24 @@ export function Quiet({ children }: { readonly children: ReactNode }) {
   return <p className="padded muted">{children}</p>;
 }
 
+/** The end of a list. It shows nothing if no item is left. */
+export function More({
+  left = 1,
+  onClick,
+}: {
+  readonly left?: number;
+  readonly onClick: () => void;
+}) {
+  if (left <= 0) return null;
+  return (
+    <footer className="small">
+      <button type="button" onClick={onClick}>
+        Show more
+      </button>
+    </footer>
+  );
+}
+
 export interface Stat {
   readonly label: string;
   readonly value: string;

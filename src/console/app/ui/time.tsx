@@ -26,14 +26,14 @@ function subscribe(changed: () => void): () => void {
   return () => clock.removeEventListener("tick", changed);
 }
 
-/** Such as `41 s ago` or `in 3 min`. The tooltip has the exact time. */
-export function Time({ at }: { readonly at: string }) {
+/** Such as `41 s ago` or `in 3 min`. The tooltip has the exact time. What is due is never `ago`. */
+export function Time({ at, isDue }: { readonly at: string; readonly isDue?: boolean }) {
   useSyncExternalStore(subscribe, () => ticks);
   const agoS = Math.round((nowMs() - Date.parse(at)) / 1_000);
   const span = formatMs(Math.abs(agoS) * 1_000);
   return (
     <time dateTime={at} title={`${localTime(at)} (${at})`}>
-      {agoS === 0 ? "now" : agoS > 0 ? `${span} ago` : `in ${span}`}
+      {agoS === 0 || (isDue && agoS > 0) ? "now" : agoS > 0 ? `${span} ago` : `in ${span}`}
     </time>
   );
 }
@@ -43,9 +43,16 @@ export function localTime(at: string): string {
   return new Date(at).toLocaleTimeString("en-GB", date);
 }
 
-/** Shows a sentence of the server, with each instant in it as a relative time. */
+/**
+ * Shows a sentence of the server, with each instant in it as a relative time. Next to a preposition,
+ * it is a local time. Inside an id, it stays as it is.
+ */
 export function Sentence({ text }: { readonly text: string }) {
-  return text
-    .split(/(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z)/)
-    .map((part, at) => (at % 2 === 1 && Date.parse(part) ? <Time key={at} at={part} /> : part));
+  return text.split(/(?<!\S)(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z)/).map((part, at, parts) => {
+    if (at % 2 === 0 || !Date.parse(part)) return part;
+    const before = parts[at - 1] ?? "";
+    if (/\b(until|at|from|to|of|since) $/.test(before) || parts[at + 1] === " to ")
+      return localTime(part);
+    return <Time key={at} at={part} isDue={before.endsWith("next ")} />;
+  });
 }
