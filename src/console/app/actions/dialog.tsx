@@ -1,7 +1,7 @@
 /** Asks for an action's input and for confirmation, and then shows what happened. */
 import { type ReactNode, type SyntheticEvent, useEffect, useRef, useState } from "react";
 import { TIMEOUT_MS } from "../client.ts";
-import { capitalize, countOf, formatCount } from "../format.ts";
+import { countOf, formatCount } from "../format.ts";
 import { useLive } from "../live.ts";
 import type { AnyObject, Result } from "../messages.ts";
 import { type Session, SessionContext, useSession } from "../session.ts";
@@ -135,7 +135,7 @@ function Dialog(props: {
         <div>
           <h2 id="action">{titleOf(action)}</h2>
           <p className="muted">
-            {capitalize(targetOf(action))}: {action.summary ?? method.summary}.
+            For {targetOf(action)}: {action.summary ?? method.summary}.
           </p>
         </div>
         {!isOver && <FormFields fields={asked} method={method} />}

@@ -45,7 +45,7 @@ export function SchedulePage({ subject }: { readonly subject: Subject }) {
                       tone="idle"
                       icon="schedule"
                       title={localTime(plannedAt)}
-                      aside={<Time at={plannedAt} />}
+                      aside={<Time at={plannedAt} isDue />}
                     />
                   ))}
                 </ol>

@@ -81,6 +81,7 @@ export const topicApi: Api = {
           lastPublishedAt: is.instant.optional(),
         }),
       ),
+      lag: is.count.optional().describe("of the group with the oldest event"),
       groups: groupsSchema,
     }),
   ),

@@ -68,8 +68,10 @@ export interface GroupLag extends Pick<Explanation, "wait" | "activity"> {
   readonly partitions: readonly PartitionLag[];
 }
 
-/** The `wait` and `activity` of a topic are those of the group with the oldest event. */
+/** The `lag`, `wait` and `activity` of a topic are those of the group with the oldest event. */
 export interface GroupsExplanation {
+  /** The number of events that wait for that group. Absent without a group. */
+  readonly lag?: number | undefined;
   readonly groups: readonly GroupLag[];
 }
 
@@ -124,7 +126,7 @@ export async function withGroups(
     ...log,
     summary,
     ...(trouble !== "" && { trouble }),
-    ...withoutUndefined({ wait, activity }),
+    ...withoutUndefined({ lag: slowest?.lag, wait, activity }),
     groups,
   };
 }
