@@ -53,7 +53,7 @@ export function useLive<T>(
       dueMs = restedMs = Infinity;
       const loaded = await latest.current(signal).then(
         (data): Live<T> => ({ data }),
-        (error: unknown) => ({ problem: Problem.of(error) }),
+        (error: unknown): Live<T> => ({ problem: Problem.of(error) }),
       );
       if (signal.aborted) return;
       setLive((old) => ({ id, data: old.id === id ? old.data : undefined, ...loaded }));

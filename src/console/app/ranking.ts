@@ -24,7 +24,10 @@ export function countIn(object: object, field = ""): number {
 }
 
 export function backlogOf(object: AnyObject): number {
-  return countIn(object, COUNTS[object.kind]?.[0]) + countIn(object, "parked");
+  return (
+    countIn(object, COUNTS[object.kind]?.[0]) +
+    ["parked", "blocked", "compensating"].reduce((sum, field) => sum + countIn(object, field), 0)
+  );
 }
 
 /** Returns the longest wait as a multiple of its threshold, or 0 if it is within that. */
