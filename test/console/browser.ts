@@ -25,7 +25,7 @@ export const VIEWS = {
   overview: ["#/", "run order-1003: "],
   queue: ["#/queue?name=emails", "Retry 9"],
   queues: ["#/queue?sort=Ready", "Drains in"],
-  done: ["#/queue?name=documents&state=ended", "Took"],
+  done: ["#/queue?name=documents&state=ended", "that have ended"],
   tenants: ["#/queue?name=imports&tenant=acme", "Largest tenants"],
   job: ["#/queue?name=emails&id=reminder/order-981", "Attempt 3 failed"],
   flow: ["#/queue?name=documents&id=order-1000", "packing slip.pdf"],

@@ -103,7 +103,9 @@ describe("in a browser", { skip: !findProgram("chromium") && "install chromium" 
 
       await openIncident("lock ledger");
       await tab.sees(/^billing@.*pid/);
-      await tab.sees(/(stop|restart|end) .*process/i);
+      await tab.page.getByTitle("This would be refused").click();
+      await tab.sees("restart that process");
+      await tab.page.keyboard.press("Escape");
 
       await openIncident("topic views");
       await tab.sees(

@@ -49,10 +49,11 @@ export function lists(open: OpenTab): void {
       for (const { claimId } of (await queue.claim({ limit: 2 })).jobs)
         await queue.complete(claimId);
       await using tab = await open();
-      await tab.show(base, ["#/queue?name=night", "By minute"]);
-      await tab.sees(/By minute.*added 3.*done 2/);
+      await tab.show(base, ["#/queue?name=night", "History by minute"]);
+      await tab.sees(/Counts.*added 3.*done 2/);
       await tab.button("7 days").click();
-      await tab.sees(/By hour.*added 3.*done 2/);
+      await tab.sees("History by hour");
+      await tab.sees(/Counts.*added 3.*done 2/);
       await tab.link("Done").click();
       await tab.sees("Took");
       const ids = await tab.page.locator("[data-label=Id]").allInnerTexts();

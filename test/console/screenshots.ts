@@ -18,7 +18,7 @@ const LOOKS = {
   phone: { viewport: { width: 375, height: 700 }, colorScheme: "light" },
 } as const;
 /** The charts need this long to fill. */
-const CHART_MS = 360_000;
+const CHART_MS = 240_000;
 
 /** The shop has none, and the overview has lines for it. */
 async function addTroubleInNamespaces(url: string): Promise<void> {

@@ -15,6 +15,7 @@ export const COUNTS: Readonly<Record<string, readonly string[]>> = {
   semaphore: ["waiting"],
 };
 
+const DRAIN_MS_MIN = 10_000;
 const PAGE_ITEMS = 250;
 /** The pause between two scans grows with their cost. */
 const PAUSE = { minMs: 3_000, perObjectMs: 75, maxMs: 60_000 };
@@ -33,6 +34,18 @@ export function backlogOf(object: AnyObject): number {
 /** Returns the longest wait as a multiple of its threshold, or 0 if it is within that. */
 export function slownessOf({ wait }: Pick<AnyObject, "wait">): number {
   return wait && wait.longestMs > wait.slowMs ? wait.longestMs / wait.slowMs : 0;
+}
+
+/**
+ * Returns when a backlog will have drained. Without `etaMs`, that is the time without new work. It
+ * is 0 if nothing waits, or only as much as in any busy object.
+ */
+export function drainMsOf(
+  { activity, wait }: Pick<AnyObject, "activity" | "wait">,
+  backlog: number,
+): number {
+  const leastMs = (backlog / (activity?.endedPerMin ?? 0)) * 60_000;
+  return wait && leastMs >= DRAIN_MS_MIN ? (activity?.etaMs ?? leastMs) : 0;
 }
 
 const CRITERIA: readonly ((object: AnyObject) => number)[] = [

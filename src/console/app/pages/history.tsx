@@ -4,7 +4,7 @@ import type { Counts, PeriodStats } from "../../../mechanisms/kit/stats.ts";
 import { formatCount, formatMs } from "../format.ts";
 import { useLive } from "../live.ts";
 import type { AnyObject, Wire } from "../messages.ts";
-import { slownessOf } from "../ranking.ts";
+import { drainMsOf, slownessOf } from "../ranking.ts";
 import { type Subject, useMethods } from "../session.ts";
 import { Chart, type Series } from "../ui/chart.tsx";
 import { Card, Notice, Quiet } from "../ui/layout.tsx";
@@ -62,7 +62,7 @@ export function History(props: {
           <p>{remedy}</p>
         </Notice>
       )}
-      <Card title="History" aside={aside}>
+      <Card title={`History by ${scale.by}`} aside={aside}>
         <Loaded live={live}>
           {({ periods }) =>
             periods.length === 0 ? (
@@ -79,21 +79,20 @@ export function History(props: {
 }
 
 function describePace(
-  { activity }: Pick<AnyObject, "activity">,
+  { activity, wait }: Pick<AnyObject, "activity" | "wait">,
   backlog: number,
   periods: Periods,
 ): string {
   const { addedPerMin = 0, endedPerMin = 0, etaMs } = activity ?? {};
   const handlerMs = valueOf(periods.slice(-2), "workedMs", "attempts");
-  const outlook = etaMs === undefined ? "is not shrinking" : `drains in ${formatMs(etaMs)}`;
+  const drainMs = drainMsOf({ activity, wait }, backlog);
+  const drains = `drains in ${formatMs(drainMs)}${etaMs ? "" : ", if nothing more is added"}`;
   const sentences = [
     activity &&
       `${formatCount(addedPerMin)} added and ${formatCount(endedPerMin)} ended per minute.`,
     activity && handlerMs !== undefined && `The handler takes ${formatMs(handlerMs)}.`,
-    backlog > 0 && `The backlog of ${formatCount(backlog)} ${outlook}.`,
-    backlog * endedPerMin > 0 &&
-      etaMs === undefined &&
-      `Without new work, it drains in ${formatMs((backlog / endedPerMin) * 60_000)}.`,
+    drainMs > 0 &&
+      `The backlog of ${formatCount(backlog)} ${drainMs < Infinity ? drains : "makes no progress"}.`,
   ];
   return sentences.filter(Boolean).join(" ");
 }
@@ -106,7 +105,7 @@ function valueOf(periods: Periods, field: keyof Counts, per?: keyof Counts): num
 }
 
 function Charts({ periods, scale }: { readonly periods: Periods; readonly scale: Scale }) {
-  const { by, periodMs } = scale;
+  const { periodMs } = scale;
   const stored = new Map(periods.map((each) => [Date.parse(each.at), [each]]));
   const last = Math.floor(nowMs() / periodMs);
   const used = last - Math.min(...stored.keys()) / periodMs + 2;
@@ -122,7 +121,7 @@ function Charts({ periods, scale }: { readonly periods: Periods; readonly scale:
   const durations = { timesMs, format: formatMs, least: 10 };
   return (
     <div className="charts">
-      <Chart title={`By ${by}`} timesMs={timesMs} series={counts} format={formatCount} least={4} />
+      <Chart title="Counts" timesMs={timesMs} series={counts} format={formatCount} least={4} />
       <Chart title="Wait" series={[line(AMBER, "waitedMs", "started")]} {...durations} />
       <Chart title="Handler time" series={[line(BLUE, "workedMs", "attempts")]} {...durations} />
     </div>

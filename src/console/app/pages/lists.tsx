@@ -2,7 +2,7 @@
 import { useState } from "react";
 import { formatCount, formatMs, label, plural, words } from "../format.ts";
 import type { AnyObject, Primitive } from "../messages.ts";
-import { backlogOf, countIn, COUNTS, slownessOf, useRanked } from "../ranking.ts";
+import { backlogOf, countIn, COUNTS, drainMsOf, slownessOf, useRanked } from "../ranking.ts";
 import { go, linkTo, useRoute } from "../route.ts";
 import { Sparkline } from "../ui/chart.tsx";
 import { Heading, More, Quiet, toneOf } from "../ui/layout.tsx";
@@ -35,12 +35,12 @@ export function hasStats({ kind, methods }: Primitive): boolean {
 function figure(
   title: string,
   sortBy: (object: AnyObject) => number,
-  format: (value: number) => string,
+  format: (value: number, object: AnyObject) => string,
   isBad?: (object: AnyObject) => boolean,
 ): Column<AnyObject> {
   const cell = (object: AnyObject) =>
     sortBy(object) > 0 && (
-      <span className={isBad?.(object) ? "bad toned" : ""}>{format(sortBy(object))}</span>
+      <span className={isBad?.(object) ? "bad toned" : ""}>{format(sortBy(object), object)}</span>
     );
   return { label: title, fits: true, sortBy, cell };
 }
@@ -53,8 +53,9 @@ const WAIT = figure(
 );
 const DRAIN = figure(
   "Drains in",
-  (object) => object.activity?.etaMs ?? (object.wait && backlogOf(object) > 0 ? Infinity : 0),
-  (ms) => (ms < Infinity ? formatMs(ms) : "not shrinking"),
+  (object) => drainMsOf(object, backlogOf(object)),
+  (ms, { activity }) =>
+    ms === Infinity ? "no progress" : `${activity?.etaMs ? "" : "over "}${formatMs(ms)}`,
 );
 const RATE: Column<AnyObject> = {
   label: "Ended per min",

@@ -55,7 +55,7 @@ export function Chart(props: Props) {
     const seconds = timesMs.map((ms) => ms / 1_000);
     plot.current?.setData([
       seconds,
-      ...series.map(({ values }) => values.map((value) => value ?? 0)),
+      ...series.map(({ values }) => values.map((value) => value ?? null)),
     ]);
   });
   return (
@@ -115,7 +115,8 @@ function optionsOf(
         stroke: colour,
         fill: `${colour}14`,
         width: 1.5,
-        points: { show: false },
+        // A value between two gaps has no line.
+        points: { show: true, size: 2, width: 0, fill: colour },
       })),
     ],
   };
