@@ -388,7 +388,7 @@ test("[CON-15] [WRK-8] a payload that old workers refuse waits for a new worker,
   assert.deepEqual(seen, ["1:1", "two:1", "3:1"]);
   assert.equal(
     (await old.explain()).trouble,
-    "group forgotten has stopped at event 1 of partition 0",
+    "group forgotten has stopped at event 1 of partition 0, is 61 min behind (2 events)",
   );
 });
 
