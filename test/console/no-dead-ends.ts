@@ -7,6 +7,7 @@ import { test } from "node:test";
 import * as z from "zod";
 import { consoleHandler } from "../../src/console/index.ts";
 import { connect, define, steps } from "../../src/sdk/index.ts";
+import { isLong } from "../support/effort.ts";
 import { times } from "../support/shorthands.ts";
 import type { OpenTab } from "./browser.ts";
 import { assertAccessible } from "./on-call.ts";
@@ -74,6 +75,7 @@ export function noDeadEnds(open: OpenTab): void {
     assert.deepEqual((await jobs.get("a"))?.payload, { ...payload, to: "ann@example.com" });
   });
 
+  if (!isLong) return;
   test("[HIS-66] the page of a limit finds a limited key among many, and resets it", async () => {
     await using served = await serve();
     const api = served.q.limit("api", { rate: "5/d", onOutage: "closed" });

@@ -9,8 +9,8 @@ import { Notice } from "../ui/layout.tsx";
 import { Loaded, ProblemNotice } from "../ui/loaded.tsx";
 import { Facts, type Fields, Json } from "../ui/value.tsx";
 import { type Action, type Outcome, perform, StartAction, targetOf, titleOf } from "./action.ts";
-import { FormFields, openFields, readForm } from "./form.tsx";
-import { useRefusal } from "./refusal.ts";
+import { type Field, FormFields, openFields, readForm } from "./form.tsx";
+import { type Refusal, useRefusal } from "./refusal.ts";
 
 const TOAST_MS = 6_000;
 /** The input is checked after this pause in typing. */
@@ -105,19 +105,10 @@ function Dialog(props: {
     ("result" in outcome
       ? outcome.result.ok || fields.length === 0 || ids !== undefined
       : !outcome.problem.isDefinite || outcome.done > 0);
-  const [entered, setEntered] = useState<Fields>();
-  const typing = useRef<ReturnType<typeof setTimeout>>(undefined);
-  const onInput = ({ currentTarget: form }: SyntheticEvent<HTMLFormElement>): void => {
-    setPreviewed(undefined);
-    clearTimeout(typing.current);
-    typing.current = setTimeout(
-      () => form.checkValidity() && setEntered(readForm(form, fields)),
-      TYPING_MS,
-    );
-  };
+  const [entered, onInput] = useEntered(fields, () => setPreviewed(undefined));
   const refusal = useRefusal(action, entered, !isOver && progress === undefined);
   const isRefused = refusal?.isTotal === true;
-  const asked = fields.filter(({ name }) => !isRefused || name !== "reason");
+  const asked = fields.filter(({ name }) => !isRefused || entered || name !== "reason");
   const submit = (event: SyntheticEvent<HTMLFormElement>): void => {
     event.preventDefault();
     const input = readForm(event.currentTarget, fields);
@@ -140,17 +131,7 @@ function Dialog(props: {
         </div>
         {!isOver && <FormFields fields={asked} method={method} />}
         {!isOver && hasPreview && !needsPreview && <Preview action={action} input={previewed} />}
-        {refusal && (
-          <Notice tone={isRefused ? "bad" : "warn"}>
-            <b>{isRefused ? "This" : "At least one item"} would be refused:</b> {refusal.why}
-          </Notice>
-        )}
-        {!isOver && !isRefused && (affects !== undefined || method.destructive) && (
-          <Notice tone="warn">
-            {affects !== undefined && <b>This affects {affects}. </b>}
-            {method.destructive && "It cannot be undone."}
-          </Notice>
-        )}
+        {!isOver && <Warning action={action} refusal={refusal} />}
         {outcome !== undefined && <Report outcome={outcome} isBulk={method.bulk === true} />}
         <footer className="row">
           <button type="button" onClick={() => dialog.current?.close()}>
@@ -167,6 +148,37 @@ function Dialog(props: {
         </footer>
       </form>
     </dialog>
+  );
+}
+
+/** Returns the input as of the last pause in typing, and the form's handler that tracks it. */
+function useEntered(fields: readonly Field[], onChange: () => void) {
+  const [entered, setEntered] = useState<Fields>();
+  const timer = useRef<ReturnType<typeof setTimeout>>(undefined);
+  const onInput = ({ currentTarget: form }: SyntheticEvent<HTMLFormElement>): void => {
+    const read = () => form.checkValidity() && setEntered(readForm(form, fields));
+    onChange();
+    clearTimeout(timer.current);
+    timer.current = setTimeout(read, TYPING_MS);
+  };
+  return [entered, onInput] as const;
+}
+
+function Warning(props: { readonly action: Action; readonly refusal: Refusal | undefined }) {
+  const [{ affects, method }, { refusal }] = [props.action, props];
+  if (refusal?.isTotal)
+    return (
+      <Notice tone="bad">
+        <b>This would be refused:</b> {refusal.why}
+      </Notice>
+    );
+  if (affects === undefined && !method.destructive) return null;
+  return (
+    <Notice tone="warn">
+      {affects !== undefined && <b>This affects {affects}. </b>}
+      {method.destructive && "It cannot be undone."}
+      {refusal && <p>At least one would be refused: {refusal.why}</p>}
+    </Notice>
   );
 }
 

@@ -9,7 +9,7 @@ import { openFields } from "./form.tsx";
 /** Of many selected items, this many are checked. */
 const ITEMS_CHECKED = 4;
 
-interface Refusal {
+export interface Refusal {
   readonly why: string;
   /** False if some of the selected items may be accepted. */
   readonly isTotal: boolean;

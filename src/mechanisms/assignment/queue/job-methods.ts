@@ -18,7 +18,7 @@ import type { QueueExplanation } from "./explain.ts";
 import { END_STATES } from "./history.ts";
 import type { JobInfo } from "./job-info.ts";
 import { type JobState, STATE_LETTERS } from "./layout.ts";
-import type { QueueHandle } from "./queue.ts";
+import type { QueueHandle, Retried, RetryJobOptions } from "./queue.ts";
 import { override, queuePolicy, tenantFilter, tenants } from "./policy-methods.ts";
 
 /** The methods of a queue that an outbox has too. */
@@ -45,11 +45,11 @@ const id = is.word.describe("the id, or a number such as '#17'");
 
 const editWithoutTenant = {
   payload: is.userValue.optional().describe("a new payload; redacted fields keep their values"),
-  key: is.word.optional().describe("the key for the new payload, if the policy needs one"),
+  key: is.word.optional().describe("the key that your definition computes from the new payload"),
 };
 const edit = {
   ...editWithoutTenant,
-  tenant: is.word.optional().describe("the tenant for the new payload, if the policy needs one"),
+  tenant: is.word.optional().describe("the tenant that it computes from the new payload"),
 };
 
 const job = {
@@ -163,6 +163,19 @@ function readMethods({ item, handle, missing }: Jobs): Api["methods"] {
   };
 }
 
+async function retryUnmasked(
+  jobs: SharedMethods,
+  id: string,
+  given: RetryJobOptions,
+  call: Target["options"],
+): Promise<Retried> {
+  if (!hasMask(given.payload)) return await jobs.retry(id, { ...given, ...call });
+  const stored = await jobs.get(id, call);
+  if (stored === undefined) return { ok: false, reason: "not-found", why: `there is no ${id}` };
+  const payload = unmask(given.payload, stored.payload);
+  return await jobs.retry(stored.number, { ...given, payload, ...call });
+}
+
 function repairMethods({ item, handle, retryAll }: Jobs): Api["methods"] {
   return {
     retry: write({
@@ -178,11 +191,7 @@ function repairMethods({ item, handle, retryAll }: Jobs): Api["methods"] {
           ...(item === "job" ? ["children" as const] : []),
         ]),
       ]),
-      call: async (at, { id, payload, ...parts }) => {
-        const stored = hasMask(payload) ? await handle(at).get(id, at.options) : undefined;
-        const options = { ...parts, payload: unmask(payload, stored?.payload), ...at.options };
-        return await handle(at).retry(stored?.number ?? id, options);
-      },
+      call: (at, { id, ...given }) => retryUnmasked(handle(at), id, given, at.options),
     }),
     retryAll: write({
       summary: retryAll,
