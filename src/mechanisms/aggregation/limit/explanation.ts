@@ -80,7 +80,7 @@ export async function explainLimit(
   ]);
   const found = samples.flatMap(({ kvs }) => kvs.flatMap((kv) => keyOf(on, kv, now) ?? []));
   const byText = new Map(
-    found.map(({ key: _, state: _state, remaining: _left, retryAt: _at, ...rate }) => [
+    found.map(({ key: _key, state: _state, remaining: _left, retryAt: _at, ...rate }) => [
       JSON.stringify(rate),
       rate,
     ]),

@@ -31,8 +31,10 @@ export function schemaCases(test: WorkerTest): void {
         "typo",
         state === "failed" ? { final: true } : { delayMs: HOUR_MS },
       );
-      // @ts-expect-error -- the schema takes text
-      await assert.rejects(jobs.retry("edited", { payload: 2 }), /does not match the schema/);
+      await assert.rejects(
+        jobs.retry("edited", { payload: 2 as never }),
+        /does not match the schema/,
+      );
       await assert.rejects(b.queue(name).retry("edited", { payload: "2" }), /needs a key/);
       await assert.rejects(jobs.retry("edited", { key: "k2" }), /need a payload/);
       assert.equal((await jobs.get("edited"))?.state, state);
