@@ -18,7 +18,7 @@ import {
   type SagaGuardOptions,
 } from "../mechanisms/agreement/saga-guard/saga-guard.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
-import type { Keyspace } from "../contract/keyspace.ts";
+import type { CallOptions, Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
 import {
   counter,
@@ -60,7 +60,6 @@ import type {
   ShardsOptions,
 } from "../mechanisms/assignment/shards/definition.ts";
 import { shards, type ShardsHandle } from "../mechanisms/assignment/shards/shards.ts";
-import type { CallOptions } from "../contract/keyspace.ts";
 import type { JsonOf } from "../contract/json-data.ts";
 import type {
   QueueDefinition,
