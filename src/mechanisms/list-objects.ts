@@ -43,6 +43,8 @@ export interface ListObjectsOptions<K extends Primitive = Primitive> extends Lis
 type Names = ReturnType<typeof scanNames<Descriptor>>;
 
 const KEYS_PER_READ = 128;
+/** After an object has filled a read, its neighbours are probably large too. So short reads follow. */
+const SHORT = { reads: 8, keys: 8 };
 const BATCH = 32;
 const LISTING = { prefix: true, limit: true, after: true } as const;
 
@@ -133,8 +135,9 @@ export async function* scanNames<R extends Root>(
     const skipTo = (next: Bytes): void => void (key = next > key ? next : key);
     if (last !== undefined && kind === kinds[first])
       skipTo(prefixEnd((namespace + utf8(last)) as Bytes));
-    for (let more = true; more && key < end;) {
-      const range = { key, end, limit: KEYS_PER_READ, keysOnly: true, skipCount: true };
+    for (let more = true, shortReads = 0; more && key < end; shortReads--) {
+      const count = shortReads > 0 ? SHORT.keys : KEYS_PER_READ;
+      const range = { key, end, limit: count, keysOnly: true, skipCount: true };
       const reply = keyspace.call({ kind: "range", ...range }, { signal, timeoutMs });
       const read = await withObjectName({ object: "list" }, reply);
       more = read.more;
@@ -147,6 +150,8 @@ export async function* scanNames<R extends Root>(
         }
         const own = prefixOf(root, name);
         skipTo(prefixEnd((namespace + own) as Bytes));
+        if (kv === read.kvs[0] && (read.kvs[KEYS_PER_READ - 1]?.key ?? key) < key)
+          shortReads = SHORT.reads + 1;
         yield { kind, name, cursor: encodeCursor(own) };
       }
     }

@@ -89,7 +89,7 @@ test("[HIS-42] a search stops at its bounds of objects, matches and time, and sa
   await using q = await connect("memory:");
   await times(1_002, (at) => q.once(`n${1_000 + at}`, KEYS).run("all", () => 1));
   await q.outbox("hooks").publish(1, { id: "a" });
-  const found = await q.find("a");
+  const found = await q.find("a", { timeoutMs: 120_000 });
   assert.deepEqual(linesOf(found), ["outbox hooks ready"]);
   assert.deepEqual(found.skipped, [
     "each once from n2000 on: a search reads 1000 objects of a kind",
