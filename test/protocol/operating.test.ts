@@ -192,7 +192,7 @@ test("[PRO-25] an invalid token file asks for a retry, and the log names the ent
   assert.match(log.pop() ?? "", /entry 2 \(namespace shop\): token: /);
   assert.throws(() => loadWith(ENTRY), refused);
   assert.match(log.pop() ?? "", /entry 2 .* same token as entry 1/);
-  assert.deepEqual(loadWith(), TENANT);
+  assert.deepEqual(loadWith(), { ...TENANT, user: "token 1" });
   assert.match(log.join(), /valid again/);
 });
 
