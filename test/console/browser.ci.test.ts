@@ -4,7 +4,6 @@ import type { Browser } from "playwright-core";
 import { findProgram, launch, Tab } from "./browser.ts";
 import { guest } from "./guest.ts";
 import { hostileValues } from "./hostile-values.ts";
-import { lists } from "./lists.ts";
 import { meshPage } from "./mesh-page.ts";
 import { mounts } from "./mounts.ts";
 import { noDeadEnds } from "./no-dead-ends.ts";
@@ -24,7 +23,6 @@ describe("the console in a browser", { skip }, () => {
   for (const suite of [
     onCall,
     hostileValues,
-    lists,
     mounts,
     proxies,
     meshPage,

@@ -102,7 +102,11 @@ export function mounts(open: OpenTab): void {
     await tab.sees("No jobs match");
     await tab.page.getByLabel("Search jobs").fill("1200");
     await tab.sees('"cents":1200');
-    assert.deepEqual(await tab.page.locator("main button").allTextContents(), ["All methods"]);
+    assert.deepEqual(await tab.page.locator("main button").allTextContents(), [
+      "All methods",
+      "6 hours",
+      "7 days",
+    ]);
     await tab.page.goto(`${base}#/latch?name=warm`);
     await assertLive(tab, () => latch.countDown());
     assert.deepEqual(
