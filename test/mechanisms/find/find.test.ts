@@ -40,6 +40,21 @@ test("[HIS-40] each end of a job appears once, whether or not the job is kept", 
   assert.deepEqual(await found(), ["failed,,bounced", "done,,"]);
 });
 
+test("[HIS-40] a failed job is found while it is kept, even if a later job has had its id", async () => {
+  await using q = await connect("memory:");
+  const jobs = q.queue("emails");
+  const states = async () => (await q.find("a")).items.map(({ state }) => state);
+  await jobs.add(1, { id: "a" });
+  await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "bounced", { final: true });
+  await jobs.add(2, { id: "a" });
+  await jobs.complete((await jobs.claim()).jobs[0]?.claimId ?? "");
+  assert.deepEqual(await states(), ["failed", "done"]);
+  await times(70, async () => await jobs.cancel((await jobs.add(0)).id));
+  assert.deepEqual(await states(), ["failed"]);
+  await jobs.deleteJob("#1");
+  assert.deepEqual(await states(), []);
+});
+
 test("[HIS-40] a sale is found by its id and by the key of its payment", async () => {
   await using q = await connect("memory:");
   const seats = q.inventory("seats");

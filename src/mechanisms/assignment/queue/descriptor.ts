@@ -42,7 +42,7 @@ export const queueDescriptor: Descriptor = {
   ],
   tables: tenantTables,
   handle: queue,
-  find: findJobs(queue),
+  find: findJobs(QUEUE, queue),
   inspectOptions: {},
   metrics: JOB_METRICS,
 };

@@ -28,7 +28,7 @@ export const outboxDescriptor: Descriptor = {
   layout: ["outbox/<name>/…: as for a queue"],
   examples: ["hooks list", "hooks list --state delayed --output json"],
   handle: outbox,
-  find: findJobs(outbox),
+  find: findJobs(OUTBOX, outbox),
   inspectOptions: {},
   metrics: JOB_METRICS,
 };
