@@ -4,8 +4,8 @@ import type { Sha256 } from "../../base/ports/digest.ts";
 import { fingerprint } from "./fingerprint.ts";
 
 const KEY_BYTES_MAX = 256;
-/** At four bytes per character, this still leaves room for the hash. */
-const HEAD = /^.{48}/su;
+/** At four bytes per character, this still leaves room for the hash. It splits no escape of `keyPart`. */
+const HEAD = /^.{46,48}(?<!%2?)/su;
 
 /**
  * Returns `key` if it has at most 256 bytes. Otherwise returns its first characters, `#` and its

@@ -13,3 +13,11 @@ test("[HIS-66] explain says that it has read only some keys, and list finds the 
   const limited = await take(api.list({ state: "limited" }));
   assert.deepEqual([isComplete, limited.map(({ key }) => key)], [false, [["zoe"]]]);
 });
+
+test("[HIS-66] a listed key resets the long key that it stands for", async () => {
+  await using world = await virtual();
+  const api = world.q.limit("api", { rate: "1/h", onOutage: "closed" });
+  await times(3, (at) => api.allow("a".repeat(at) + "/%".repeat(200)));
+  for (const { key } of await take(api.list())) await api.reset(key);
+  assert.deepEqual((await api.explain()).limited, []);
+});
