@@ -35,7 +35,8 @@ export async function checkViews(
     const { longestMs = 0 } = counts.wait ?? {};
     return (
       (counts.wait !== undefined) === due.length > 0 &&
-      longestMs >= (waits[0] ?? 0) - WAKE_MS && longestMs <= Math.max(0, ...waits) + WAKE_MS &&
+      longestMs >= (waits[0] ?? 0) - WAKE_MS &&
+      longestMs <= Math.max(0, ...waits) + WAKE_MS &&
       [...UNFINISHED, "failed" as const].every((state) => count(state) === counts[state]) &&
       (await tenantsAgree(ledger, queue, view)) &&
       (await isFound(world, view))
