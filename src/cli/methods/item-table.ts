@@ -27,7 +27,9 @@ export function itemTable(
   items: readonly Item[],
 ): { readonly heading: readonly string[]; readonly rows: readonly (readonly string[])[] } {
   const columns = fields
-    .filter((name) => CONTENT.test(name) || !items.some((item) => isNested(item[name])))
+    .filter(
+      (name) => name === "key" || CONTENT.test(name) || !items.some((item) => isNested(item[name])),
+    )
     .map((name) => ({ name, cells: items.map((item) => formatCell(name, item[name])) }));
   const rank = (column: (typeof columns)[number]): number =>
     column === columns[0] ? -1 : [...PREFERRED, /./].findIndex((each) => each.test(column.name));
