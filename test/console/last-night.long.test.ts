@@ -56,7 +56,7 @@ describe("last night", { skip }, () =>
       );
       await assertAccessible(tab);
 
-      await tab.show(base, ["#/queue?name=exports", "By minute"]);
+      await tab.show(base, ["#/queue?name=exports", "Handler time"]);
       const chart = tab.page.locator("figure").first();
       assert.match(await chart.innerText(), /added 5\s+done 3\s+failed 2/);
       const plot = chart.locator(".u-over");
