@@ -13,6 +13,7 @@ import { changesState } from "../contract/await-reply.ts";
 import { decodeData, encodeArgs } from "../contract/json-data.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { Request } from "../contract/requests.ts";
+import type { SqlSupport } from "../contract/sql.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
 import type { Refused } from "../mechanisms/kit/object.ts";
 import { requireWrite } from "./access.ts";
@@ -100,13 +101,31 @@ function withoutWrites(inner: Keyspace, end: () => never): Keyspace {
   const reader = { status: () => call({ kind: "status" }), range: call };
   return {
     ...{ guarantee: inner.guarantee, label: inner.label, call, watch: end, close: end },
-    // Without a transaction of the caller, a method can only read through this.
-    ...(inner.sql && { sql: inner.sql.bind(inner) }),
+    ...(inner.sql && { sql: async (options) => sqlWithoutWrites(await inner.sql?.(options), end) }),
     observe: () => () => {},
     async run(procedure, args, { prefix = EMPTY } = {}) {
       const sent = decodeData(encodeArgs(args, procedure.name));
       const ran = await runReadOnly(reader, procedure, sent, prefix, () => (readsLeft = 0));
       return { revision: ran.revision, result: decodeData(ran.result) as never };
+    },
+  };
+}
+
+/** Names each feature that it passes on, so that a new one cannot write unnoticed. */
+function sqlWithoutWrites(sql: SqlSupport | undefined, end: () => never): SqlSupport | undefined {
+  if (sql === undefined) return undefined;
+  const table = sql.guardTable;
+  return {
+    awaitStaged: sql.awaitStaged.bind(sql),
+    refusals: sql.refusals.bind(sql),
+    peek: sql.peek.bind(sql),
+    guardTable: table && {
+      last: table.last.bind(table),
+      clear: async (key) => (await table.last(key)) !== undefined && end(),
+      async raise(key, { token }) {
+        const stored = await table.last(key);
+        return stored !== undefined && stored.token >= token ? stored : end();
+      },
     },
   };
 }

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
+import { protocolHandler } from "../../../../src/protocol/index.ts";
 import { variants } from "../../../conformance/variants.ts";
 import { definite, onVariant } from "../../fixture.ts";
 
@@ -27,6 +28,27 @@ for (const variant of variants) {
       await second.release();
       assert.equal((await one.delete()).ok, true);
       assert.equal((await one.delete()).ok, false);
+    });
+
+    test("[HIS-60] a check neither deletes a guard nor raises its token", async ({ a }) => {
+      const { fetch } = protocolHandler(a, { authorize: () => ({ access: "write" }) });
+      const [name, owner] = ["checked", { token: 5, holder: "ann" }];
+      await a.guard(name).admit(owner);
+      for (const [method, input, reason] of [
+        ["guard/delete", { name }, undefined],
+        ["guard/delete", { name: "absent" }, "not-found"],
+        ["guard/admit", { name, token: 9, holder: "bob" }, undefined],
+        ["guard/admit", { name, token: 4, holder: "bob" }, "STALE_TOKEN"],
+      ] as const) {
+        const headers = { "content-type": "application/json" };
+        const init = { method: "POST", headers, body: JSON.stringify({ method, input }) };
+        const response = await fetch(new Request("http://localhost/v1/check", init));
+        const result = (await response.json()) as { reason?: string; code?: string };
+        assert.deepEqual(
+          [result.reason ?? result.code, await a.guard(name).last()],
+          [reason, owner],
+        );
+      }
     });
 
     test("[GRD-3] after concurrent admit calls, the guard stores the highest token", async ({
