@@ -63,7 +63,8 @@ test("[SAG-66] a damaged list fails the next item, and those before it are undon
 
 test("[SAG-18] a schema keeps the null of a skipped item from the later steps", async () => {
   await using world = await virtualSagas();
-  const saga = world.make("s", { results: { i: z.array(z.number()) } });
+  const options = { retry: { attempts: 1 }, results: { i: z.array(z.number()) } };
+  const saga = world.make("s", options);
   saga.work(
     saga.steps
       .pivot("p", { run: () => {} })
