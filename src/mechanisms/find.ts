@@ -13,6 +13,7 @@ import { type CallOptions, TIMEOUT_MS } from "../contract/keyspace.ts";
 import type { OnCommitment } from "../contract/layer.ts";
 import { EXPLAINABLE, type Primitive } from "./explain.ts";
 import type { Descriptor, Match } from "./kit/descriptor.ts";
+import { shorten } from "./kit/error-text.ts";
 import { isPart } from "./kit/name.ts";
 import { withObjectName } from "./kit/object.ts";
 import { withoutUndefined } from "./kit/results.ts";
@@ -118,7 +119,12 @@ async function findInObject(search: Search, of: Descriptor, name: string): Promi
     .find?.(search, name, search.id, search.call)
     .catch((error: unknown) => skip(search, `${kind} ${name}`, error));
   return (matches ?? []).map((match) =>
-    withoutUndefined({ kind, name, ...match, detail: match.detail?.slice(0, DETAIL_LENGTH_MAX) }),
+    withoutUndefined({
+      kind,
+      name,
+      ...match,
+      detail: match.detail && shorten(match.detail, DETAIL_LENGTH_MAX),
+    }),
   );
 }
 

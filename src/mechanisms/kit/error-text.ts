@@ -16,16 +16,21 @@ export function errorText(value: unknown, causesLeft: number = CAUSES_MAX): stri
     if (line === "[object Object]") line = JSON.stringify(value);
     else if (cause !== undefined && causesLeft > 0)
       line += `; caused by ${errorText(cause, causesLeft - 1)}`;
-    return line.slice(0, LINE_LENGTH_MAX);
+    return shorten(line, LINE_LENGTH_MAX);
   } catch {
     return "an object that cannot be shown";
   }
 }
 
+/** Cuts between characters, because strict JSON parsers and `jsonb` refuse half of an emoji. */
+export function shorten(text: string, lengthMax: number): string {
+  return text.slice(0, (text.codePointAt(lengthMax - 1) ?? 0) > 0xffff ? lengthMax - 1 : lengthMax);
+}
+
 /** Returns the first frames of an error's stack, or undefined if it has none. Never throws. */
 export function shortStack(thrown: unknown): string | undefined {
   const frames = framesOf(thrown).trim().split(/\n\s*/, FRAMES_MAX);
-  return frames.join("\n").slice(0, LINE_LENGTH_MAX) || undefined;
+  return shorten(frames.join("\n"), LINE_LENGTH_MAX) || undefined;
 }
 
 export function framesOf(thrown: unknown): string {

@@ -138,3 +138,25 @@ test("[HIS-44] pages of a search by name are bounded, and give each match once",
     all.filter((name) => name.includes("99")),
   );
 });
+
+test("[HIS-40] a retried job comes after its failure", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("emails");
+  await jobs.add(1, { id: "a" });
+  await world.clock.advance(1_000);
+  await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "bounced", { final: true });
+  await jobs.retry("a");
+  const states = (await world.q.find("a")).items.map(({ state }) => state);
+  assert.deepEqual(states, ["failed", "ready"]);
+});
+
+test("[HIS-4] [HIS-40] a shortened error has only whole characters", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("emails", { retry: { attempts: 1 } });
+  await jobs.add(1, { id: "a" });
+  jobs.work(() => Promise.reject(new Error("😀".repeat(600))), { onError: () => {} });
+  await world.clock.advance(1_000);
+  const [[end], { items }] = [await jobs.lastEnded(), await world.q.find("a")];
+  for (const error of [end?.error, items[0]?.detail, (await jobs.get("a"))?.error])
+    assert.match(error ?? "", /^Error: 😀+$/u);
+});

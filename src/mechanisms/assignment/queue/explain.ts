@@ -7,6 +7,7 @@
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue, RangeRequest } from "../../../contract/requests.ts";
+import { shorten } from "../../kit/error-text.ts";
 import { type Explanation, explanationOf, joinFacts, type Party } from "../../kit/explanation.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
@@ -262,6 +263,6 @@ function describeStuck(
     { count: ended, error: oldest?.error },
   ];
   const stuck = all.find((each) => each.count >= STUCK_ATTEMPTS);
-  const error = stuck?.error?.slice(0, ERROR_LENGTH_MAX) ?? "no error";
+  const error = shorten(stuck?.error ?? "no error", ERROR_LENGTH_MAX);
   return stuck && `a ${itemName} has failed ${stuck.count} times (${error})`;
 }

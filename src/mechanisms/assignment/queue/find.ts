@@ -24,8 +24,12 @@ export function findJobs(
       .slice(ends[0]?.state === job?.state ? 1 : 0)
       .map(({ state, endedAt, error }) => ({ state, at: endedAt, detail: error }))
       .toReversed();
-    if (job !== undefined)
-      matches.push({ id, state: job.state, at: job.endedAt ?? job.addedAt, detail: job.error });
+    if (job !== undefined) {
+      // A retried job was added before its failure, but its present state comes after it.
+      const { state, addedAt, endedAt, error } = job;
+      const last = ends[0]?.endedAt ?? addedAt;
+      matches.push({ id, state, at: endedAt ?? (last > addedAt ? last : addedAt), detail: error });
+    }
     // An id leads only to its latest job. Of earlier ones that have failed, the queue knows the count.
     const shown = matches.filter(({ state }) => state === "failed").length;
     const others = Number(failed.kv?.value.split(" ", 1)[0]) - shown;

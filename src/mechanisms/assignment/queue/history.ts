@@ -12,6 +12,7 @@ import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { dateOf } from "../../kit/date-of.ts";
+import { shorten } from "../../kit/error-text.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { readJson } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
@@ -95,7 +96,7 @@ export class History {
       now,
       ranMs,
       tries.count,
-      why.slice(0, ERROR_LENGTH_MAX),
+      shorten(why, ERROR_LENGTH_MAX),
     ];
     this.#ends = `${JSON.stringify(end)}\n${this.#ends}`;
   }

@@ -11,6 +11,7 @@ import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import { dateOf } from "../../kit/date-of.ts";
+import { shorten } from "../../kit/error-text.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { record } from "../../kit/record.ts";
@@ -51,7 +52,10 @@ const endedRun = record(
 export function keepRun(tx: Tx, key: string, { ended, done = 0, failed = 0 }: ScheduleState): void {
   if (ended === undefined || tx.room !== "ample") return dropRuns(tx, key);
   const { at, startedAt, endedAt, attempt, by, ok } = ended;
-  const [number, error] = [done + failed - 1, ended.error?.slice(0, ERROR_LENGTH_MAX)];
+  const [number, error] = [
+    done + failed - 1,
+    ended.error && shorten(ended.error, ERROR_LENGTH_MAX),
+  ];
   const slot = ok ? `d${done % KEPT}` : `f${failed % KEPT}`;
   tx.put(
     `${key}.${slot}` as Bytes,

@@ -1,7 +1,7 @@
 /** Turns an unsuccessful HTTP response into an error that shows the start of its body. */
 import { fromArray, text } from "../../../base/bytes.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
-import { errorText } from "../../kit/error-text.ts";
+import { errorText, shorten } from "../../kit/error-text.ts";
 import { waitBounded } from "../../kit/retry-release.ts";
 
 /** A response of `fetch`, axios, undici or `node:http`. */
@@ -33,7 +33,7 @@ export async function requireSuccess(clock: Clock, returned: unknown): Promise<v
     }
   };
   if (start === "") await waitBounded(clock, read((body ?? response) as AsyncIterable<unknown>));
-  const shown = start.slice(0, BODY_LENGTH_MAX).replaceAll(/\s+/g, " ").trim();
+  const shown = shorten(start, BODY_LENGTH_MAX).replaceAll(/\s+/g, " ").trim();
   throw new Error(`the receiver responded with status ${status}${shown && `: ${shown}`}`);
 }
 
