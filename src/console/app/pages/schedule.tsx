@@ -100,7 +100,11 @@ function History({
           const rows = items.filter(({ state }) => Number(state === "done") === at);
           return (
             rows.length > 0 && (
-              <Card key={title} title={title} aside={queue && `Among the last jobs of ${queue}`}>
+              <Card
+                key={title}
+                title={title}
+                aside={queue && `Among the ${at ? "last " : ""}jobs of ${queue}`}
+              >
                 <Table columns={columns} rows={rows} />
               </Card>
             )

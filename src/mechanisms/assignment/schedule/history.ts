@@ -6,7 +6,7 @@
  * - I2 Successes and failures have separate keys, so a frequent schedule keeps last night's failures.
  * - I3 While room is scarce, the end of a run deletes the history instead.
  */
-import type { Bytes } from "../../../base/bytes.ts";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Tx } from "../../../contract/procedure.ts";
@@ -18,6 +18,8 @@ import { record } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import { QUEUE } from "../queue/definition.ts";
 import { type EndedJob, readLastEnded } from "../queue/history.ts";
+import { endedAtOf, formatJobId, keys } from "../queue/layout.ts";
+import { queueSteps } from "../queue/procedures.ts";
 import { scheduleState, type ScheduleState } from "./state.ts";
 
 /** A run of a schedule that has ended. */
@@ -32,6 +34,8 @@ export interface EndedRun extends Omit<EndedJob, "id" | "startedAt"> {
 }
 
 const KEPT = 20;
+/** Ids are read oldest first, because a descending read costs its whole range. */
+const FAILED_IDS_MAX = 1_000;
 const ERROR_LENGTH_MAX = 200;
 
 const endedRun = record(
@@ -84,10 +88,45 @@ export async function readLastRuns(on: PrimitiveObject, call: CallOptions): Prom
     }));
   const target = kvs[0] && scheduleState.read(kvs[0])?.plan.target;
   if (target === undefined) return runs;
-  const jobs = await readLastEnded(objectOf({ commitment: on.layer }, QUEUE, target.queue), call);
+  const queue = objectOf({ commitment: on.layer }, QUEUE, target.queue);
+  const jobs = await readLastEnded(queue, call);
+  const failed = await readFailedJobs(queue, `${on.name}@`, call);
+  jobs.push(...failed.filter(({ id }) => !jobs.some((job) => job.id === id)));
   const own = jobs.flatMap((job) => {
     const plannedAt = is.date.read(job.id.slice(on.name.length + 1));
     return plannedAt && job.id.startsWith(`${on.name}@`) ? { plannedAt, ...job } : [];
   });
   return [...own, ...runs].sort((a, b) => Number(b.endedAt) - Number(a.endedAt));
+}
+
+/** A busy queue soon loses a run from its last ends, but it keeps a failed job for long. */
+async function readFailedJobs(
+  queue: PrimitiveObject,
+  idStart: string,
+  call: CallOptions,
+): Promise<EndedJob[]> {
+  const [{ prefix }, start] = [queue, utf8(idStart)];
+  const key = queue.withNamespace((prefix + keys.failedWithId(start)) as Bytes);
+  const range = {
+    key,
+    end: prefixEnd(key),
+    limit: FAILED_IDS_MAX,
+    keysOnly: true,
+    skipCount: true,
+  };
+  const { kvs } = await queue.call({ kind: "range", ...range }, call);
+  const jobs = kvs.slice(-KEPT).map(async (kv): Promise<EndedJob[]> => {
+    const step = { do: "look", prefix, name: start + kv.key.slice(key.length) } as const;
+    const reply = await queue.step(queueSteps, step, call);
+    if (!("found" in reply) || reply.found?.state !== "failed") return [];
+    const { name, job, tries } = reply.found;
+    const last = tries.history?.at(-1);
+    const end = {
+      ...(last && { startedAt: dateOf(last.startedAt) }),
+      endedAt: dateOf(endedAtOf(job) ?? job.addedAt),
+      ...(tries.error && { error: shorten(tries.error, ERROR_LENGTH_MAX) }),
+    };
+    return [{ id: formatJobId(name, job), state: "failed", attempts: tries.count, ...end }];
+  });
+  return (await Promise.all(jobs)).flat();
 }

@@ -181,7 +181,7 @@ export const scheduleApi: Api = {
     }),
     lastEnded: read({
       summary: "list the last runs, newest first",
-      cost: "1 round trip, or 2 if it adds jobs",
+      cost: "1 round trip, or about 4 if it adds jobs",
       input: {},
       result: is.ok({ items: z.array(endedRun) }),
       call: async (at) => ({ ok: true, items: await handle(at).lastEnded(at.options) }),

@@ -156,9 +156,10 @@ export interface ScheduleHandle {
   explain(options?: CallOptions): Promise<ScheduleExplanation>;
   /**
    * Returns the last 20 runs that have succeeded and the last 20 that have failed, newest first. With
-   * `addTo`, it returns the schedule's jobs among the `lastEnded` of its queue.
+   * `addTo`, it returns the schedule's jobs among the `lastEnded` of its queue, and up to 20 that the
+   * queue keeps as failed.
    *
-   * Cost: one round trip, or two with `addTo`.
+   * Cost: one round trip, or about four with `addTo`.
    */
   lastEnded(options?: CallOptions): Promise<EndedRun[]>;
   /** Yields the current status and then every change. */

@@ -100,3 +100,20 @@ test("[HIS-68] on a full store, a schedule drops its last runs and goes on", () 
     await clock.sleep(2 * MINUTE_MS);
     assert.deepEqual([runs, await report.lastEnded()], [4, []]);
   }));
+
+test("[HIS-67] other jobs of a busy queue do not hide the failed runs that it keeps", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("jobs");
+  const report = world.q.schedule("reports/ü", HOURLY);
+  await report.addTo("jobs", 0);
+  for (const hour of upTo(22)) {
+    await world.clock.advance(60 * MINUTE_MS + 1);
+    await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", `no ${hour}`, { final: true });
+  }
+  const runs = await report.lastEnded();
+  assert.equal(runs.length, 22);
+  jobs.work(() => {});
+  await jobs.addMany(upTo(60).map((payload) => ({ payload })));
+  await world.clock.advance(1_000);
+  assert.deepEqual(await report.lastEnded(), runs.slice(0, 20));
+});
