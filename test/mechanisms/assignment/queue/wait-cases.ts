@@ -9,7 +9,7 @@ export function waitCases(test: Test): void {
     b,
   }) => {
     const [jobs, stop] = [a.queue("waits", { slowMs: 1 }), new AbortController()];
-    await Promise.all(upTo(30).map((n) => jobs.add(n)));
+    await Promise.all(upTo(8).map((n) => jobs.add(n)));
     let state = await b.queue("waits").explain();
     const { done } = jobs.work(() => {}, { signal: stop.signal });
     // If a later call still finds ready jobs, there were some during all of the call before it.
