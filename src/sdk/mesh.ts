@@ -47,6 +47,8 @@ export type { Logger } from "./connect.ts";
 export type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
 export type { JsonOf } from "../contract/json-data.ts";
 export type { Party } from "../mechanisms/kit/explanation.ts";
+export type { Wait } from "../mechanisms/kit/slowness.ts";
+export type { Activity } from "../mechanisms/kit/stats.ts";
 export type { OnCommitment } from "../contract/layer.ts";
 export type { Accepted } from "../mechanisms/kit/results.ts";
 export type { MapFieldType, MapFields } from "../structures/convergence/map-fields.ts";

@@ -5,7 +5,7 @@ import { canonicalJson } from "./fingerprint.ts";
 export const MASK = "[redacted]";
 
 export function hasMask(value: unknown): boolean {
-  return JSON.stringify(value ?? null).includes(`"${MASK}"`);
+  return JSON.stringify(value ?? null).includes(MASK);
 }
 
 /** Replaces each mask by the stored value at its path. Throws INVALID if that may be another value. */
@@ -13,6 +13,7 @@ export function unmask(edited: unknown, stored: unknown): unknown {
   let masks = 0;
   const visit = (value: unknown, old: unknown, path: string): unknown => {
     if (value === MASK) return (masks++, old === undefined ? refuse(path) : old);
+    if (typeof value === "string" && hasMask(value) && !hasMask(old)) refuse(path);
     if (typeof value !== "object" || value === null) return value;
     const [before, fields] = [
       masks,

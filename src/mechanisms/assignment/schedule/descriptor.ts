@@ -32,7 +32,6 @@ export const scheduleDescriptor: Descriptor = {
     "state/<definition>/<session>: empty; a process holds it for a definition that has replaced another",
   ],
   examples: [
-    "list",
     "report last-ended",
     "report pause",
     "report resume",

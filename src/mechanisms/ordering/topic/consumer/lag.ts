@@ -7,14 +7,14 @@ import { groupObject } from "../../../assignment/group/partitions.ts";
 import { survey } from "../../../assignment/group/procedures.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../../kit/attempt-history.ts";
 import { dateOf } from "../../../kit/date-of.ts";
-import { type Explanation, formatDuration, joinFacts } from "../../../kit/explanation.ts";
+import { formatDuration, joinFacts } from "../../../kit/explanation.ts";
 import type { Metric } from "../../../kit/metric.ts";
 import { decodeKeyPart, prefixEnd } from "../../../kit/name.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import { readPages } from "../../../kit/pages.ts";
 import { withoutUndefined } from "../../../kit/results.ts";
-import { SLOW_MS, slowestOf, slowWaitMs, waitOf } from "../../../kit/slowness.ts";
-import { readActivity } from "../../../kit/stats.ts";
+import { SLOW_MS, slowestOf, slowWaitMs, type Wait, waitOf } from "../../../kit/slowness.ts";
+import { type Activity, readActivity } from "../../../kit/stats.ts";
 import type { LogExplanation, PartitionInfo } from "../explanation.ts";
 import { timeAt } from "../fetch.ts";
 import { letterPart, LETTERS } from "./letters.ts";
@@ -51,8 +51,12 @@ export interface PartitionLag {
   readonly stalled?: { readonly position: number; readonly hasBegun: boolean } | undefined;
 }
 
-export interface GroupLag extends Pick<Explanation, "wait" | "activity"> {
+export interface GroupLag {
   readonly group: string;
+  /** The age of its oldest unhandled event. */
+  readonly wait?: Wait | undefined;
+  /** Absent if nothing has happened for 30 minutes. */
+  readonly activity?: Activity | undefined;
   readonly members: number;
   readonly lag: number;
   /**
