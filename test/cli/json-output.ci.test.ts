@@ -188,6 +188,7 @@ describe("JSON output", { timeout: 480_000 }, () => {
     while (explained.object.waiters.length !== 1);
     const object = {
       ...{ kind: s, name: s, summary: s, since: s, holding: n, waiting: n },
+      wait: { longestMs: n, slowMs: n },
       holders: [party],
       waiters: [{ ...party, position: n, why: s }],
     };
