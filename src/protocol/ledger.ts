@@ -6,6 +6,7 @@
  * - I1 It counts again once the calls since the last count may have added an eighth of the quota.
  * - I2 New data may fill the quota. Other writes may fill twice the quota. Deletions always pass.
  * - I3 Refused calls and `usage` cause counts for at most a tenth of the time.
+ * - I4 The history of objects is dropped if that makes room for a call.
  *
  * Cost: a count reads the namespace, and the keys of all deadlines.
  */
@@ -13,6 +14,7 @@ import { after, type Bytes, text } from "../base/bytes.ts";
 import { fail, QuorateError } from "../base/errors.ts";
 import { DEADLINE_PREFIX, deadlineKey, deadlineTime } from "../contract/deadline.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
+import { dropHistory, isHistoryKey } from "../contract/object-history.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import { prefixEnd } from "../mechanisms/kit/name.ts";
 import { KEY_BYTES, plannedBytesOf } from "./growth.ts";
@@ -37,6 +39,8 @@ export class Ledger {
   readonly #layer: CommitmentLayer;
   #defaultQuota = QUOTA_BYTES;
   #counted = 0;
+  /** The part of `#counted` that is the history of objects. */
+  #history = 0;
   /** The largest quota that the count serves. A count stops early if it is far above its quota. */
   #servesQuota = 0;
   /** Negative until a refusal is logged, and again once the tenant has freed half of its data. */
@@ -62,9 +66,12 @@ export class Ledger {
     const bytes = growth();
     const quota = (): number => given ?? this.#defaultQuota;
     const stored = (): number => this.#counted + this.#pending;
-    const fits = (): boolean => stored() + bytes <= ROOMS[room] * quota();
+    const fits = (freed = 0): boolean => stored() - freed + bytes <= ROOMS[room] * quota();
     if (!fits() && this.#hasRested()) await this.#countOnce(quota);
     while (this.#isStale(quota())) await this.#countOnce(quota);
+    // A count that is under way drops nothing, so it can take a second one.
+    for (let counts = 0; counts < 2 && !fits() && fits(this.#history); counts++)
+      await this.#countOnce(quota, "without history");
     if (!fits()) {
       const what = `stores ${stored()} bytes, and ${bytes} more would exceed its quota of ${quota()}`;
       const { prefix, logger = this.#layer.standardError } = this.#layer;
@@ -95,8 +102,8 @@ export class Ledger {
     return this.#servesQuota < quota || this.#added > quota / 8;
   }
 
-  #countOnce(quota: () => number): Promise<void> {
-    return (this.#counting ??= this.#count(quota).finally(() => (this.#counting = undefined)));
+  #countOnce(quota: () => number, how?: "without history"): Promise<void> {
+    return (this.#counting ??= this.#count(quota, how).finally(() => (this.#counting = undefined)));
   }
 
   #hasRested(): boolean {
@@ -110,14 +117,17 @@ export class Ledger {
     return `${remedy} The results of ${this.#idempotencyKeys} idempotency keys count too, until they expire.`;
   }
 
-  async #count(quota: () => number): Promise<void> {
+  async #count(quota: () => number, how?: "without history"): Promise<void> {
     const { keyspace, prefix, clock } = this.#layer;
     const [beganAt, added] = [clock.monotonicMs(), this.#added];
     const { quotaBytes } = await keyspace.call({ kind: "status" });
     this.#defaultQuota = Math.ceil(quotaBytes / 16) || QUOTA_BYTES;
-    let [bytes, idempotencyKeys] = [0, 0];
+    if (how === "without history") await dropHistory(keyspace, prefix);
+    let [bytes, history, idempotencyKeys] = [0, 0, 0];
     for await (const kv of this.#scan(prefix, false)) {
-      bytes += KEY_BYTES + kv.key.length + weigh(kv.value) + plannedBytesOf(kv);
+      const size = KEY_BYTES + kv.key.length + weigh(kv.value);
+      bytes += size + plannedBytesOf(kv);
+      if (isHistoryKey(kv.key)) history += size;
       if (kv.key.slice(0, -1).includes(`/o/${KEYS_NAME}/`)) idempotencyKeys++;
       if (bytes > ROOMS.deletion * quota()) break;
     }
@@ -126,7 +136,7 @@ export class Ledger {
       if (key.startsWith(deadlineKey(deadlineTime(key), prefix)))
         bytes += KEY_BYTES + 2 * key.length;
     const now = clock.monotonicMs();
-    [this.#counted, this.#restsUntil] = [bytes, now + 10 * (now - beganAt)];
+    [this.#counted, this.#history, this.#restsUntil] = [bytes, history, now + 10 * (now - beganAt)];
     this.#servesQuota = bytes > ROOMS.deletion * quota() ? quota() : Infinity;
     if (bytes < this.#warnedAtBytes / 2) this.#warnedAtBytes = -1;
     this.#added -= added;

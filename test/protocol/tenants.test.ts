@@ -11,6 +11,7 @@ import { inputSchema } from "../../src/protocol/json-schema.ts";
 import { queries } from "../../src/protocol/queries.ts";
 import { connect } from "../../src/sdk/index.ts";
 import { handling, listen } from "../backends/http/gateway.ts";
+import { upTo } from "../support/shorthands.ts";
 import { SimClock } from "../support/sim-clock.ts";
 import { until } from "../support/until.ts";
 
@@ -483,4 +484,20 @@ test("[HIS-63] a new payload counts against the quota, and a plain retry does no
   await fill("queue/add", () => ({ name: "jobs", payload, delayMs: 600_000 }));
   assert.equal((await ask("queue/retry", { ...job, payload: payload + payload }))["code"], "QUOTA");
   assert.deepEqual(await ask("queue/retry", job), { ok: true });
+});
+
+test("[HIS-8] a tenant's quota drops the history of its idle objects before it refuses a job", async (t) => {
+  const { q, acme, ask, fill } = await setUp(t, { ...TENANT, quotaBytes: QUOTA_BYTES });
+  const queues = [q, ...upTo(16).map(() => acme)].map((on, at) => on.queue(`idle${at}`));
+  for (const idle of queues) {
+    await idle.addMany(upTo(30).map((at) => ({ payload: 0, id: `${at}`.padEnd(400) })));
+    for (const { claimId } of (await idle.claim({ limit: 30 })).jobs) await idle.complete(claimId);
+  }
+  const ends = async () => (await Promise.all(queues.map((each) => each.lastEnded()))).flat();
+  const tooLarge = { name: "jobs", payload: "x".repeat(QUOTA_BYTES) };
+  assert.equal((await ask("queue/add", tooLarge))["code"], "QUOTA");
+  assert.equal((await ends()).length, 17 * 30);
+  const added = await fill("queue/add", () => ({ name: "jobs", payload: "x".repeat(10_000) }));
+  assert.ok(added >= 13, `${added} jobs`);
+  assert.equal((await ends()).length, 30);
 });

@@ -18,9 +18,11 @@ interface Full {
 export class Capacity {
   readonly #connection: Connection;
   readonly #lock: CommitLock;
+  readonly #onRoom: (isFull: boolean) => void;
   #full: Full | undefined;
 
-  constructor(connection: Connection, lock: CommitLock) {
+  constructor(connection: Connection, lock: CommitLock, onRoom: (isFull: boolean) => void) {
+    this.#onRoom = onRoom;
     this.#connection = connection;
     this.#lock = lock;
   }
@@ -37,6 +39,7 @@ export class Capacity {
       try {
         const sent = await this.#lock.send(request, { variant: "growing", limitMs });
         this.#full = undefined;
+        this.#onRoom(false);
         return sent;
       } catch (error) {
         if (codeOf(error) !== "OOM") throw error;
@@ -45,6 +48,7 @@ export class Capacity {
       const [reserve, hasNewest] = (await this.#connection.send(trim)) as List;
       if (trims === 0 || hasNewest === 1) continue;
       this.#full = { reserve: reserve as number };
+      this.#onRoom(true);
       return undefined;
     }
   }

@@ -27,6 +27,7 @@ import type {
   RunOptions,
 } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
+import { droppingHistory } from "../../contract/object-history.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import { selectRange } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
@@ -135,7 +136,7 @@ class Redis extends CommandClient {
       onGone: (error) => this.watches.end(failureOf(error, label, "definite")),
     }));
     const lock = new CommitLock({ ...shared, connection });
-    const capacity = new Capacity(connection, lock);
+    const capacity = new Capacity(connection, lock, droppingHistory(this, options.clock));
     const senders = { connection, lock, capacity };
     const messages = new Messages({ ...shared, ...senders });
     this.moves = moveLink(connection, capacity, label);

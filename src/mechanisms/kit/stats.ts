@@ -10,7 +10,7 @@
  * - I1 A count commits with the change that it counts. Nothing here sets a deadline.
  * - I2 A minute is in its lane or in the pages, never in both.
  * - I3 The size is bounded. An unreadable line counts as absent.
- * - I4 While room is scarce, nothing is counted, and writers delete all keys after their `base`.
+ * - I4 While room is scarce, nothing is counted. The store then deletes these keys (`object-history.ts`).
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { requireCallOptions } from "../../contract/call-options.ts";
@@ -78,17 +78,15 @@ const SCALES = {
 } as const;
 type Scale = (typeof SCALES)[keyof typeof SCALES];
 const [RATE_MINUTES, SHOWN_MINUTES] = [5, 30];
-const KEYS_MAX = 24;
+/** A lane that only brief steps write has a line for each of 360 minutes and 168 hours. */
 const LINES_MAX = 600;
-/** A line has at least 20 bytes. */
-const LANE_BYTES_MAX = 10_000;
 
 /** The minute at which a period starts, and then its `FIELDS`. */
 type Line = readonly [minute: number, ...counts: number[]];
 
 interface LaneOptions {
-  /** Set if the transaction may be near its limit of keys. Only a very long lane then touches other keys. */
-  readonly isBrief?: boolean;
+  /** Set if the transaction may be near its limit of keys. The lane then keeps its earlier minutes. */
+  readonly isBrief?: boolean | undefined;
   /** Changes a short text of the caller, which is stored with the lane and so costs no key. */
   readonly note?: ((before: string) => string) | undefined;
 }
@@ -104,7 +102,7 @@ export function addCounts(
   counts: Partial<Counts>,
   { isBrief = false, note }: LaneOptions = {},
 ): void {
-  if (tx.room !== "ample") return isBrief ? undefined : dropStats(tx, base);
+  if (tx.room !== "ample") return;
   const [key, now] = [`${base}c${lane}` as Bytes, Math.floor(tx.now / MINUTE_MS)];
   const [all, noted] = cutAt("\t", tx.get(key)?.value ?? "");
   const [first, others] = cutAt("\n", all);
@@ -115,8 +113,8 @@ export function addCounts(
   FIELDS.forEach((name, at) => {
     value += ` ${plus(Math.max(0, Math.round(counts[name] ?? 0)), sums?.[at + 1])}`;
   });
-  if (earlier.length > (isBrief ? LANE_BYTES_MAX : 0))
-    earlier = moveToPages(tx, base, now, earlier);
+  if (earlier !== "" && !isBrief) earlier = moveToPages(tx, base, now, earlier);
+  else if (earlier !== "" && !sums) earlier = withOldMinutesAsHours(now, earlier);
   tx.put(key, `${value}${earlier && "\n"}${earlier}\t${note?.(noted) ?? noted}` as Bytes);
 }
 
@@ -134,10 +132,12 @@ function moveToPages(tx: Tx, base: string, now: number, earlier: string): string
   return textOf(lines.filter((line) => !moves(line)));
 }
 
-/** Deletes the keys after `base`. Cost: one read, and up to 24 writes. */
-export function dropStats(tx: Tx, base: string): void {
-  for (const { key } of tx.range(base as Bytes, prefixEnd(base as Bytes), { limit: KEYS_MAX }))
-    tx.delete(key);
+/** Bounds a lane without the pages: it adds up the minutes that only the scale of hours still shows. */
+function withOldMinutesAsHours(now: number, earlier: string): string {
+  const lines = linesOf(earlier);
+  const isOld = ([minute]: Line): boolean => minute <= now - SCALES.minute.pages * 60;
+  const hours = merged(SCALES.hour, now, lines.filter(isOld)).reverse();
+  return textOf([...lines.filter((line) => !isOld(line)), ...hours]);
 }
 
 /** Returns the note in the value of a lane. */

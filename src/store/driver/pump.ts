@@ -12,21 +12,23 @@
  */
 import { QuorateError, type Failure } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
-import { NOBODY, type Identity } from "../../contract/auth.ts";
+import { NOBODY, SYSTEM, type Identity } from "../../contract/auth.ts";
 import type { WatchRequest } from "../../contract/keyspace.ts";
 import { FORMATS, type Formats } from "../../contract/formats.ts";
+import { droppingHistory } from "../../contract/object-history.ts";
 import type {
   CallerStamp,
   Query,
   Reply,
   Request,
+  ResponseOf,
   StatusResponse,
 } from "../../contract/requests.ts";
 import type { Operation } from "../keyspace/auth/authority.ts";
 import type { TokenView } from "../keyspace/auth/users.ts";
 import type { Base } from "../keyspace/base.ts";
 import { type KeyspaceTime, SLEW } from "../keyspace/keyspace-time.ts";
-import { resultBytesMax, type QuotaOptions } from "../keyspace/quota.ts";
+import { isScarce, resultBytesMax, type QuotaOptions } from "../keyspace/quota.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -98,6 +100,7 @@ export class Pump implements Driver {
   readonly #ids: { readonly clusterId: bigint; readonly memberId: bigint };
   readonly #quota: QuotaOptions;
   readonly #usage: Usage;
+  readonly #onRoom: (isScarce: boolean) => void;
   readonly #flushSeconds: { record(value: number): void };
   readonly #entries: { add(by?: number): void };
   readonly #backups = new Set<Generator<Uint8Array, undefined>>();
@@ -125,6 +128,7 @@ export class Pump implements Driver {
     this.#formats = options.formats ?? FORMATS;
     this.#quota = parts.quota;
     this.#usage = new Usage(options, parts.quota);
+    this.#onRoom = droppingHistory({ call: (request) => this.#callAsSystem(request) }, this.#clock);
     this.#replica = replica;
     this.#deliveries = new Deliveries(base, this.#clock);
     this.#ids = { clusterId: parts.clusterId, memberId: BigInt(raft.id) };
@@ -241,6 +245,16 @@ export class Pump implements Driver {
       physical ? this.#compaction.afterRemoval(request.revision, done) : done,
     );
     this.#step({ kind: "request", id, request, caller, identity });
+  }
+
+  #callAsSystem<R extends Request>(request: R): Promise<ResponseOf[R["kind"]]> {
+    return new Promise((resolve, reject) => {
+      const done = (reply: Reply): void =>
+        reply.ok
+          ? resolve(reply.response as ResponseOf[R["kind"]])
+          : reject(new QuorateError(reply.failure));
+      this.submit(request, undefined, done, SYSTEM);
+    });
   }
 
   submitMemberCommand(
@@ -539,7 +553,10 @@ export class Pump implements Driver {
     this.#restIfIdle(nowMs);
     this.#deadlines.schedule();
     this.#deadlines.measure();
-    if (this.#replica.base.isLoaded) this.#usage.measure(this.#replica.base);
+    const { base, raft } = this.#replica;
+    if (!base.isLoaded) return;
+    this.#usage.measure(base);
+    this.#onRoom(raft.role === "leader" && isScarce(base, this.#quota));
   }
 
   /** Skips maintenance until a lease or a deadline may end, or until the next commit. */

@@ -72,6 +72,15 @@ export function isFull(base: Base, options: QuotaOptions): boolean {
   return usedBytes(base, options) >= ALARM_SHARE * options.quotaBytes;
 }
 
+/** Reports whether objects must give up their stored counts and last ends. */
+export function isScarce(base: Base, options: QuotaOptions): boolean {
+  return usedBytes(base, options) + scarceBytes(options) > SHARES.data * options.quotaBytes;
+}
+
+function scarceBytes({ quotaBytes }: QuotaOptions): number {
+  return Math.max((SHARES.data - ALARM_SHARE) * quotaBytes, SCARCE_BYTES_MIN);
+}
+
 /** Applies the quota to the leader's latest state, including uncommitted changes. */
 export class Quota {
   readonly #base: Base;
@@ -95,11 +104,7 @@ export class Quota {
   }
 
   #roomAfter(growth: number): Tx["room"] {
-    const margin = Math.max(
-      (SHARES.data - ALARM_SHARE) * this.#options.quotaBytes,
-      SCARCE_BYTES_MIN,
-    );
-    if (this.#fits(growth + margin, "data")) return "ample";
+    if (this.#fits(growth + scarceBytes(this.#options), "data")) return "ample";
     return this.#fits(growth + 1, "data") ? "scarce" : "none";
   }
 

@@ -10,7 +10,6 @@
  * - I5 A pause or a policy that is set meanwhile stays. Its key follows the mark, after a `/`.
  */
 import { fail } from "../../../base/errors.ts";
-import { dropStats } from "../../kit/stats.ts";
 import { deleteEnding } from "./endings.ts";
 import { detachChildren } from "./flows.ts";
 import type { Jobs } from "./jobs.ts";
@@ -106,7 +105,7 @@ function endWithoutMark(jobs: Jobs, mark: string): Swept {
 
 function finish(jobs: Jobs, isUnused: boolean, kept: readonly string[]): void {
   for (const key of [keys.paused, ...(isUnused ? COUNTERS : [])]) jobs.delete(key);
-  if (isUnused) dropStats(jobs.tx, jobs.prefix + ranges.history);
+  if (isUnused) jobs.history.delete();
   if (kept.includes(keys.paused)) jobs.put(keys.paused, "");
   // The policy's record counts the workers that have registered again.
   if (isUnused && !kept.includes(keys.policy) && jobs.scan(ranges.workers, 1).length === 0)

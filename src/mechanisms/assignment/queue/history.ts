@@ -13,17 +13,11 @@ import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { shorten } from "../../kit/error-text.ts";
+import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { readJson } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
-import {
-  addCounts,
-  type Counts,
-  dropStats,
-  noteOf,
-  rangesOf,
-  readRanges,
-} from "../../kit/stats.ts";
+import { addCounts, type Counts, noteOf, rangesOf, readRanges } from "../../kit/stats.ts";
 import type { Jobs } from "./jobs.ts";
 import { formatJobId, jitterOf, type Job, ranges, type Tries } from "./layout.ts";
 
@@ -53,6 +47,10 @@ const endSchema = is.tuple(
 );
 const [ENDS_MAX, ENDS_BYTES_MAX] = [50, 16_384];
 const NOTED_ENDS_MAX = 12;
+const KEYS_MAX = 24;
+/** Matches the end of a job that a schedule has added, and captures the schedule's name. */
+const SCHEDULED_END = /^\["(.*?)@[\d-]{10}T[\d:.]{12}Z",.*\n/gm;
+const RUNS_MAX = 20;
 const ERROR_LENGTH_MAX = 200;
 const [PRODUCERS, WORKERS] = ["p", "w"];
 
@@ -103,13 +101,17 @@ export class History {
 
   /** Ends a step on this queue. `all` has each queue that the step has touched. A tight step, such as a deadline, cannot be split. */
   store(all: readonly Jobs[], isTight: boolean): void {
-    const { tx, prefix, used } = this.#jobs;
-    // This includes the turns of idle workers, so their queues make room too.
-    if (tx.room !== "ample" && !isTight && used.writes > 0) dropStats(tx, prefix + ranges.history);
-    this.#write(isTight, isTight || tx.room !== "ample");
+    this.#write(isTight, isTight);
     const others = all.filter(({ history }) => history !== this && history.#counts);
-    const chosen = Math.floor((2 * jitterOf(tx.now) - 1) * others.length);
+    const chosen = Math.floor((2 * jitterOf(this.#jobs.tx.now) - 1) * others.length);
     others.forEach(({ history }, at) => history.#write(isTight, isTight || at !== chosen));
+  }
+
+  /** Cost: one read, and up to 24 writes. */
+  delete(): void {
+    const { tx, prefix } = this.#jobs;
+    const base = (prefix + ranges.history) as Bytes;
+    for (const { key } of tx.range(base, prefixEnd(base), { limit: KEYS_MAX })) tx.delete(key);
   }
 
   #write(isTight: boolean, isBrief: boolean): void {
@@ -117,10 +119,10 @@ export class History {
     if (counts === undefined) return;
     const lane = counts.added && !counts.attempts && !isTight ? PRODUCERS : WORKERS;
     const note = (before: string): string => {
-      const ends = newest(utf8(this.#ends) + before, ENDS_MAX);
+      const ends = kept(utf8(this.#ends) + before);
       if (isBrief || newest(ends, NOTED_ENDS_MAX).length === ends.length) return ends;
       const key = `${prefix}${ranges.history}e${lane}` as Bytes;
-      tx.put(key, newest(ends + (tx.get(key)?.value ?? ""), ENDS_MAX) as Bytes);
+      tx.put(key, kept(ends + (tx.get(key)?.value ?? "")) as Bytes);
       return "";
     };
     addCounts(tx, prefix + ranges.history, lane, counts, {
@@ -128,6 +130,18 @@ export class History {
       note: this.#ends ? note : undefined,
     });
   }
+}
+
+/** Returns the newest ends, and as many again for the runs of schedules, which take turns. */
+function kept(lines: string): string {
+  const [ends, ranks] = [newest(lines, ENDS_MAX), new Map<string, number>()];
+  const turns: string[] = [];
+  for (const [line, schedule = ""] of lines.slice(ends.length).matchAll(SCHEDULED_END)) {
+    const rank = ranks.get(schedule) ?? 0;
+    ranks.set(schedule, rank + 1);
+    if (rank < RUNS_MAX) turns[rank] = (turns[rank] ?? "") + line;
+  }
+  return ends + newest(turns.join(""), ENDS_MAX);
 }
 
 /** Returns the first `count` lines, or as many as fit into `ENDS_BYTES_MAX`. */
@@ -141,9 +155,11 @@ function newest(lines: string, count: number): string {
   return lines.slice(0, end);
 }
 
+/** With `idStart`, returns only the ends of that schedule's jobs, including the older ones. */
 export async function readLastEnded(
   on: PrimitiveObject,
   call: CallOptions = {},
+  idStart = "",
 ): Promise<EndedJob[]> {
   requireCallOptions(on.object, call, {});
   const responses = await readRanges(on, rangesOf(on, [on.key(ranges.history)], ["c", "e"]), call);
@@ -152,9 +168,10 @@ export async function readLastEnded(
   );
   return [...lanes.map(noteOf), ...earlier]
     .flatMap((lines) =>
-      lines.split("\n", ENDS_MAX).map((line) => readJson(line as Bytes, endSchema)),
+      lines.split("\n", 2 * ENDS_MAX).map((line) => readJson(line as Bytes, endSchema)),
     )
     .filter((end) => end !== undefined)
+    .filter(([id]) => id.startsWith(idStart))
     .sort((a, b) => b[2] - a[2])
     .slice(0, ENDS_MAX)
     .map(([id, state, at, ranMs, attempts, error]) => {

@@ -4,7 +4,7 @@
  * Invariants:
  * - I1 A run is stored by the transaction that ends it, with one small write and no read.
  * - I2 Successes and failures have separate keys, so a frequent schedule keeps last night's failures.
- * - I3 While room is scarce, the end of a run deletes the history instead.
+ * - I3 While room is scarce, no run is stored. The store then deletes these keys (`object-history.ts`).
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
@@ -54,7 +54,7 @@ const endedRun = record(
 
 /** Stores the run that has just ended. `key` is that of the schedule's record. */
 export function keepRun(tx: Tx, key: string, { ended, done = 0, failed = 0 }: ScheduleState): void {
-  if (ended === undefined || tx.room !== "ample") return dropRuns(tx, key);
+  if (ended === undefined || tx.room !== "ample") return;
   const { at, startedAt, endedAt, attempt, by, ok } = ended;
   const [number, error] = [
     done + failed - 1,
@@ -89,17 +89,17 @@ export async function readLastRuns(on: PrimitiveObject, call: CallOptions): Prom
   const target = kvs[0] && scheduleState.read(kvs[0])?.plan.target;
   if (target === undefined) return runs;
   const queue = objectOf({ commitment: on.layer }, QUEUE, target.queue);
-  const jobs = await readLastEnded(queue, call);
+  const jobs = await readLastEnded(queue, call, `${on.name}@`);
   const failed = await readFailedJobs(queue, `${on.name}@`, call);
   jobs.push(...failed.filter(({ id }) => !jobs.some((job) => job.id === id)));
   const own = jobs.flatMap((job) => {
     const plannedAt = is.date.read(job.id.slice(on.name.length + 1));
-    return plannedAt && job.id.startsWith(`${on.name}@`) ? { plannedAt, ...job } : [];
+    return plannedAt ? { plannedAt, ...job } : [];
   });
   return [...own, ...runs].sort((a, b) => Number(b.endedAt) - Number(a.endedAt));
 }
 
-/** A busy queue soon loses a run from its last ends, but it keeps a failed job for long. */
+/** A queue keeps a failed job for longer than its last ends. */
 async function readFailedJobs(
   queue: PrimitiveObject,
   idStart: string,

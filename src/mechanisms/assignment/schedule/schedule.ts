@@ -156,8 +156,8 @@ export interface ScheduleHandle {
   explain(options?: CallOptions): Promise<ScheduleExplanation>;
   /**
    * Returns the last 20 runs that have succeeded and the last 20 that have failed, newest first. With
-   * `addTo`, it returns the schedule's jobs among the `lastEnded` of its queue, and up to 20 that the
-   * queue keeps as failed.
+   * `addTo`, it returns the schedule's last jobs, and up to 20 that the queue keeps as failed. The
+   * schedules of one queue share room for 50 ends.
    *
    * Cost: one round trip, or about four with `addTo`.
    */

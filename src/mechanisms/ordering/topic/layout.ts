@@ -7,7 +7,7 @@
  * | `h/<partition>` | the head: the next position, and the state of the partition's upkeep |
  * | `s/<partition>/<position>` | a segment: events up to this position (`segment.ts`) |
  * | `w/<producer>` | a producer's epoch, and its last request |
- * | `n/…`, `n<group>/…` | the counts of publishing, and of a group (`stats.ts` in the kit) |
+ * | `H:/…`, `H:<group>/…` | the counts of publishing, and of a group (`stats.ts` in the kit) |
  * | `g…`, `d…`, `r…` | the positions and dead letters of groups (`consumer/`) |
  *
  * Invariants:
@@ -122,7 +122,7 @@ export const settingsKey = (prefix: string): Bytes => `${prefix}m` as Bytes;
 export const headsPrefix = (prefix: string): Bytes => `${prefix}h/` as Bytes;
 export const producersPrefix = (prefix: string): Bytes => `${prefix}w/` as Bytes;
 
-export const COUNTS = "n";
+export const COUNTS = "H:";
 
 /** Returns the base of a group's counts, or of those of publishing. Each partition is a lane. */
 export function countsBase(prefix: string, group = ""): Bytes {

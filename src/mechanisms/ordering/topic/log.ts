@@ -103,17 +103,21 @@ export function readHead(tx: Tx, prefix: string, partition: number): Head {
   return kv === undefined ? EMPTY_HEAD : headRecord.decode(kv);
 }
 
-/**
- * Appends events, and creates the topic if it does not exist. All events without a key and a
- * partition go to the partition `spread` modulo the number of partitions. Events that are
- * `isCommitted` were checked in their SQL transaction, so a later policy does not refuse them.
- */
+interface AppendOptions {
+  /** Events without a key and a partition go to this partition, modulo the number of partitions. */
+  readonly spread?: number;
+  /** Set if the events were checked in their SQL transaction. A later policy does not refuse them. */
+  readonly isCommitted?: boolean;
+  /** See `addCounts`. */
+  readonly isBrief?: boolean | undefined;
+}
+
+/** Appends events, and creates the topic if it does not exist. */
 export function appendEvents(
   tx: Tx,
   topic: TopicRef,
   events: readonly EventLines[],
-  spread: number = Math.floor(tx.now),
-  isCommitted = false,
+  { spread = Math.floor(tx.now), isCommitted = false, isBrief }: AppendOptions = {},
 ): Appended {
   const stored = readSettings(tx, topic.prefix);
   let settings = withDefinition(stored, topic, tx);
@@ -147,7 +151,8 @@ export function appendEvents(
     return [partition, first] as const;
   });
   // Two appends that share a lane also share a head, so they conflict anyway.
-  if (firsts[0]) addCounts(tx, countsBase(topic.prefix), String(firsts[0][0]), { added });
+  if (firsts[0])
+    addCounts(tx, countsBase(topic.prefix), String(firsts[0][0]), { added }, { isBrief });
   return { partitions, firsts, retention };
 }
 

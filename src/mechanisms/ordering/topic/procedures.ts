@@ -66,14 +66,15 @@ export const publish: Procedure<PublishArgs, Appended> = {
     "ordering/topic/publish@2",
     publishArgs,
     (tx, { topic, events, spread, producer }): Appended => {
-      if (producer === undefined) return appendEvents(tx, topic, events, spread, true);
+      if (producer === undefined)
+        return appendEvents(tx, topic, events, { spread, isCommitted: true });
       const { id, epoch, sequence } = producer;
       const stored = readProducer(tx, topic.prefix, id);
       if (stored?.epoch !== epoch) throw fenced(stored);
       if (stored?.sequence === sequence)
         return { partitions: stored.partitions, firsts: stored.firsts };
       if (sequence < (stored?.sequence ?? 0)) throw overtaken();
-      const appended = appendEvents(tx, topic, events, spread);
+      const appended = appendEvents(tx, topic, events, { spread });
       const { partitions, firsts } = appended;
       putProducer(tx, topic.prefix, id, stored, { epoch, sequence, partitions, firsts });
       return appended;

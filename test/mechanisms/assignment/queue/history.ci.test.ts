@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
-import type { Primitives, QueueHandle } from "../../../../src/sdk/index.ts";
+import { define, type Primitives, type QueueHandle, steps } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { fill, withSmallStore } from "../../../store/capacity/small-store.ts";
 import { upTo } from "../../../support/shorthands.ts";
@@ -147,19 +147,48 @@ test("[HIS-7] a damaged history stops no job", async () => {
 });
 
 test("[HIS-8] a nearly full store drops the history, and counts again when it has room", () =>
-  withSmallStore(256 << 10, async ({ connect, clock }) => {
-    const [{ q }, stop] = [await connect(), new AbortController()];
-    const { done } = q.queue("quiet").work(() => {}, { signal: stop.signal });
-    await q.queue("quiet").add(0);
-    await clock.sleep(1_000);
-    assert.equal((await q.queue("quiet").lastEnded()).length, 1);
-    await fill(() => q.queue("jobs").add("x".repeat(5_000)), 1);
-    assert.deepEqual(await historyOf(q), []);
-    await clock.sleep(31_000);
-    assert.deepEqual(await historyOf(q, "quiet"), []);
-    await q.queue("jobs").delete();
-    await q.queue("quiet").add(0);
-    assert.equal(totalOf(await q.queue("quiet").stats()).added, 1);
+  withSmallStore(1 << 20, async ({ connect, clock }) => {
+    const { q } = await connect();
+    const [acme, stop] = [q.namespace("acme"), new AbortController()];
+    const { signal } = stop;
+    const [idle, hooks] = [acme.queue("idle"), q.outbox("hooks")];
+    const [orders, report] = [q.topic("orders"), q.schedule("report", { everyMs: MINUTE_MS })];
+    const Trip = define.saga("trip");
+    const workers = [
+      idle.work(() => {}, { signal }),
+      hooks.relay(() => {}, { signal }),
+      orders.work(() => {}, { group: "billing", signal }),
+      report.work(() => {}, { signal }),
+      q.saga(Trip).work(steps(Trip).step("book", { run: () => {} }), { signal }),
+    ];
+    for (const _ of upTo(3)) {
+      await idle.addMany(upTo(14).map((payload) => ({ payload })));
+      await Promise.all([hooks.publish(0), orders.publish(0), q.saga(Trip).start(0)]);
+      await clock.sleep(MINUTE_MS);
+    }
     stop.abort();
-    await done;
+    await Promise.all(workers.map(({ done }) => done));
+    // The search must pass large objects, and keys of kinds that have no history.
+    await q.queue("backlog").addMany(upTo(200).map((payload) => ({ payload })));
+    const alike = ["q/idle/Hello", "t/orders/notes/c1", "mine/idle/Hcp", "ns/Hcp"];
+    for (const key of [...alike, ...upTo(200).map((at) => `a/${at}`)]) await q.kv.put(key, "");
+    const lengths = async (): Promise<number[]> => {
+      const counted = [idle, hooks, q.saga(Trip), q.queue("backlog")];
+      const all = (["minute", "hour"] as const).flatMap((by) => [
+        ...counted.map((each) => each.stats({ by })),
+        orders.stats({ by, group: "billing" }),
+      ]);
+      const lists = await Promise.all([...all, idle.lastEnded(), report.lastEnded()]);
+      return lists.map(({ length }) => length);
+    };
+    assert.ok(!(await lengths()).includes(0));
+
+    await fill(() => q.queue("jobs").add("x".repeat(5_000)), 1);
+    await clock.sleep(200);
+    assert.deepEqual(new Set(await lengths()), new Set([0]));
+    assert.deepEqual(await historyOf(q), []);
+    for (const key of alike) assert.ok(await q.kv.get(key), key);
+    await q.queue("jobs").delete();
+    await idle.add(0);
+    assert.equal(totalOf(await idle.stats()).added, 1);
   }));

@@ -117,3 +117,18 @@ test("[HIS-67] other jobs of a busy queue do not hide the failed runs that it ke
   await world.clock.advance(1_000);
   assert.deepEqual(await report.lastEnded(), runs.slice(0, 20));
 });
+
+test("[HIS-67] a busy queue keeps the runs of a schedule that has recovered, beside a frequent one", async () => {
+  await using world = await virtual();
+  const [jobs, report] = [world.q.queue<number>("jobs"), world.q.schedule('re"ports/ü', HOURLY)];
+  await report.addTo("jobs", 1);
+  await world.q.schedule("often", { everyMs: MINUTE_MS }).addTo("jobs", 0);
+  let runs = 0;
+  jobs.work(({ payload }) => void (runs += payload));
+  await world.clock.advance(2 * 60 * MINUTE_MS + 1_000);
+  await jobs.addMany(upTo(120).map(() => ({ payload: 0 })));
+  await world.clock.advance(30 * MINUTE_MS);
+  const states = (await report.lastEnded()).map(({ state }) => state);
+  assert.deepEqual([runs, states], [2, ["done", "done"]]);
+  assert.equal((await jobs.lastEnded()).length, 50);
+});

@@ -137,7 +137,7 @@ test("[TOP-5] the records of idle producers expire, and an expired one stays fen
   await clock.advance(DAY_MS);
   assert.deepEqual(await keysOf(q, "t/t/w/"), ["t/t/w/", "t/t/w/=p"]);
   await clock.advance(7 * DAY_MS);
-  assert.deepEqual(await keysOf(q, "t/t/"), ["t/t/h/0000", "t/t/m", "t/t/n/c0"]);
+  assert.deepEqual(await keysOf(q, "t/t/"), ["t/t/H:/c0", "t/t/h/0000", "t/t/m"]);
   assert.deepEqual(await keysOf(q, "due/"), []);
   await assert.rejects(old.publish(2), { code: "STALE_TOKEN", message: /idle for 7 days/ });
   assert.ok((await orders.producer("p")).epoch > old.epoch);

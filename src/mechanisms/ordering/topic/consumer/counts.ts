@@ -31,15 +31,19 @@ export interface TopicStatsOptions extends StatsOptions {
   readonly group?: string | undefined;
 }
 
-export function countFor(tx: Tx, at: PartitionRef, counts: Partial<Counts>): void {
+type Lane = PartitionRef & { readonly isBrief?: boolean | undefined };
+
+export function countFor(tx: Tx, at: Lane, counts: Partial<Counts>): void {
   if (Object.values(counts).some((each) => each > 0))
-    addCounts(tx, countsBase(at.prefix, at.group), String(at.partition), counts);
+    addCounts(tx, countsBase(at.prefix, at.group), String(at.partition), counts, {
+      isBrief: at.isBrief,
+    });
 }
 
 /** Stores a position that was `before`. The events in between count as done, apart from `failed` ones. */
 export function writeProgress(
   tx: Tx,
-  at: PartitionRef & { readonly effort?: Effort | undefined },
+  at: Lane & { readonly effort?: Effort | undefined },
   before: number,
   next: PositionRecord,
   failed = 0,

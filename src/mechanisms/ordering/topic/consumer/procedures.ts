@@ -128,6 +128,8 @@ const transactArgs = is.shape({
   from: is.count,
   /** True if the event is a dead letter. The transaction then deletes the letter. */
   isLetter: is.flag,
+  /** True if the counts must take no more than one key for each topic. */
+  isBrief: is.optional(is.flag),
   reads: is.list(readSchema, PROCEDURE_KEYS_MAX),
   /** A write without a value deletes its key. */
   writes: is.list(is.shape({ key: is.key, value: is.optional(is.bytes) }), PROCEDURE_KEYS_MAX),
@@ -162,7 +164,8 @@ export const transact: Procedure<TransactArgs, Transacted> = {
       for (const { key, value } of args.writes)
         if (value === undefined) tx.delete(key as Bytes);
         else tx.put(key as Bytes, value as Bytes);
-      for (const { topic, events } of args.appends) appendEvents(tx, topic, events, args.at);
+      for (const { topic, events } of args.appends)
+        appendEvents(tx, topic, events, { spread: args.at, isBrief: args.isBrief });
       return "committed";
     },
     byPrefix,

@@ -1,7 +1,7 @@
 /** `event.transact`: the loop of `q.transact`, with a commit that also moves the group's position. */
 import { must } from "../../../../base/assert.ts";
 import type { Bytes } from "../../../../base/bytes.ts";
-import { fail } from "../../../../base/errors.ts";
+import { fail, QuorateError } from "../../../../base/errors.ts";
 import { requireKnownOptions } from "../../../../contract/call-options.ts";
 import { OPEN_END } from "../../../../contract/requests.ts";
 import { changesOf, runAttempts } from "../../../agreement/transact/transact.ts";
@@ -49,7 +49,12 @@ export async function transactEvent<R>(
     options,
     async (attempt, { value, appends, topics }, call): Promise<EventTransacted<R> | "conflict"> => {
       const args = { ...target, ...keysOf(on.layer.prefix, attempt), appends };
-      const outcome = await on.unordered.run(transact, args, await waitForStaged(on, call, topics));
+      const left = await waitForStaged(on, call, topics);
+      const outcome = await on.unordered.run(transact, args, left).catch((error: unknown) => {
+        // The first counts of a minute take further keys, unless they are brief.
+        if (!QuorateError.is(error, "TOO_MANY_OPERATIONS")) throw error;
+        return on.unordered.run(transact, { ...args, isBrief: true }, left);
+      });
       if (outcome === "committed") return { ok: true, duplicate: false, value };
       if (outcome === "duplicate") return { ok: true, duplicate: true };
       if (outcome === "overlap" || outcome === "letter") {

@@ -1,14 +1,20 @@
 /** Tests the stored counts of a topic's groups. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { procedure } from "../../../../../src/contract/procedure.ts";
 import {
   consume,
   operate,
 } from "../../../../../src/mechanisms/ordering/topic/consumer/procedures.ts";
 import { unwrapStep } from "../../../../../src/mechanisms/kit/batch.ts";
+import { addCounts } from "../../../../../src/mechanisms/kit/stats.ts";
+import { countsBase } from "../../../../../src/mechanisms/ordering/topic/layout.ts";
 import { create, publish } from "../../../../../src/mechanisms/ordering/topic/procedures.ts";
+import { Quorate } from "../../../../../src/sdk/quorate.ts";
 import { virtual } from "../../../../../src/testing/index.ts";
+import { optimisticKeyspace } from "../../../../support/optimistic-keyspace.ts";
 import { ProcedureStore } from "../../../../support/procedure-store.ts";
+import { take, upTo } from "../../../../support/shorthands.ts";
 import { lagOf, publishNumbers, totalsOf } from "../consumers.ts";
 
 const group = "billing";
@@ -102,4 +108,50 @@ test("[HIS-31] [HIS-32] partitions write no common key, and a repeated commit wr
     }),
   );
   assert.equal(new Set(keys).size, keys.length);
+});
+
+test("[HIS-32] within etcd's limit of keys, a transaction that fits in one minute fits in the next", async () => {
+  await using world = await virtual();
+  const { keyspace, clock, entropy } = world.q.commitment;
+  const identity = { service: "test", host: "here", pid: 1 };
+  const limited = optimisticKeyspace(keyspace, { clock, entropy });
+  const q = new Quorate(limited, { identity, sessionTtlMs: 10_000, clock, entropy });
+  const outputs = upTo(8).map((at) => `out${at}`);
+  await publishNumbers(world.q.topic<number>("orders"), 3);
+  for (const name of outputs) await world.q.topic(name).publish(0);
+  const run = async (): Promise<void> => {
+    for (const event of await take(q.topic("orders").read({ group, partition: 0, token: 1 }), 3)) {
+      const { ok } = await event.transact((tx) => {
+        for (const at of upTo(90)) tx.put(`key/${at}`, "");
+        for (const name of outputs) tx.publish(name, 0);
+      });
+      assert.ok(ok);
+      await world.clock.sleep(60_000);
+    }
+  };
+  await world.clock.runUntil(run());
+  for (const name of outputs) assert.equal((await world.q.topic(name).stats()).length, 3);
+  assert.equal((await totalsOf(world.q.topic("orders"))).done, 3);
+});
+
+test("[HIS-6] [HIS-32] counts that may take only one key stay complete and bounded", async () => {
+  const store = new ProcedureStore();
+  const count = procedure(
+    "test/count@1",
+    (tx) => addCounts(tx, countsBase("t/a/"), "0", { added: 1 }, { isBrief: true }),
+    () => "",
+  );
+  await using world = await virtual();
+  const endsAt = world.q.commitment.clock.wallMs();
+  for (const back of upTo(9 * 72).toReversed()) {
+    store.now = endsAt - back * 20 * 60_000;
+    store.run(count, null);
+  }
+  const [lane, ...others] = store.kvs.values();
+  assert.ok(lane && others.length === 0 && lane.value.split("\n").length < 190);
+  await world.q.kv.put(lane.key, lane.value);
+  const addedBy = async (by: "minute" | "hour") =>
+    (await world.q.topic("a").stats({ by })).map(({ added }) => added);
+  assert.deepEqual(await addedBy("minute"), Array(18).fill(1));
+  assert.deepEqual((await addedBy("hour")).slice(0, -1), Array(167).fill(3));
 });
