@@ -43,6 +43,7 @@ export interface SharedOptions {
   readonly readOnly?: boolean | undefined;
   /**
    * Reads hide the fields with these names inside payloads, results and other values of yours.
+   * With any name, they also hide the keys of rate limits.
    * Error messages and logs are not changed. A caller who may write can still claim a job.
    */
   readonly redact?: readonly string[] | undefined;

@@ -72,6 +72,10 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     const what = "cannot search, because the matches would reveal redacted fields";
     throw fail("PERMISSION_DENIED", { object, what, remedy: "List the items, and filter them." });
   }
+  if (exchange.redacts && object === "limit list") {
+    const what = "cannot list, because the cursors would reveal redacted keys";
+    throw fail("PERMISSION_DENIED", { object, what, remedy: "Use explain, or get one key." });
+  }
   const on = method.access === "read" ? load.reading(grant) : grant;
   const commitment = withClient(withTraceContext(on.commitment, request), client);
   const { waitMs = 0 } = input;

@@ -97,8 +97,10 @@ async function* follow(
     await load.turn();
     const state = await explainOne(load.reading(grant), subject.kind, subject.name, {});
     await grant.check();
-    const id = fingerprint(state === undefined ? null : stateOf(state), sha256);
-    const data = id === lastId ? "" : serialize(state ?? null, anyExplanation);
+    const json = serialize(state ?? null, anyExplanation);
+    // A hash of the state itself would let a caller test guesses of what is redacted.
+    const id = fingerprint(state ? stateOf(JSON.parse(json) as typeof state) : null, sha256);
+    const data = id === lastId ? "" : json;
     lastId = id;
     load.holdOnly(data.length);
     return data === "" ? ":\n\n" : `id: ${id}\nevent: state\ndata: ${data}\n\n`;

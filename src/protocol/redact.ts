@@ -1,6 +1,7 @@
-/** Hides named fields inside the values of users, such as payloads and results. */
+/** Hides named fields inside the values of users, such as payloads and results, and the keys of limits. */
 import type * as z from "zod";
 import { MASK } from "../mechanisms/kit/mask.ts";
+import { definitionId } from "../mechanisms/kit/stored-policy.ts";
 import { resultSchema } from "./json-schema.ts";
 
 /** Returns the JSON of a result that has this schema. */
@@ -16,12 +17,19 @@ export function redacting(fields: readonly string[]): Serialize {
   return (result, schema) => {
     const carriers = known.get(schema) ?? fieldsWithUserValues(schema);
     known.set(schema, carriers);
-    return JSON.stringify(result, (name, value: unknown) =>
-      carriers.has(name) && typeof value === "object"
+    return JSON.stringify(result, function (this: { kind?: unknown }, name, value: unknown) {
+      if (this.kind === "limit" && name === "limited" && Array.isArray(value))
+        return value.map(withMaskedKey);
+      return carriers.has(name) && typeof value === "object"
         ? (JSON.parse(JSON.stringify(value, hide)) as unknown)
-        : value,
-    );
+        : value;
+    });
   };
+}
+
+/** Three characters of a hash tell rows apart, and are too few to identify even an IP address. */
+function withMaskedKey(row: { readonly key?: readonly string[] } | null): unknown {
+  return row?.key?.length ? { ...row, key: [`${MASK} ${definitionId(row.key).slice(-3)}`] } : row;
 }
 
 function fieldsWithUserValues(schema: z.ZodType): ReadonlySet<string> {

@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
 import { consoleHandler } from "../../src/console/index.ts";
+import { stateOf } from "../../src/mechanisms/kit/explanation.ts";
+import { fingerprint } from "../../src/mechanisms/kit/fingerprint.ts";
 import type { Status } from "../../src/protocol/status.ts";
 import { connect } from "../../src/sdk/index.ts";
 import { Caller, SECURED, serverWithUsers } from "../protocol/secured.ts";
@@ -110,4 +112,32 @@ test("[PRO-13] a search cannot test guesses of a redacted field", async () => {
   ];
   const request = new Request("http://localhost/v1/queue/list", { method: "POST", headers, body });
   assert.equal((await fetch(request)).status, 403);
+});
+
+test("[PRO-13] a handler that redacts shows no key of a limit, and resets a key that it is given", async () => {
+  await using q = await connect("memory:");
+  const api = q.limit("api", { rate: "1/d", onOutage: "closed" });
+  for (const key of ["sesame-1", ["user", "sesame-2"]]) await api.allow(key);
+  const { fetch } = consoleHandler(q, { authorize: () => ({ access: "write" }), redact: ["card"] });
+  const send = (path: string, input?: object): Promise<Response> => {
+    const body = JSON.stringify({ name: "api", ...input });
+    const post = { method: "POST", headers: { "content-type": "application/json" }, body };
+    return fetch(new Request(`http://localhost/v1/${path}`, input && post));
+  };
+  const events = (await send("events?kind=limit&name=api")).body?.getReader() ?? assert.fail();
+  const shown = [""];
+  while (!shown[0]?.includes("data:"))
+    shown[0] += Buffer.from((await events.read()).value).toString();
+  await events.cancel();
+  for (const path of ["limit?name=api", "limit", "objects"])
+    shown.push(await (await send(path)).text());
+  for (const text of shown) {
+    assert.doesNotMatch(text, /sesame/);
+    assert.equal(new Set(text.match(/"key":\["\[redacted] \w+"]/g)).size, 2, text);
+  }
+  const [, id, data = ""] = /id: (\w+)\n.*\ndata: (.*)/.exec(shown[0]) ?? [];
+  assert.equal(id, fingerprint(stateOf(JSON.parse(data) as never), q.commitment.sha256));
+  assert.equal((await send("limit/list", { limit: 1 })).status, 403);
+  await send("limit/reset", { key: "sesame-1", rate: "1/d" });
+  assert.equal((await api.allow("sesame-1")).ok, true);
 });

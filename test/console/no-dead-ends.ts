@@ -12,9 +12,9 @@ import { times } from "../support/shorthands.ts";
 import type { OpenTab } from "./browser.ts";
 import { assertAccessible } from "./on-call.ts";
 
-async function serve() {
+async function serve(redact = ["card"]) {
   const q = await connect("memory:", { service: "billing", logger: { warn: () => {} } });
-  const { node } = consoleHandler(q, { authorize: () => ({ access: "write" }), redact: ["card"] });
+  const { node } = consoleHandler(q, { authorize: () => ({ access: "write" }), redact });
   const server = createServer(node).listen(0, "127.0.0.1");
   await once(server, "listening");
   const base = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
@@ -77,7 +77,7 @@ export function noDeadEnds(open: OpenTab): void {
 
   if (!isLong) return;
   test("[HIS-66] the page of a limit finds a limited key among many, and resets it", async () => {
-    await using served = await serve();
+    await using served = await serve([]);
     const api = served.q.limit("api", { rate: "5/d", onOutage: "closed" });
     await times(1_100, (at) => api.allow(`user-${at}`, { timeoutMs: 30_000 }));
     for (const key of ["ann", "zoe/1"]) await api.allow(key, { cost: 5 });
@@ -89,5 +89,14 @@ export function noDeadEnds(open: OpenTab): void {
     await tab.button("Reset").click();
     await tab.sees("Reset: done");
     assert.deepEqual([(await api.allow("zoe/1")).ok, (await api.allow("ann")).ok], [true, false]);
+  });
+
+  test("[PRO-13] the page of a limit offers no reset for a masked key", async () => {
+    await using served = await serve();
+    await served.q.limit("api", { rate: "1/d", onOutage: "closed" }).allow("sesame");
+    await using tab = await open();
+    await tab.show(served.base, ["#/limit?name=api", "[redacted]"]);
+    assert.doesNotMatch(await tab.page.content(), /sesame/);
+    assert.equal(await tab.page.locator("tbody").getByRole("button").count(), 0);
   });
 }

@@ -84,7 +84,7 @@ Anyone who can reach the address acts with the permissions of this command. An a
         { usage: "--read-only", meaning: "refuse every change" },
         {
           usage: "--redact <FIELDS>",
-          meaning: "hide these fields of payloads and results, separated by commas",
+          meaning: "hide limit keys, and these fields of payloads and results, separated by commas",
         },
         {
           usage: "--token-file <FILE>",

@@ -6,7 +6,7 @@ import { scan } from "../client.ts";
 import { formatCount, label } from "../format.ts";
 import { useLive } from "../live.ts";
 import type { Page, Wire } from "../messages.ts";
-import { type Subject, useMethods, useObject } from "../session.ts";
+import { type Subject, useMethods, useObject, useSession } from "../session.ts";
 import { Card, Quiet, Stats } from "../ui/layout.tsx";
 import { Loaded } from "../ui/loaded.tsx";
 import { type Column, Table } from "../ui/table.tsx";
@@ -39,6 +39,8 @@ export function LimitPage({ subject }: { readonly subject: Subject }) {
 
 function Limited({ subject, limit }: { readonly subject: Subject; readonly limit: Limit }) {
   const call = useMethods(subject);
+  // A server that redacts masks the keys, and refuses to list them.
+  const showsKeys = useSession().about.redact.length === 0;
   const [pages, setPages] = useState(0);
   const searched = useLive(
     [pages],
@@ -62,6 +64,7 @@ function Limited({ subject, limit }: { readonly subject: Subject; readonly limit
       isPlain: true,
       fits: true,
       cell: ({ key, rate, burst, algorithm, isGroup }) =>
+        showsKeys &&
         !isGroup && (
           <ActionButton
             subject={subject}
@@ -85,9 +88,11 @@ function Limited({ subject, limit }: { readonly subject: Subject; readonly limit
             {items.length === 0 && isComplete && <Quiet>No key is at its limit.</Quiet>}
             {!isComplete && (
               <footer className="row small">
-                <button type="button" onClick={() => setPages(4 * pages || 100)}>
-                  Search further
-                </button>
+                {showsKeys && (
+                  <button type="button" onClick={() => setPages(4 * pages || 100)}>
+                    Search further
+                  </button>
+                )}
                 Not all keys have been searched.
               </footer>
             )}
