@@ -76,9 +76,11 @@ export async function find(
   const brief = { signal, timeoutMs: Math.min(STAGED_MS, Math.ceil(timeoutMs / 4)) };
   const staged = commitment.keyspace.sql?.(call).then((sql) => sql?.awaitStaged(brief));
   await staged?.catch((error: unknown) => skip(search, "the latest calls with tx", error));
-  const ofKinds = EXPLAINABLE.filter((kind) => kind.find).map((kind) =>
-    kind.session ? findInObject(search, kind, id) : findInKind(search, kind),
-  );
+  // A lock with the id as its whole name is found even if the scan does not reach it.
+  const ofKinds = EXPLAINABLE.filter((kind) => kind.find).flatMap((kind) => [
+    kind.session ? findInObject(search, kind, id) : Promise.resolve([]),
+    findInKind(search, kind),
+  ]);
   const items = (await withObjectName({ object: "find" }, Promise.all(ofKinds))).flat();
   const timeOf = ({ at }: Match): number => at?.getTime() ?? Number.MAX_SAFE_INTEGER;
   const skipped = search.skipped.toSorted();
@@ -87,7 +89,10 @@ export async function find(
 }
 
 async function findInKind(search: Search, kind: Descriptor): Promise<readonly FoundItem[]> {
-  const { commitment, call, stopsAt, skipped } = search;
+  const { commitment, id, call, stopsAt, skipped } = search;
+  // A name that was given in parts is percent-encoded.
+  const endsWithId = (name: string): boolean =>
+    name !== id && [id, encodeURIComponent(id)].some((part) => `/${name}`.endsWith(`/${part}`));
   const items: FoundItem[] = [];
   async function* withinBounds(): AsyncGenerator<string, void> {
     let count = 0;
@@ -97,7 +102,7 @@ async function findInKind(search: Search, kind: Descriptor): Promise<readonly Fo
         (items.length >= ITEMS_MAX && "there are too many matches") ||
         (commitment.clock.monotonicMs() >= stopsAt && EXCUSES.TIMEOUT);
       if (why) return void skipped.push(`each ${kind.name} from ${name} on: ${why}`);
-      yield name;
+      if (!kind.session || endsWithId(name)) yield name;
     }
   }
   for (const names = withinBounds(); ;) {

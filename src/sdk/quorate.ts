@@ -212,12 +212,14 @@ export class Primitives implements OnCommitment {
   }
   /**
    * Finds the jobs, outbox messages, runs, idempotency keys, holds and locks of this namespace that have
-   * exactly this id. It returns no payloads, writes nothing, and is not a snapshot.
+   * exactly this id. A lock has it as its name, or as the last part of that. The search returns no
+   * payloads, writes nothing, and is not a snapshot.
    *
    * It searches up to 1,000 objects of each kind, and stops after half of `timeoutMs`. Check `skipped`
    * before you conclude that something does not exist. Throws INVALID unless `id` has 1 to 512 bytes.
    *
-   * Cost: a few reads for each queue, outbox, saga, `once` and inventory, whatever their sizes.
+   * Cost: a few reads for each queue, outbox, saga, `once` and inventory, whatever their sizes, and
+   * one read for up to 128 holders and waiters of locks.
    */
   async find(id: string, options?: CallOptions): Promise<FindResult> {
     return await (await loadExplain()).find(this, id, options);

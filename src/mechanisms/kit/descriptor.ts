@@ -90,7 +90,7 @@ export interface Descriptor extends Kind {
   readonly exists?: (on: OnCommitment, name: Name, options: CallOptions) => Promise<boolean>;
   /**
    * Looks an id up in one object for `q.find`, with a few point reads. A primitive with `session` has
-   * no items, so only the object whose name is the id is asked.
+   * no items, so only the objects whose last name part is the id are asked.
    */
   readonly find?: Finder | undefined;
 }

@@ -160,3 +160,32 @@ test("[HIS-4] [HIS-40] a shortened error has only whole characters", async () =>
   for (const error of [end?.error, items[0]?.detail, (await jobs.get("a"))?.error])
     assert.match(error ?? "", /^Error: 😀+$/u);
 });
+
+test("[HIS-40] a held lock is found by the last part of its name", async () => {
+  await using world = await virtual();
+  const [{ q }, id] = [world, "ann@example.com"];
+  await q.lock(["orders", id]).acquire();
+  await q.lock(id).acquire();
+  await q.rwlock(`carts/${id}`).acquire();
+  await q.semaphore([id], { permits: 2 }).acquire();
+  for (const name of [[id, "mail"], `jo${id}`]) await q.lock(name).acquire();
+  await q.semaphore(["free", id], { permits: 1 }).run(() => {});
+  const found = await q.find(id);
+  assert.deepEqual(linesOf(found).toSorted(), [
+    "lock ann@example.com held",
+    "lock orders/ann%40example.com held",
+    "rwlock carts/ann@example.com held",
+    "semaphore ann%40example.com held",
+  ]);
+  assert.deepEqual(found.skipped, []);
+});
+
+test("[HIS-42] among too many locks, a search finds a whole name, and says that it is incomplete", async () => {
+  await using world = await virtual();
+  await times(1_002, (at) => world.q.lock(`n${1_000 + at}`).acquire());
+  const found = await world.q.find("n2001");
+  assert.deepEqual(
+    [linesOf(found), found.skipped],
+    [["lock n2001 held"], ["each lock from n2000 on: a search reads 1000 objects of a kind"]],
+  );
+});
