@@ -1,7 +1,7 @@
 /** Tests that a long wait is trouble, for a reader that has only the object's name. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { define, type Primitives } from "../../src/sdk/index.ts";
+import { define, type Primitives, steps } from "../../src/sdk/index.ts";
 import { collectMetrics } from "../../src/sdk/metrics/index.ts";
 import { virtual } from "../../src/testing/index.ts";
 import { upTo } from "../support/shorthands.ts";
@@ -96,6 +96,48 @@ test("[HIS-21] a job that is parked behind its key is slow", async () => {
   jobs.work(() => world.clock.sleep(MINUTE_MS), { concurrency: 2 });
   await world.clock.advance(12_000);
   assert.equal((await jobs.explain()).trouble, "oldest waits 12 s behind another with key ann");
+});
+
+test("[HIS-21] a job that the rate of its key holds back is slow, unlike a delay or a backoff", async () => {
+  await using world = await virtual();
+  const retry = { minMs: 10 * MINUTE_MS, maxMs: 10 * MINUTE_MS };
+  const jobs = world.q.queue<string>("a", { slowMs, retry, key: String, perKey: { rate: "1/h" } });
+  await jobs.add("fails");
+  await Promise.all(upTo(100).map(() => jobs.add("later", { delayMs: 10 * MINUTE_MS })));
+  jobs.work(({ payload }) => assert.notEqual(payload, "fails"), { onError: ignore });
+  await world.clock.advance(12_000);
+  assert.equal((await jobs.explain()).wait, undefined);
+  await Promise.all([jobs.add("ann"), jobs.add("ann")]);
+  await world.clock.advance(12_000);
+  assert.equal((await jobs.explain()).trouble, "oldest waits 12 s for the rate of key ann");
+});
+
+test("[HIS-26] a run that waits for a semantic lock is slow, and one that has got it is not", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, Pay] = [world, define.saga<number>("pay", { slowMs })];
+  const runs = q.saga(Pay);
+  runs.work(
+    steps(Pay)
+      .lock("lock", { names: () => [["accounts", 7]] })
+      .signal("go"),
+  );
+  for (const id of ["z", "y", "x"]) {
+    await runs.start(1, { id });
+    await clock.advance(6_000);
+  }
+  const troubleAfter = async (id: string, ms: number) => {
+    await runs.signal(id, "go", true);
+    await clock.advance(ms);
+    return (await q.saga("pay").explain()).trouble;
+  };
+  assert.equal(
+    (await runs.explain()).trouble,
+    "run y has waited 12 s for the lock accounts/7, held by run z of saga pay",
+  );
+  assert.equal(await troubleAfter("z", 1_000), undefined);
+  assert.equal((await runs.explain()).wait?.longestMs, 7_000);
+  assert.equal(await troubleAfter("y", MINUTE_MS), undefined);
+  assert.equal((await runs.explain()).wait, undefined);
 });
 
 test("[HIS-21] many new jobs hide no old one of a lower priority, and their tenant is named", async () => {

@@ -9,10 +9,13 @@ import { type Column, Table } from "../ui/table.tsx";
 
 /** Says what a person can do about a backlog of jobs or steps. */
 export function backlogRemedy(
-  of: Pick<QueueExplanation, "tenants" | "workers"> & { readonly paused?: boolean },
+  of: Pick<QueueExplanation, "tenants" | "workers" | "trouble"> & { readonly paused?: boolean },
 ): string {
   if (of.paused) return "Resume it.";
   if (of.workers === 0) return "Start its workers.";
+  if (of.trouble?.includes(" for the lock "))
+    return "Find out why the lock's holder has not ended.";
+  if (of.trouble?.includes(" for the rate of key ")) return "Raise perKey.rate or slowMs.";
   const [largest] = of.tenants ?? [];
   const remedy = "Add workers, or raise their concurrency. If the policy limits them, override it.";
   return largest

@@ -50,7 +50,7 @@ export interface SagaOptions<T = never> extends Pick<QueueOptions<T>, "weight" |
   readonly runTimeoutMs?: number | undefined;
   /** How long a worker may be unresponsive before others take its steps. Default: 10,000. */
   readonly claimMs?: number | undefined;
-  /** If a due step waits for longer, `explain` reports trouble. Default: 15 minutes. */
+  /** If a due step or a `lock` step waits for longer, `explain` reports trouble. Default: 15 minutes. */
   readonly slowMs?: number | undefined;
   /** How long a finished run is kept, and its id stays taken. At least 1,000. Default: 24 hours. */
   readonly keepMs?: number | undefined;

@@ -12,12 +12,13 @@ import { type Explanation, explanationOf, joinFacts } from "../../kit/explanatio
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { readActivity } from "../../kit/stats.ts";
 import { handOverSchema, itemRefSchema, STATE_PARTS } from "./layout.ts";
+import { findLockWait } from "./lock-wait.ts";
 import { survey, type Survey } from "./procedures.ts";
 import type { WorkerVersion } from "./versions.ts";
 import type { PolicyInfo } from "../../assignment/queue/policy-calls.ts";
 import { describeWait, findLongestWait } from "../../assignment/queue/longest-wait.ts";
 import { withoutUndefined } from "../../kit/results.ts";
-import { slowWaitMs } from "../../kit/slowness.ts";
+import { slowestOf, slowWaitMs } from "../../kit/slowness.ts";
 import type { SagaOptions } from "./definition.ts";
 
 /** The number of runs in each state, and the workers. */
@@ -47,7 +48,7 @@ export async function explainSaga(
     ready: STATE_LETTERS.ready,
     delayed: STATE_LETTERS.delayed,
   };
-  const counts = await on.countEach({ ...STATE_PARTS, ...jobs }, call);
+  const counts = await on.countEach({ ...STATE_PARTS, ...jobs, locking: "L" }, call);
   const [surveyed, activity] = await Promise.all([
     on.step(survey, { prefix: on.prefix }, call),
     readActivity(
@@ -58,7 +59,14 @@ export async function explainSaga(
     ),
   ]);
   const { versions, refused: job, stuck, overdue, policy, override } = surveyed;
-  const { "needs-attention": needsAttention, refused: steps, ready, delayed, ...runs } = counts;
+  const {
+    "needs-attention": needsAttention,
+    refused: steps,
+    ready,
+    delayed,
+    locking,
+    ...runs
+  } = counts;
   const workers = versions.reduce((sum, each) => sum + each.workers, 0);
   const payload = job?.job.payload;
   const named = itemRefSchema.read(payload) ?? handOverSchema.read(payload)?.target;
@@ -77,9 +85,10 @@ export async function explainSaga(
   );
   // A run that waits for children needs a worker to start them, and to fetch their results.
   const active = runs.running + runs.compensating || Math.min(runs.waiting, ready);
-  const [largest, longest] = await Promise.all([
+  const [largest, longest, locked] = await Promise.all([
     largestTenants(on, surveyed.largest, call),
-    findLongestWait(on, { ready }, surveyed.largest, policy?.slowMs, call),
+    findLongestWait(on, { ready }, surveyed.largest, policy, call),
+    locking > 0 ? findLockWait(on, policy?.slowMs, call) : undefined,
   ]);
   const trouble = joinFacts(
     stuck && describeStuck(stuck, needsAttention - 1),
@@ -89,12 +98,18 @@ export async function explainSaga(
     longest &&
       slowWaitMs(longest.wait) > 0 &&
       `the oldest step ${describeWait(longest, ready + delayed, largest.tenants)}`,
+    slowWaitMs(locked?.wait) > 0 && locked?.why,
     describeFull(ready + delayed, largest.tenants, policy),
   );
   const shared = {
     ...explanationOf("saga", on, summary, trouble),
     ...largest,
-    ...withoutUndefined({ policy, override, activity, wait: longest?.wait }),
+    ...withoutUndefined({
+      policy,
+      override,
+      activity,
+      wait: slowestOf([longest, locked].flatMap((each) => each ?? []))?.wait,
+    }),
   };
   return { ...shared, ...runs, needsAttention, ...(refused && { refused }), workers, versions };
 }

@@ -143,7 +143,7 @@ export async function explainQueue<Kind extends string>(
   const [oldest, largest, longest] = await Promise.all([
     findOldest(found, get),
     largestTenants(on, ranked, call),
-    findLongestWait(on, counts, ranked, policy?.slowMs, call),
+    findLongestWait(on, counts, ranked, policy, call),
   ]);
   const pausedTenants = found.pausedTenants.entries.map(
     ({ rest }) => partText(tenantAt(rest)) ?? "",

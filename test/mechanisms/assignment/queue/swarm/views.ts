@@ -32,11 +32,16 @@ export async function checkViews(
     // HIS-21: "it measures the job that was added first", and some others.
     due.sort((a, b) => Number(a.number.slice(1)) - Number(b.number.slice(1)));
     const waits = due.map(({ dueAt }) => world.now() - Number(dueAt));
+    // HIS-21: a delayed job can wait for the rate of its key.
+    const held = [...view.values()]
+      .filter(({ key }) => key !== undefined && options.keyPerSecond !== undefined)
+      .filter(({ runAt, dueAt }) => Number(runAt) > Number(dueAt) && Number(dueAt) <= world.now())
+      .map(({ dueAt }) => world.now() - Number(dueAt));
     const { longestMs = 0 } = counts.wait ?? {};
     return (
-      (counts.wait !== undefined) === due.length > 0 &&
+      (counts.wait === undefined ? due.length === 0 : due.length + held.length > 0) &&
       longestMs >= (waits[0] ?? 0) - WAKE_MS &&
-      longestMs <= Math.max(0, ...waits) + WAKE_MS &&
+      longestMs <= Math.max(0, ...waits, ...held) + WAKE_MS &&
       [...UNFINISHED, "failed" as const].every((state) => count(state) === counts[state]) &&
       (await tenantsAgree(ledger, queue, view)) &&
       (await isFound(world, view))
