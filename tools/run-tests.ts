@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { rootCertificates } from "node:tls";
 import { bundleTests } from "./bundle-tests.ts";
 import { parseCommandLine, exitWithError, parsePositiveInteger } from "./command-line.ts";
-import { DIST, isInTier, listTestFiles, TIERS } from "./tiers.ts";
+import { DIST, isInTier, listTestFiles, LONG_EFFORT, TIERS } from "./tiers.ts";
 
 /** A file that runs longer than this, multiplied by `--effort`, hangs. It is killed and fails. */
 const FILE_MS_MAX = 360_000;
@@ -23,7 +23,8 @@ const USAGE = `npm test -- [options]
   --tier TIER    short (default), ci or long
   --match TEXT   run only files whose path contains TEXT; without --tier, from every tier
   --except LIST  skip files whose path contains one of these comma-separated texts
-  --effort N     multiply the budget of each randomized test by N; default 1, or 5 with --tier long
+  --effort N     multiply the budget of each randomized test by N; default 1, or ${LONG_EFFORT} with --tier long.
+                 Above ${LONG_EFFORT}, the tests also run at full size
   --at-once N    number of files that run in parallel; default 3, and twice as many while cores are idle
   --rewrite      regenerate the recorded files that tests compare with`;
 
@@ -40,7 +41,10 @@ const tier =
   TIERS.find((each) => each === (values.tier ?? "short")) ??
   exitWithError(`--tier must be one of ${TIERS.join(", ")}`);
 const isAnyTier = values.tier === undefined && values.match !== "";
-const effort = parsePositiveInteger("effort", values.effort ?? (tier === "long" ? "5" : "1"));
+const effort = parsePositiveInteger(
+  "effort",
+  values.effort ?? String(tier === "long" ? LONG_EFFORT : 1),
+);
 const root = join(DIST, "..");
 /** Holds the bundles of this run. It is inside the repository, so that they find the packages. */
 const bundles = mkdtempSync(join(DIST, ".bundles-"));
@@ -169,7 +173,7 @@ async function main(): Promise<void> {
   const files = listTestFiles()
     .filter((path) => relative(root, path).includes(values.match))
     .filter((path) => !excepted.some((text) => relative(root, path).includes(text)))
-    .filter((path) => isAnyTier || isInTier(path, tier))
+    .filter((path) => isAnyTier || isInTier(path, tier, effort))
     .sort()
     .sort((a, b) => Number(SLOW.test(b)) - Number(SLOW.test(a)));
   await bundleTests(files.filter(isBundled), bundles);

@@ -33,7 +33,7 @@ import {
 } from "../backends/redis/redis-process.ts";
 import { keysOf, startCluster } from "../backends/redis/topologies.ts";
 import { move } from "./keyspace/move-steps.ts";
-import { TIER } from "../support/effort.ts";
+import { isFull, TIER } from "../support/effort.ts";
 import { startServer } from "../../src/server/index.ts";
 
 export type { OpenVariant, Variant };
@@ -269,6 +269,11 @@ const all = [
   httpPostgresVariant,
 ];
 const services = [etcdVariant, postgresVariant, executorVariant, redisVariant];
+/**
+ * For each of these, the CI tier runs the primitives on a variant with the same client code. So the
+ * long tier gives them only the keyspace tests, unless it runs at full size.
+ */
+const similar = [storageVariant, etcdApiVariant, redisExecutorVariant, valkeyVariant];
 const byTier: Readonly<Record<string, readonly Variant[]>> = {
   // The short tier runs each primitive once. Its other backends take only the keyspace tests.
   short: [strictVariant],
@@ -294,7 +299,8 @@ const named =
   only === undefined ? undefined : [...all, storageVariant].filter(({ name }) => name === only);
 
 /** The backends on which the primitives' tests run. */
-export const variants: readonly Variant[] = named ?? tierVariants;
+export const variants: readonly Variant[] =
+  named ?? tierVariants.filter((each) => isFull || !similar.includes(each));
 /**
  * The backends on which the keyspace tests run. Every test tier includes the server's etcd API. The
  * CI tier includes HTTP.

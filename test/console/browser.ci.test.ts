@@ -1,7 +1,8 @@
 /** Tests the console in Chromium. All suites share one browser, which is slow to start. */
 import { after, before, describe } from "node:test";
 import type { Browser } from "playwright-core";
-import { findProgram, launch, Tab } from "./browser.ts";
+import { isLong } from "../support/effort.ts";
+import { findProgram, launch, type OpenTab, Tab } from "./browser.ts";
 import { guest } from "./guest.ts";
 import { hostileValues } from "./hostile-values.ts";
 import { meshPage } from "./mesh-page.ts";
@@ -20,16 +21,10 @@ describe("the console in a browser", { skip }, () => {
     async () => void (browser = await launch("--host-resolver-rules=MAP *.example 127.0.0.1")),
   );
   after(() => browser.close());
-  for (const suite of [
-    onCall,
-    hostileValues,
-    mounts,
-    proxies,
-    meshPage,
-    runPage,
-    noDeadEnds,
-    searchPage,
-  ])
-    suite((options) => Tab.open(browser, options));
+  const open: OpenTab = (options) => Tab.open(browser, options);
+  for (const suite of [onCall, noDeadEnds]) suite(open);
+  // The other suites would do the same as in the CI tier.
+  if (isLong) return;
+  for (const suite of [hostileValues, mounts, proxies, meshPage, runPage, searchPage]) suite(open);
   guest(() => browser.newContext());
 });

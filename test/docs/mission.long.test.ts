@@ -1,4 +1,7 @@
-/** Runs every command of docs/mission.md, as a user would, beside a server on a free port. */
+/**
+ * Runs the commands of docs/mission.md, as a user would, beside a server on a free port. It leaves out
+ * the examples without options, unless `--effort` is above 5.
+ */
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -10,6 +13,8 @@ import { startServer, type RunningServer } from "../../src/server/index.ts";
 import { etcdMissing, startEtcd } from "../backends/etcd/etcd-process.ts";
 import { postgresMissing } from "../backends/postgres/postgres-process.ts";
 import { redisMissing } from "../backends/redis/redis-process.ts";
+import { isFull } from "../support/effort.ts";
+import { examples } from "./examples/run.ts";
 import { Recipe } from "./guide/recipe.ts";
 
 const root = join(import.meta.dirname, "../../..");
@@ -38,11 +43,18 @@ function shortest(command: string): string {
     );
 }
 
+/** `testBriefly` runs each example with the same arguments as `shortest`. */
+function hasOwnTest(command: string): boolean {
+  return examples.some((name) => command === `npm run example -- ${name}`);
+}
+
 function reasonToSkip(command: string): string | false {
   if (/postgres|transactions\/|outbox\//.test(command)) return postgresMissing;
   if (command.includes("etcd://")) return etcdMissing;
   if (command.includes("redis")) return redisMissing;
   const [program = ""] = command.split(" ");
+  // `shortest` replaces these two, which are slow to start.
+  if (program === "npm" || program === "npx") return false;
   return spawnSync(program, ["--help"]).error !== undefined && `install ${program}`;
 }
 
@@ -65,7 +77,8 @@ describe("the commands of mission.md", () => {
     rmSync(cwd, { recursive: true });
   });
 
-  for (const command of new Set(rows.flatMap(commandsOf)))
+  const commands = rows.flatMap(commandsOf).filter((command) => isFull || !hasOwnTest(command));
+  for (const command of new Set(commands))
     test(`[DOC-4] ${command}`, { skip: reasonToSkip(command) }, async (t) => {
       const etcd = command.includes("etcd://") ? await startEtcd() : undefined;
       t.after(() => etcd?.stop());

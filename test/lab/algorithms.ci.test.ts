@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EFFORT_FACTOR, isLong, SEED } from "../support/effort.ts";
+import { isLong, SEED, SIZE_FACTOR } from "../support/effort.ts";
 import { raft } from "../../src/lab/algorithms/raft.ts";
 import {
   algorithm,
@@ -84,7 +84,7 @@ function assertCorrect(each: Algorithm, nodes: number | undefined, seeds: number
   const { shortest, unfinished } = check(each, {
     nodes,
     seed: SEED,
-    seeds: seeds * EFFORT_FACTOR,
+    seeds: seeds * SIZE_FACTOR,
   });
   assert.equal(shortest?.violation, undefined, `seed ${shortest?.seed}: ${shortest?.violation}`);
   assert.deepEqual(unfinished, []);

@@ -13,6 +13,10 @@ export const TIER: string | undefined = process.env["QUORATE_TESTS"];
 export const isLong: boolean = TIER === "long";
 /** Multiplies the time budget of every randomized test. The test runner sets it from `--effort`. */
 export const EFFORT_FACTOR: number = Number(process.env["QUORATE_EFFORT"] ?? 1);
+/** True above the long tier's default effort. A test that has a small form then runs at full size. */
+export const isFull: boolean = EFFORT_FACTOR > 5;
+/** Multiplies a size whose cost is high. It is at most 2, unless the test runs at full size. */
+export const SIZE_FACTOR: number = isFull ? EFFORT_FACTOR : Math.min(2, EFFORT_FACTOR);
 
 const given = process.env["QUORATE_SEED"];
 /** The random seed for tests that run with a single seed. */

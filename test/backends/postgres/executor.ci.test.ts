@@ -7,7 +7,7 @@ import { lockSql } from "../../../src/backends/postgres/commit-sql.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
 import type { Quorate, QuorateError } from "../../../src/sdk/index.ts";
-import { isLong } from "../../support/effort.ts";
+import { isFull, isLong } from "../../support/effort.ts";
 import { CUTS } from "../../support/tcp-proxy.ts";
 import { until } from "../../support/until.ts";
 import { contend, inFewTries } from "./checks.ts";
@@ -375,7 +375,9 @@ describe("a crowd of processes", { skip: postgresMissing }, () => {
   plainTest(
     "[PG-23] no call is lost or applied twice while the executor is attacked and PostgreSQL crashes",
     async () => {
-      const size = isLong ? { processes: 8, jobs: 10_000 } : { processes: 3, jobs: 0 };
+      const size = isLong
+        ? { processes: 8, jobs: isFull ? 10_000 : 2_000 }
+        : { processes: 3, jobs: 0 };
       const { violations, counts } = await runCrowd({ ...size, betweenFaultsMs: 1_500 });
       assert.deepEqual(violations, []);
       assert.ok((counts.get("add ok") ?? 0) > 100);

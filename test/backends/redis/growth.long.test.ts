@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { must } from "../../../src/base/assert.ts";
 import { jumpHash } from "../../../src/sdk/structures/index.ts";
-import { EFFORT_FACTOR } from "../../support/effort.ts";
+import { isFull } from "../../support/effort.ts";
 import { until } from "../../support/until.ts";
 import type { RedisProcess } from "./redis-process.ts";
 import { ACCEPT } from "./scene.ts";
@@ -12,7 +12,7 @@ import { onRedis } from "./store.ts";
 import * as servers from "./topologies.ts";
 
 /** `--effort 6` gives the larger size. */
-const STORES = EFFORT_FACTOR > 5 ? 64 : 12;
+const STORES = isFull ? 64 : 12;
 /** The jobs before the Cluster grows, and again afterwards. */
 const JOBS = 15 * STORES;
 const PATIENT = { timeoutMs: 120_000 };

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { workOff } from "../../store/capacity/fillers.ts";
-import { EFFORT_FACTOR } from "../../support/effort.ts";
+import { isFull } from "../../support/effort.ts";
 import { until } from "../../support/until.ts";
 import { checkContention } from "../postgres/checks.ts";
 import type { RedisProcess } from "./redis-process.ts";
@@ -11,7 +11,7 @@ import { ACCEPT } from "./scene.ts";
 import { onRedis, proxyFor } from "./store.ts";
 
 /** Lua can pass about 8,000 values to one command. `--effort 6` gives the larger size. */
-const MANY = EFFORT_FACTOR > 5 ? 20_000 : 9_000;
+const MANY = isFull ? 20_000 : 9_000;
 const VOLATILE = ['save ""', "slowlog-max-len 10000"];
 const many = Array.from({ length: MANY }, (_, at) => at);
 const PATIENT = { timeoutMs: 120_000 };

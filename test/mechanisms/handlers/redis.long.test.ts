@@ -1,7 +1,7 @@
 /** Runs the fault table for handlers on Redis. With `--effort 6`, each fault has all its lengths. */
 import { clientsIn, EXECUTOR_MODE } from "../../backends/postgres/executor-mode.ts";
 import { redisMissing, startRedis } from "../../backends/redis/redis-process.ts";
-import { EFFORT_FACTOR } from "../../support/effort.ts";
+import { isFull } from "../../support/effort.ts";
 import { faultTable, type TableBackend } from "./fault-table.ts";
 
 async function open(): Promise<TableBackend> {
@@ -24,4 +24,4 @@ async function open(): Promise<TableBackend> {
   };
 }
 
-faultTable("Redis", open, redisMissing, EFFORT_FACTOR > 5);
+faultTable("Redis", open, redisMissing, isFull);

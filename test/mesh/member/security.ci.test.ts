@@ -7,7 +7,7 @@ import { Packets } from "../../../src/mesh/net/packets.ts";
 import { Wire } from "../../../src/mesh/net/wire.ts";
 import type { Mesh } from "../../../src/sdk/mesh.ts";
 import { virtualNetwork } from "../../../src/testing/index.ts";
-import { EFFORT_FACTOR, SEED } from "../../support/effort.ts";
+import { EFFORT_FACTOR, isFull, SEED } from "../../support/effort.ts";
 import { collect, ending, group, key, names, Tap, within } from "./fixture.ts";
 
 /** A mesh with a history of joins, tags, requests, broadcasts, a leave and a death, all on tap. */
@@ -200,8 +200,8 @@ function mutate(random: Prng, bytes: Uint8Array, other: Uint8Array): Uint8Array 
   ])();
 }
 
-/** The long tier sends 100,000. */
-const PACKETS = EFFORT_FACTOR < 5 ? 1_500 : 20_000 * EFFORT_FACTOR;
+/** The long tier sends 20,000. From `--effort 6` on, that number is multiplied by the effort. */
+const PACKETS = EFFORT_FACTOR < 5 ? 1_500 : 20_000 * (isFull ? EFFORT_FACTOR : 1);
 
 for (const keys of [[key(1)], undefined])
   test(`[MESH-18] random, cut, replayed and forged packets and streams ${keys ? "change nothing, with a key" : "stop no member, without a key"}`, async (t) => {

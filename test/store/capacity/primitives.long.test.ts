@@ -1,4 +1,5 @@
-/** The full-store suite on a store of 8 MiB. */
+/** The full-store suite on a store of 1 MiB, or of 8 MiB with `--effort 6`. */
+import { isFull } from "../../support/effort.ts";
 import { fullStoreSuite } from "./suite.ts";
 
-fullStoreSuite(8 << 20);
+fullStoreSuite((isFull ? 8 : 1) << 20);

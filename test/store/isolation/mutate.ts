@@ -1,6 +1,7 @@
 /** Turns a recorded call into an attack, by changing its prefix, its arguments and its records. */
 import { text, utf8 } from "../../../src/base/bytes.ts";
 import type { Prng } from "../../../src/base/prng.ts";
+import { isFull } from "../../support/effort.ts";
 import type { Sample, StoredRecord } from "./samples.ts";
 import { HOME } from "./shared-store.ts";
 
@@ -42,7 +43,7 @@ const OTHERS: readonly unknown[] = [
 const KEY_START = /"(?=[a-z-]+\/)/g;
 
 /** In how many samples of a procedure each numeric field gets the extreme values. */
-const SAMPLES_PER_FIELD = 6;
+const SAMPLES_PER_FIELD = isFull ? 6 : 1;
 
 /**
  * Sets each numeric field of each procedure to extreme values, one at a time. Such values make loops

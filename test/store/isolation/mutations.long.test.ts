@@ -1,7 +1,8 @@
 /**
  * Attacks every registered procedure with mutations of the calls and records of the conformance
- * suites. It tries extreme numbers, and then 5,000 random mutations multiplied by `--effort`. The
- * samples contain times and random ids, so a failure prints the whole attack.
+ * suites. It tries extreme numbers, and then 5,000 random mutations. From `--effort 6` on, that
+ * number is multiplied by the effort. The samples contain times and random ids, so a failure prints
+ * the whole attack.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,14 +13,14 @@ import { connect } from "../../../src/sdk/index.ts";
 import { handling, listen } from "../../backends/http/gateway.ts";
 import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
 import { redisMissing, startRedis } from "../../backends/redis/redis-process.ts";
-import { EFFORT_FACTOR, rounds, SEED, seeds } from "../../support/effort.ts";
+import { EFFORT_FACTOR, isFull, rounds, SEED, seeds } from "../../support/effort.ts";
 import { OffThread } from "../../support/off-thread.ts";
 import type * as attacks from "./attack.ts";
 import { extremeAttacks, randomAttacks } from "./mutate.ts";
 import { recordSamples } from "./samples.ts";
 import { checkThroughHttp } from "./through-http.ts";
 
-const MUTATIONS = 5_000 * EFFORT_FACTOR;
+const MUTATIONS = 5_000 * (isFull ? EFFORT_FACTOR : 1);
 /** The CPU time after which an attack counts as hung. A busy machine does not use it up. */
 const HUNG_CPU_MS = 5_000;
 

@@ -1,6 +1,6 @@
 /**
  * A service attacks three small servers, through the leader and a follower, natively and through
- * the etcd API. It sends 400 mutated requests and 100 valid ones, multiplied by `--effort`.
+ * the etcd API. It sends 400 mutated requests and 100 valid ones, multiplied by `SIZE_FACTOR`.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -11,13 +11,13 @@ import type { Request } from "../../../src/contract/requests.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { forgeInventory, joinForgedShards } from "../../store/budgets/forged.ts";
 import { b, put } from "../../store/keyspace/head-fixture.ts";
-import { EFFORT_FACTOR, SEED } from "../../support/effort.ts";
+import { EFFORT_FACTOR, SEED, SIZE_FACTOR } from "../../support/effort.ts";
 import { until } from "../../support/until.ts";
 import { ProcessCluster, type Process } from "../cluster/processes.ts";
 import { CHEAP_HASH, PASSWORD, ServiceClient } from "./service-client.ts";
 import { HOME, serviceRequest } from "./service-requests.ts";
 
-const REQUESTS = 500 * EFFORT_FACTOR;
+const REQUESTS = 500 * SIZE_FACTOR;
 const AT_ONCE = 8;
 const USERS: readonly AuthCommand[] = [
   { kind: "addUser", name: "root", password: CHEAP_HASH },

@@ -10,7 +10,7 @@ import { utf8 } from "../../../src/base/bytes.ts";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
 import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
 import { CLI } from "../../support/cli.ts";
-import { EFFORT_FACTOR, rounds, SEED } from "../../support/effort.ts";
+import { isFull, rounds, SEED } from "../../support/effort.ts";
 import { OffThread } from "../../support/off-thread.ts";
 import { startBystander } from "./bystander.ts";
 import { SMALL_HEAP, startSmallCluster } from "./small-cluster.ts";
@@ -22,7 +22,7 @@ const TOKEN = "t".repeat(20);
 const QUOTA_BYTES = 4 << 20;
 const ROUNDS_PER_FILL = 8;
 /** The short form must pass on a machine that other programs stall for seconds. */
-const SESSION = EFFORT_FACTOR > 5 ? {} : { sessionTtlMs: 60_000 };
+const SESSION = isFull ? {} : { sessionTtlMs: 60_000 };
 
 async function attack(
   t: TestContext,

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { describe, test } from "node:test";
-import { isLong } from "../../support/effort.ts";
+import { isFull } from "../../support/effort.ts";
 import {
   simulate,
   type Incarnation,
@@ -17,7 +17,7 @@ import { takeOver } from "./examples/take-over.ts";
 /** Each bug must be found within this many seeds. */
 const SEEDS_TO_FIND = 200;
 /** Correct code must pass this many seeds. */
-const SEEDS_TO_PASS = isLong ? 60 : 20;
+const SEEDS_TO_PASS = isFull ? 60 : 20;
 
 function isSimulationError(error: unknown): error is SimulationError {
   return error instanceof Error && "timeline" in error;

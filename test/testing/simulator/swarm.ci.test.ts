@@ -8,7 +8,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
-import { isLong, rounds } from "../../support/effort.ts";
+import { isFull, isLong, rounds } from "../../support/effort.ts";
 import type { SwarmStats } from "../../../src/testing/swarm.ts";
 import { FAULT_KINDS } from "../../../src/testing/simulator/plan.ts";
 import { CLI } from "../../support/cli.ts";
@@ -19,7 +19,7 @@ const BATCH = isLong ? 20 : 6;
 /** After this many seeds, every kind of fault must have taken effect. */
 const ALL_KINDS_AFTER = 100;
 /** A single server has fewer failure modes, so it needs fewer seeds. */
-const SINGLE_SERVER_SEEDS = isLong ? 100 : 3;
+const SINGLE_SERVER_SEEDS = isLong ? (isFull ? 100 : 25) : 3;
 const folder = mkdtempSync(join(tmpdir(), "quorate-swarm-"));
 
 /** Runs `quorate sim`, asserts that it finds no violation, and returns its statistics. */

@@ -1,4 +1,4 @@
-/** Windows with 100,000 open keys, and with a source of 1,024 partitions. */
+/** Windows with many open keys (100,000 with `--effort 6`), and with a source of 1,024 partitions. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "../../../../src/base/prng.ts";
@@ -7,18 +7,19 @@ import { windows } from "../../../../src/mechanisms/aggregation/windows/windows.
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { wrapped } from "../../../support/wrapped.ts";
+import { isFull } from "../../../support/effort.ts";
 import type { ModelEvent } from "./model.ts";
 import { assertEqualsBatch, defineJob, publishAt, WINDOWS } from "./job.ts";
 
-const KEYS = 100_000;
+const KEYS = isFull ? 100_000 : 25_000;
 
 for (const window of WINDOWS)
-  test(`[WND-1] [WND-8] ${window.type} windows with 100,000 open keys equal a batch model`, async (t) => {
+  test(`[WND-1] [WND-8] ${window.type} windows with ${KEYS} open keys equal a batch model`, async (t) => {
     await using world = await virtual();
     const { q, clock } = world;
     const defined = defineJob("clicks", window, { delayMs: 100 });
     const random = prng(1);
-    const events = Array.from({ length: KEYS + 10_000 }, (_, at) => ({
+    const events = Array.from({ length: KEYS + KEYS / 10 }, (_, at) => ({
       payload: { key: `user ${at % KEYS}`, timeMs: 1_000 + (random.u32() % 80), amount: at },
       partition: random.u32() % 4,
     }));

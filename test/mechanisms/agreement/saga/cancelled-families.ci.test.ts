@@ -13,7 +13,7 @@ import {
   type Steps,
 } from "../../../../src/sdk/index.ts";
 import { virtual, type Virtual } from "../../../../src/testing/index.ts";
-import { EFFORT_FACTOR } from "../../../support/effort.ts";
+import { EFFORT_FACTOR, isFull } from "../../../support/effort.ts";
 
 /** Where a run has its pivot: nowhere, or before or after the step in its middle. */
 const PLACES = ["none", "before", "after"] as const;
@@ -24,6 +24,10 @@ const USUAL: readonly Pivots[] = [
   ["after", "after", "before"],
 ];
 const ALL = PLACES.flatMap((a) => PLACES.flatMap((b) => PLACES.map((c) => [a, b, c])));
+/** Nine of the 27 cases, in which any two levels have every pair of places. */
+const PAIRWISE = ALL.filter(
+  (pivots) => pivots.reduce((sum, place) => sum + PLACES.indexOf(place), 0) % 3 === 0,
+);
 const CALL_MS = 20;
 /** Longer than a whole family takes to run and to be compensated. */
 const REST_MS = 20_000;
@@ -155,7 +159,7 @@ async function cancelAt(
   assert.equal(family.hasOverlapped, false);
 }
 
-for (const pivots of EFFORT_FACTOR > 1 ? ALL : USUAL)
+for (const pivots of isFull ? ALL : EFFORT_FACTOR > 1 ? PAIRWISE : USUAL)
   test(`[SAG-55] three levels with the pivots ${pivots.join(", ")} are undone in reverse order, wherever one is cancelled`, async () => {
     await using world = await virtual();
     const whole = new Family(world, pivots);

@@ -1,4 +1,5 @@
-/** Runs the transfers between two PostgreSQL servers at full size. */
+/** Runs the transfers between two PostgreSQL servers. `--effort 6` runs them at full size. */
+import { isFull } from "../../../support/effort.ts";
 import { transfersTest } from "./transfers.ts";
 
-transfersTest(1_000, 40);
+transfersTest(isFull ? 1_000 : 300, isFull ? 40 : 16);

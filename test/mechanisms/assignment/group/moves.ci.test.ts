@@ -6,7 +6,6 @@ import { group } from "../../../../src/mechanisms/assignment/group/group.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { type Wrap, wrapped } from "../../../support/wrapped.ts";
-import { TIER } from "../../../support/effort.ts";
 import { Ledger, untilAborted } from "./ledger.ts";
 import { Receiver } from "./receiver.ts";
 
@@ -91,7 +90,7 @@ const CASES = [
   ["leaves", "pause"],
 ] as const;
 
-for (const [cause, fault] of TIER === "short" ? CASES.slice(0, 1) : CASES)
+for (const [cause, fault] of CASES)
   test(`[GRP-5] a member ${cause}: after a ${fault} of any member in any phase, each partition has one owner within the TTL plus 1 s`, async (t) => {
     let runs = 0;
     for (const victim of NAMES)

@@ -11,13 +11,13 @@ import { formatJobNumber } from "../../../../src/mechanisms/assignment/queue/lay
 import { connect, define, type Quorate } from "../../../../src/sdk/index.ts";
 import { postgresMissing, startPostgres } from "../../../backends/postgres/postgres-process.ts";
 import { redisMissing, startRedis } from "../../../backends/redis/redis-process.ts";
-import { EFFORT_FACTOR } from "../../../support/effort.ts";
+import { EFFORT_FACTOR, SIZE_FACTOR } from "../../../support/effort.ts";
 import { take, upTo } from "../../../support/shorthands.ts";
 import { until } from "../../../support/until.ts";
 import { HOUR_MS } from "./fixture.ts";
 import { checkQueue } from "./invariants.ts";
 
-const [TENANTS, LARGE_JOBS] = [100 * EFFORT_FACTOR, 2_000 * EFFORT_FACTOR];
+const [TENANTS, LARGE_JOBS] = [100 * SIZE_FACTOR, 2_000 * SIZE_FACTOR];
 const [CAP, SMALL_JOBS, WORKERS, PROBES] = [2, 3, 8, 10];
 const [WORK_MS, KILL_EVERY_MS, PATIENCE_MS] = [50, 2_000, 60_000 + 6_000 * EFFORT_FACTOR];
 

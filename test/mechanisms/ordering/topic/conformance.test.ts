@@ -7,7 +7,7 @@ import { upTo } from "../../../support/shorthands.ts";
 import { losingReplies, wrapped } from "../../../support/wrapped.ts";
 import { eventsOf, inTrace, payloadsOf, traceparentOf } from "./topics.ts";
 import { until } from "../../../support/until.ts";
-import { isLong } from "../../../support/effort.ts";
+import { isFull } from "../../../support/effort.ts";
 import { variants } from "../../../conformance/variants.ts";
 import { onVariant, type Test } from "../../fixture.ts";
 
@@ -55,7 +55,7 @@ function publishing(test: Test): void {
     a,
     b,
   }) => {
-    const partitions = isLong ? 1_024 : 64;
+    const partitions = isFull ? 1_024 : 64;
     const Clicks = define.topic<number>("keyed", { partitions, key: (n) => `é\t${n % 100}` });
     const results = await a.topic(Clicks).publishMany(
       upTo(200).map((payload) => ({ payload })),
@@ -197,7 +197,7 @@ function retention(test: Test): void {
     );
   });
 
-  for (const gap of [3, isLong ? 100_000 : 3_000])
+  for (const gap of [3, isFull ? 100_000 : 3_000])
     test(`[TOP-8] [TOP-10] a reader that stopped before ${gap} replaced events continues with the next event that exists`, async ({
       a,
       b,
