@@ -122,7 +122,8 @@ export function invalidValue(
 
 /** Formats any value briefly for an error message. */
 export function formatValue(value: unknown): string {
-  if (typeof value === "string") return JSON.stringify(value);
+  if (typeof value === "string")
+    return JSON.stringify(value.length > 1_000 ? `${value.slice(0, 1_000)}…` : value);
   if (typeof value === "function") return "a function";
   if (typeof value !== "object" || value === null) return String(value);
   return Array.isArray(value) ? "an array" : Object.prototype.toString.call(value);

@@ -48,24 +48,34 @@ function afterAllIn(folder: string): Bytes {
 }
 
 /**
- * Returns a function that a store calls whenever it learns whether its room is scarce. It drops all
- * history once for each shortage, because none is added meanwhile. It works for at most a tenth of the time.
+ * Drops all history of a store once for each shortage, because none is added meanwhile. It works for at
+ * most a tenth of the time.
  */
-export function droppingHistory(
-  keyspace: Pick<Keyspace, "call">,
-  clock: Clock,
-): (isScarce: boolean) => void {
-  let [isDropped, restsUntil] = [false, -Infinity];
-  return (isScarce) => {
-    const beganAt = clock.monotonicMs();
-    if (!isScarce) isDropped = false;
-    if (!isScarce || isDropped || beganAt < restsUntil) return;
-    [isDropped, restsUntil] = [true, Infinity];
-    void dropHistory(keyspace)
-      .catch(() => (isDropped = false))
+export class HistoryDropper {
+  readonly #keyspace: Pick<Keyspace, "call">;
+  readonly #clock: Clock;
+  #isDropped = false;
+  #restsUntil = -Infinity;
+  /** Undefined unless a drop is under way. It never rejects. */
+  dropping: Promise<void> | undefined;
+
+  constructor(keyspace: Pick<Keyspace, "call">, clock: Clock) {
+    this.#keyspace = keyspace;
+    this.#clock = clock;
+  }
+
+  /** The store calls this whenever it learns whether it lacks room. */
+  onRoom(isScarce: boolean): void {
+    if (!isScarce) return void (this.#isDropped = false);
+    const beganAt = this.#clock.monotonicMs();
+    if (this.#isDropped || this.dropping || beganAt < this.#restsUntil) return;
+    this.#isDropped = true;
+    this.dropping = dropHistory(this.#keyspace)
+      .catch(() => (this.#isDropped = false))
       .then(() => {
-        const now = clock.monotonicMs();
-        restsUntil = now + Math.max(REST_MS_MIN, 9 * (now - beganAt));
+        const now = this.#clock.monotonicMs();
+        this.#restsUntil = now + Math.max(REST_MS_MIN, 9 * (now - beganAt));
+        this.dropping = undefined;
       });
-  };
+  }
 }

@@ -97,12 +97,15 @@ async function findInKind(search: Search, kind: Descriptor): Promise<readonly Fo
   async function* withinBounds(): AsyncGenerator<string, void> {
     let count = 0;
     for await (const { name } of scanNames(search, [kind], call)) {
+      const isWanted = !kind.session || endsWithId(name);
       const why =
-        (count++ === OBJECTS_MAX && `a search reads ${OBJECTS_MAX} objects of a kind`) ||
+        (isWanted &&
+          count++ === OBJECTS_MAX &&
+          `a search reads ${OBJECTS_MAX} objects of a kind`) ||
         (items.length >= ITEMS_MAX && "there are too many matches") ||
         (commitment.clock.monotonicMs() >= stopsAt && EXCUSES.TIMEOUT);
       if (why) return void skipped.push(`each ${kind.name} from ${name} on: ${why}`);
-      if (!kind.session || endsWithId(name)) yield name;
+      if (isWanted) yield name;
     }
   }
   for (const names = withinBounds(); ;) {

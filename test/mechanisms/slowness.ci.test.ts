@@ -140,6 +140,25 @@ test("[HIS-26] a run that waits for a semantic lock is slow, and one that has go
   assert.equal((await runs.explain()).wait, undefined);
 });
 
+test("[HIS-26] runs that hold a lock after a wait hide no waiter", async () => {
+  await using world = await virtual();
+  const Pay = define.saga<number>("pay", { slowMs });
+  const runs = world.q.saga(Pay);
+  runs.work(
+    steps(Pay)
+      .lock("lock", { names: ({ input }) => [["accounts", input]] })
+      .signal("go"),
+  );
+  for (const round of ["a", "b"]) {
+    for (const at of upTo(130)) await runs.start(at, { id: `${round}${at}` });
+    await world.clock.advance(1_000);
+  }
+  for (const at of upTo(130)) await runs.signal(`a${at}`, "go", true);
+  await runs.start(0, { id: "last" });
+  await world.clock.advance(MINUTE_MS);
+  assert.match((await runs.explain()).trouble ?? "", /^run last has waited/);
+});
+
 test("[HIS-21] many new jobs hide no old one of a lower priority, and their tenant is named", async () => {
   await using world = await virtual();
   const jobs = world.q.queue<string>("a", { slowMs, tenant: String });

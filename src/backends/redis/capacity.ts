@@ -5,6 +5,7 @@
  * - I1 Redis counts as full only if it still refuses a commit after the history was trimmed.
  * - I2 In a full Redis, a commit runs only if it was checked against the reserves.
  */
+import type { HistoryDropper } from "../../contract/object-history.ts";
 import type { CommitLock, Sent } from "./commit-lock.ts";
 import type { Connection, Request } from "./connection.ts";
 import { codeOf } from "./errors.ts";
@@ -18,11 +19,11 @@ interface Full {
 export class Capacity {
   readonly #connection: Connection;
   readonly #lock: CommitLock;
-  readonly #onRoom: (isFull: boolean) => void;
+  readonly #history: HistoryDropper;
   #full: Full | undefined;
 
-  constructor(connection: Connection, lock: CommitLock, onRoom: (isFull: boolean) => void) {
-    this.#onRoom = onRoom;
+  constructor(connection: Connection, lock: CommitLock, history: HistoryDropper) {
+    this.#history = history;
     this.#connection = connection;
     this.#lock = lock;
   }
@@ -39,7 +40,7 @@ export class Capacity {
       try {
         const sent = await this.#lock.send(request, { variant: "growing", limitMs });
         this.#full = undefined;
-        this.#onRoom(false);
+        this.#history.onRoom(false);
         return sent;
       } catch (error) {
         if (codeOf(error) !== "OOM") throw error;
@@ -48,7 +49,7 @@ export class Capacity {
       const [reserve, hasNewest] = (await this.#connection.send(trim)) as List;
       if (trims === 0 || hasNewest === 1) continue;
       this.#full = { reserve: reserve as number };
-      this.#onRoom(true);
+      this.#history.onRoom(true);
       return undefined;
     }
   }

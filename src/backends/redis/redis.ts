@@ -14,7 +14,7 @@ import { type Bytes, EMPTY } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { retry } from "../../base/ports/backoff.ts";
-import type { Clock } from "../../base/ports/clock.ts";
+import { type Clock, sleep } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { RedisConnect } from "../../base/ports/redis.ts";
 import { connectStep } from "../../contract/await-reply.ts";
@@ -27,7 +27,7 @@ import type {
   RunOptions,
 } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
-import { droppingHistory } from "../../contract/object-history.ts";
+import { HistoryDropper } from "../../contract/object-history.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import { selectRange } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
@@ -56,6 +56,8 @@ import { DIALECT } from "./replies.ts";
 
 /** How long to retry the first connection, because Redis may still be starting. */
 const CONNECT_MS = 5_000;
+/** How long `close` lets a drop of history go on. All clients of a store may be short-lived. */
+const DROP_MS = 2_000;
 
 const TAKE = { kind: "run", procedure: take.name, args: EMPTY, prefix: EMPTY } as const;
 
@@ -114,6 +116,8 @@ class Redis extends CommandClient {
   protected readonly runner: Runner;
   protected readonly moves: MoveLink;
   readonly #limits: Lane;
+  readonly #clock: Clock;
+  readonly #history: HistoryDropper;
   readonly #connection: Connection;
   readonly #server: RedisOptions["server"];
 
@@ -136,7 +140,9 @@ class Redis extends CommandClient {
       onGone: (error) => this.watches.end(failureOf(error, label, "definite")),
     }));
     const lock = new CommitLock({ ...shared, connection });
-    const capacity = new Capacity(connection, lock, droppingHistory(this, options.clock));
+    this.#clock = options.clock;
+    this.#history = new HistoryDropper(this, options.clock);
+    const capacity = new Capacity(connection, lock, this.#history);
     const senders = { connection, lock, capacity };
     const messages = new Messages({ ...shared, ...senders });
     this.moves = moveLink(connection, capacity, label);
@@ -202,6 +208,13 @@ class Redis extends CommandClient {
       if (request.kind !== "range" || !QuorateError.is(error, "TOO_LARGE")) throw error;
       return (await this.#readLarge(request, options)) as Response;
     }
+  }
+
+  override async close(): Promise<void> {
+    const [{ dropping }, dropped] = [this.#history, new AbortController()];
+    void dropping?.then(() => dropped.abort());
+    if (dropping) await sleep(this.#clock, DROP_MS, dropped.signal);
+    await super.close();
   }
 
   runsApart(procedure: { readonly name: string }): boolean {

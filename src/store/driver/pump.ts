@@ -15,7 +15,7 @@ import { Slots } from "../../base/slots.ts";
 import { NOBODY, SYSTEM, type Identity } from "../../contract/auth.ts";
 import type { WatchRequest } from "../../contract/keyspace.ts";
 import { FORMATS, type Formats } from "../../contract/formats.ts";
-import { droppingHistory } from "../../contract/object-history.ts";
+import { HistoryDropper } from "../../contract/object-history.ts";
 import type {
   CallerStamp,
   Query,
@@ -28,7 +28,7 @@ import type { Operation } from "../keyspace/auth/authority.ts";
 import type { TokenView } from "../keyspace/auth/users.ts";
 import type { Base } from "../keyspace/base.ts";
 import { type KeyspaceTime, SLEW } from "../keyspace/keyspace-time.ts";
-import { isScarce, resultBytesMax, type QuotaOptions } from "../keyspace/quota.ts";
+import { resultBytesMax, type QuotaOptions } from "../keyspace/quota.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -100,7 +100,7 @@ export class Pump implements Driver {
   readonly #ids: { readonly clusterId: bigint; readonly memberId: bigint };
   readonly #quota: QuotaOptions;
   readonly #usage: Usage;
-  readonly #onRoom: (isScarce: boolean) => void;
+  readonly #history: HistoryDropper;
   readonly #flushSeconds: { record(value: number): void };
   readonly #entries: { add(by?: number): void };
   readonly #backups = new Set<Generator<Uint8Array, undefined>>();
@@ -128,7 +128,10 @@ export class Pump implements Driver {
     this.#formats = options.formats ?? FORMATS;
     this.#quota = parts.quota;
     this.#usage = new Usage(options, parts.quota);
-    this.#onRoom = droppingHistory({ call: (request) => this.#callAsSystem(request) }, this.#clock);
+    this.#history = new HistoryDropper(
+      { call: (request) => this.#callAsSystem(request) },
+      this.#clock,
+    );
     this.#replica = replica;
     this.#deliveries = new Deliveries(base, this.#clock);
     this.#ids = { clusterId: parts.clusterId, memberId: BigInt(raft.id) };
@@ -553,10 +556,9 @@ export class Pump implements Driver {
     this.#restIfIdle(nowMs);
     this.#deadlines.schedule();
     this.#deadlines.measure();
-    const { base, raft } = this.#replica;
-    if (!base.isLoaded) return;
-    this.#usage.measure(base);
-    this.#onRoom(raft.role === "leader" && isScarce(base, this.#quota));
+    if (!this.#replica.base.isLoaded) return;
+    this.#usage.measure(this.#replica.base);
+    this.#history.onRoom(this.#replica.checkScarcity());
   }
 
   /** Skips maintenance until a lease or a deadline may end, or until the next commit. */

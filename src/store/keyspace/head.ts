@@ -140,6 +140,9 @@ export class Head {
   committed(index: number): void {
     this.#overlay.committed(index);
   }
+  checkScarcity(): boolean {
+    return this.#quota.checkScarcity();
+  }
   /** Discards all uncommitted effects. Called when leadership is lost. */
   rollback(): void {
     [this.#overlay, this.#authority, this.#callers, this.#quota] = createHeadState(

@@ -72,20 +72,12 @@ export function isFull(base: Base, options: QuotaOptions): boolean {
   return usedBytes(base, options) >= ALARM_SHARE * options.quotaBytes;
 }
 
-/** Reports whether objects must give up their stored counts and last ends. */
-export function isScarce(base: Base, options: QuotaOptions): boolean {
-  return usedBytes(base, options) + scarceBytes(options) > SHARES.data * options.quotaBytes;
-}
-
-function scarceBytes({ quotaBytes }: QuotaOptions): number {
-  return Math.max((SHARES.data - ALARM_SHARE) * quotaBytes, SCARCE_BYTES_MIN);
-}
-
 /** Applies the quota to the leader's latest state, including uncommitted changes. */
 export class Quota {
   readonly #base: Base;
   readonly #overlay: Overlay;
   readonly #options: QuotaOptions;
+  #hasRefused = false;
 
   constructor(base: Base, overlay: Overlay, options: QuotaOptions) {
     this.#base = base;
@@ -103,8 +95,19 @@ export class Quota {
     return this.#roomAfter(WRITE_BYTES_MAX) === "ample";
   }
 
+  /** Reports whether room is scarce, or a write has lacked room since the last check. */
+  checkScarcity(): boolean {
+    const hasRefused = this.#hasRefused;
+    this.#hasRefused = false;
+    return !this.#overlay.alarm("NOSPACE") && (hasRefused || this.#roomAfter(0) !== "ample");
+  }
+
   #roomAfter(growth: number): Tx["room"] {
-    if (this.#fits(growth + scarceBytes(this.#options), "data")) return "ample";
+    const margin = Math.max(
+      (SHARES.data - ALARM_SHARE) * this.#options.quotaBytes,
+      SCARCE_BYTES_MIN,
+    );
+    if (this.#fits(growth + margin, "data")) return "ample";
     return this.#fits(growth + 1, "data") ? "scarce" : "none";
   }
 
@@ -129,6 +132,7 @@ export class Quota {
         remedy: "Run quorate alarm clear NOSPACE.",
       });
     }
+    this.#hasRefused = true;
     const { quotaBytes, keepsHistory } = this.#options;
     const [used, limit] = [this.#usedBytes, Math.floor(SHARES[purpose] * quotaBytes)];
     throw fail("QUOTA", {

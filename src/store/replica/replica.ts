@@ -116,6 +116,10 @@ export class Replica {
   get procedureNames(): readonly string[] {
     return this.#head.procedureNames;
   }
+  /** See `Quota.checkScarcity`. It is false unless this member leads. */
+  checkScarcity(): boolean {
+    return this.leading && this.#head.checkScarcity();
+  }
   /** Whether this member is the leader and has applied the first entry of its term. */
   get leading(): boolean {
     if (this.#roleState.role !== "leader") return false;

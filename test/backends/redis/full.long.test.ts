@@ -4,7 +4,7 @@ import { utf8 } from "../../../src/base/bytes.ts";
 import { FILLERS } from "../../mechanisms/tables.ts";
 import { idOf } from "../../store/capacity/fillers.ts";
 import { fill, forEach, isQuota } from "../../store/capacity/small-store.ts";
-import { until } from "../../support/until.ts";
+import { upTo } from "../../support/shorthands.ts";
 import type { RedisProcess } from "./redis-process.ts";
 import { ACCEPT } from "./scene.ts";
 import { onRedis, put } from "./store.ts";
@@ -62,18 +62,19 @@ onRedis("a full Redis", (test) => {
     }
   });
 
-  test("[HIS-8] a full Redis drops the history of an idle queue", async (scene) => {
+  test("[HIS-8] a full Redis drops the history of an idle queue, even if its client leaves at once", async (scene) => {
     const server = await scene.server(VOLATILE);
     const q = await scene.client(server.url, ACCEPT);
     const idle = q.namespace("acme").queue("idle");
     await idle.cancel((await idle.add(0)).id);
     assert.equal((await idle.lastEnded()).length, 1);
+    // These come first, so the search needs several pages.
+    await forEach(upTo(200), (at) => q.namespace("a").queue(`${at}`).add(0));
     await server.command("CONFIG", "SET", "maxmemory", 1);
-    await assert.rejects(q.kv.put("new", "x"), isQuota);
-    await until(
-      async () => (await idle.lastEnded()).length === 0,
-      () => "the history is dropped",
-    );
+    const brief = await scene.client(server.url, ACCEPT);
+    await assert.rejects(brief.kv.put("new", "x"), isQuota);
+    await brief.close();
+    assert.deepEqual(await idle.lastEnded(), []);
   });
 
   test("[RED-15] the history is trimmed before a write is refused", async (scene) => {

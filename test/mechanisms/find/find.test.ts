@@ -180,12 +180,9 @@ test("[HIS-40] a held lock is found by the last part of its name", async () => {
   assert.deepEqual(found.skipped, []);
 });
 
-test("[HIS-42] among too many locks, a search finds a whole name, and says that it is incomplete", async () => {
+test("[HIS-42] locks with other names do not count as searched objects", async () => {
   await using world = await virtual();
-  await times(1_002, (at) => world.q.lock(`n${1_000 + at}`).acquire());
-  const found = await world.q.find("n2001");
-  assert.deepEqual(
-    [linesOf(found), found.skipped],
-    [["lock n2001 held"], ["each lock from n2000 on: a search reads 1000 objects of a kind"]],
-  );
+  await times(1_002, (at) => world.q.lock(["orders", 1_000 + at]).acquire());
+  const found = await world.q.find("2001");
+  assert.deepEqual([linesOf(found), found.skipped], [["lock orders/2001 held"], []]);
 });

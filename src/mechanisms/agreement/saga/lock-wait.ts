@@ -2,6 +2,7 @@
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
+import { OPERATIONS_MAX } from "../../../contract/validate.ts";
 import { jobName, partText } from "../../assignment/queue/layout.ts";
 import { read } from "../../assignment/queue/longest-wait.ts";
 import { formatDuration } from "../../kit/explanation.ts";
@@ -12,9 +13,9 @@ import { type Wait, waitOf } from "../../kit/slowness.ts";
 import { locksSchema, runPart, runRecord, runRefSchema, runText } from "./layout.ts";
 import { prefixOf } from "./locks.ts";
 
-const [RUNS_MAX, CANDIDATES_MAX] = [1_000, 64];
+const RUNS_MAX = 1_000;
 
-/** Cost: up to three round trips. */
+/** Cost: two round trips, and one for each 128 runs that had to queue. */
 export async function findLockWait(
   on: PrimitiveObject,
   slowMs: number | undefined,
@@ -32,17 +33,19 @@ export async function findLockWait(
       const lock = readJson(value, locksSchema)?.findLast(({ ticket }) => ticket);
       // The first ticket of a lock never waits.
       return lock && lock.ticket !== 1 ? { id: key.slice(lists.key.length) as Bytes, lock } : [];
-    })
-    .slice(0, CANDIDATES_MAX);
-  if (candidates.length === 0) return undefined;
-  const firsts = candidates.map(({ lock }) => rangeOf(prefixOf(lock), 1));
-  const { pages } = await read(on, firsts, call).catch((error: unknown) =>
-    // The locks are outside the saga's prefix.
-    QuorateError.is(error, "PERMISSION_DENIED") ? { pages: [] } : Promise.reject(error),
-  );
-  const waiter = candidates
-    .map((each, at) => ({ ...each, first: pages[at]?.[0] }))
-    .find(({ lock, first }) => first?.key.endsWith(`/${jobName(lock.ticket ?? 0)}`) === false);
+    });
+  let waiter;
+  while (waiter === undefined && candidates.length > 0) {
+    const page = candidates.splice(0, OPERATIONS_MAX);
+    const firsts = page.map(({ lock }) => rangeOf(prefixOf(lock), 1));
+    const { pages } = await read(on, firsts, call).catch((error: unknown) =>
+      // The locks are outside the saga's prefix.
+      QuorateError.is(error, "PERMISSION_DENIED") ? { pages: [] } : Promise.reject(error),
+    );
+    waiter = page
+      .map((each, at) => ({ ...each, first: pages[at]?.[0] }))
+      .find(({ lock, first }) => first?.key.endsWith(`/${jobName(lock.ticket ?? 0)}`) === false);
+  }
   if (waiter?.first === undefined) return undefined;
   const key = on.withNamespace((on.prefix + runPart(waiter.id)) as Bytes);
   const [record] = (await read(on, [{ key }], call)).pages.flat();

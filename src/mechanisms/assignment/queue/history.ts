@@ -36,7 +36,7 @@ export interface EndedJob {
   readonly error?: string | undefined;
 }
 
-/** One line: id, state, end, the time since the start or else -1, attempts and error. */
+/** One line: id, state, end, the time since the start or else -1, attempts, error, and 1 if the job recurs. */
 const endSchema = is.tuple(
   is.text,
   is.oneOf(...END_STATES),
@@ -44,12 +44,13 @@ const endSchema = is.tuple(
   is.integerBetween(-1, 1e13),
   is.count,
   is.text,
+  is.count,
 );
 const [ENDS_MAX, ENDS_BYTES_MAX] = [50, 16_384];
 const NOTED_ENDS_MAX = 12;
 const KEYS_MAX = 24;
-/** Matches the end of a job that a schedule has added, and captures the schedule's name. */
-const SCHEDULED_END = /^\["(.*?)@[\d-]{10}T[\d:.]{12}Z",.*\n/gm;
+/** Matches the end of a job that recurs, and captures the name of its schedule. */
+const SCHEDULED_END = /^\["(.*?)@[\d-]{10}T[\d:.]{12}Z",[^\n]*,1\]\n/gm;
 const RUNS_MAX = 20;
 const ERROR_LENGTH_MAX = 200;
 const [PRODUCERS, WORKERS] = ["p", "w"];
@@ -76,7 +77,7 @@ export class History {
 
   ended(
     name: string,
-    job: Pick<Job, "id">,
+    job: Pick<Job, "id" | "recurs">,
     tries: Tries,
     state: EndedJob["state"],
     why = "",
@@ -95,6 +96,7 @@ export class History {
       ranMs,
       tries.count,
       shorten(why, ERROR_LENGTH_MAX),
+      job.recurs ? 1 : 0,
     ];
     this.#ends = `${JSON.stringify(end)}\n${this.#ends}`;
   }

@@ -169,6 +169,8 @@ export interface Job {
   /** The end of the delay that it was added with. */
   readonly dueAt?: number | undefined;
   readonly plannedAt?: number | undefined;
+  /** Set if its schedule has more than one planned time. */
+  readonly recurs?: boolean | undefined;
   /** The trace context of the producer. */
   readonly traceparent?: string | undefined;
   /** The id that the caller chose. */
@@ -210,6 +212,7 @@ type Chosen = Pick<
   Job,
   | "payload"
   | "plannedAt"
+  | "recurs"
   | "traceparent"
   | "id"
   | "priority"
@@ -257,6 +260,7 @@ const rateSchema: is.Schema<readonly number[]> = is.tuple(is.positive, is.positi
 const requestFields: is.FieldsOf<Chosen> = {
   payload: is.optional(is.json),
   plannedAt: is.optional(is.instantMs),
+  recurs: is.optional(is.flag),
   traceparent: traceparentField,
   id: is.optional(is.bytes),
   priority: is.optional(is.integerBetween(-PRIORITY_MAX, PRIORITY_MAX)),

@@ -25,7 +25,7 @@ import {
   withDeadline,
   type FireArgs,
 } from "./procedures.ts";
-import { type Added, scheduleState, type ScheduleState, type Target } from "./state.ts";
+import { type Added, type Plan, scheduleState, type ScheduleState, type Target } from "./state.ts";
 import { decide, jobId, markBusy, markStarted, owedTimes, type OwedTimes } from "./times.ts";
 import * as is from "../../kit/schema.ts";
 import { PAGE_BYTES, procedure } from "../../kit/procedure.ts";
@@ -78,7 +78,7 @@ function advance(
   const [{ now }, { added, plan, run }] = [tx, before];
   // A run from before the change to `addTo` may have no worker left to take it over.
   if (run !== undefined && run.until <= now) {
-    const job = addJob(tx, target, run.at, run.backfill === true);
+    const job = addJob(tx, plan, target, run.at, run.backfill === true);
     return [{ ...before, run: undefined, added: job }, now];
   }
   if (run !== undefined && plan.overlap !== "allow") return [before, run.until];
@@ -104,12 +104,19 @@ function advance(
   }
   const { at, backfill } = decision;
   const started = markStarted(skipStranded(tx, state), at, backfill);
-  return [{ ...started, added: addJob(tx, target, at, backfill) }, now];
+  return [{ ...started, added: addJob(tx, plan, target, at, backfill) }, now];
 }
 
 /** Adds the job for a planned time, unless it is already waiting or running. */
-function addJob(tx: Tx, target: Target, at: number, backfill: boolean): Added {
-  const job = { ...target.job, id: utf8(jobId(target, at)), plannedAt: at, mayRefuse: false };
+function addJob(tx: Tx, { times }: Plan, target: Target, at: number, backfill: boolean): Added {
+  const recurs = (times.cron ?? times.everyMs) !== undefined || undefined;
+  const job = {
+    ...target.job,
+    id: utf8(jobId(target, at)),
+    plannedAt: at,
+    recurs,
+    mayRefuse: false,
+  };
   const prefix = queuePrefix(target.queue);
   const [outcome] = queueSteps.run(tx, [{ do: "add", prefix, job, delayMs: 0 }]);
   const added = unwrapStep(outcome);

@@ -157,7 +157,7 @@ export interface ScheduleHandle {
   /**
    * Returns the last 20 runs that have succeeded and the last 20 that have failed, newest first. With
    * `addTo`, it returns the schedule's last jobs, and up to 20 that the queue keeps as failed. The
-   * schedules of one queue share room for 50 ends.
+   * recurring schedules of one queue share room for 50 ends.
    *
    * Cost: one round trip, or about four with `addTo`.
    */

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { define, type Primitives, type QueueHandle, steps } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { fill, withSmallStore } from "../../../store/capacity/small-store.ts";
+import { fill, isQuota, withSmallStore } from "../../../store/capacity/small-store.ts";
 import { upTo } from "../../../support/shorthands.ts";
 import { totalOf } from "../../swarm/counts.ts";
 import { HOUR_MS } from "./fixture.ts";
@@ -191,4 +191,14 @@ test("[HIS-8] a nearly full store drops the history, and counts again when it ha
     await q.queue("jobs").delete();
     await idle.add(0);
     assert.equal(totalOf(await idle.stats()).added, 1);
+  }));
+
+test("[HIS-8] a large write that is refused before room is scarce drops the history too", () =>
+  withSmallStore(1 << 20, async ({ connect, clock }) => {
+    const { q } = await connect();
+    await q.queue("idle").add(0);
+    await q.kv.put("padding", "x".repeat(700_000));
+    await assert.rejects(q.queue("jobs").add("x".repeat(250_000)), isQuota);
+    await clock.sleep(200);
+    assert.deepEqual(await historyOf(q, "idle"), []);
   }));

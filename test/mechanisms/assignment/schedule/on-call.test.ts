@@ -126,7 +126,9 @@ test("[HIS-67] a busy queue keeps the runs of a schedule that has recovered, bes
   let runs = 0;
   jobs.work(({ payload }) => void (runs += payload));
   await world.clock.advance(2 * 60 * MINUTE_MS + 1_000);
-  await jobs.addMany(upTo(120).map(() => ({ payload: 0 })));
+  await jobs.addMany(upTo(120).map((at) => ({ payload: 0, id: `${at}@2026-01-01T00:00:00.000Z` })));
+  for (const at of upTo(120))
+    await world.q.schedule(["reminder", at], { delayMs: 1_000 }).addTo("jobs", 0);
   await world.clock.advance(30 * MINUTE_MS);
   const states = (await report.lastEnded()).map(({ state }) => state);
   assert.deepEqual([runs, states], [2, ["done", "done"]]);
