@@ -12,6 +12,9 @@ import {
 import type { Process, World } from "../../swarm/world.ts";
 import { isWait, type Plan, type SagaProgram, type Start } from "./swarm-program.ts";
 
+/** Programs wait both for less and for more than this. */
+export const SLOW_MS = 500;
+
 export interface Worker {
   readonly process: Process;
   readonly version: number;
@@ -89,6 +92,7 @@ export class Workers {
       claimMs,
       keepMs: isBehind ? undefined : keepMs,
       maxWaiting,
+      slowMs: SLOW_MS,
       ...(tenants as object),
     };
     const schemas = (has: (kind: Plan[number]["kind"]) => boolean) =>

@@ -15,7 +15,8 @@ import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
 import { type Action, FEATURES, generate, type SagaProgram, type Start } from "./swarm-program.ts";
 import { checkLocks, checkRun } from "./swarm-promises.ts";
-import { type Run, Workers } from "./swarm-workers.ts";
+import { checkSlowness, checkWait } from "./swarm-waits.ts";
+import { type Run, SLOW_MS, Workers } from "./swarm-workers.ts";
 import { checkCounts } from "../../swarm/counts.ts";
 
 /** "If that worker does not answer within a second, the others are woken." */
@@ -61,12 +62,42 @@ class Operator {
       await workers.start(worker.version);
       await world.advance(this.#claimMs + WAKE_MS);
     }
+    // A wait grows while the states stay the same.
+    if (action.do === "wait") await world.wait("explain", this.#checkWait());
     await this.#observe();
+  }
+
+  /** Stops all workers, so that a new run must wait from its start. Few programs leave one waiting. */
+  async checkUnserved(): Promise<void> {
+    const [world, workers] = [this.#world, this.#workers];
+    // On a real backend, a worker may still claim the run after its stop.
+    if (!world.isExact || workers.all.some(({ process }) => process.pausedUntil >= world.now()))
+      return;
+    for (const worker of workers.all) workers.disturb(worker, "stop");
+    await world.advance(20);
+    const tenant = workers.program.options.givesTenant ? workers.tenantOf(0) : undefined;
+    await world.wait("start", this.#typed.start(0, { id: "unserved", tenant }));
+    await world.advance(SLOW_MS + 100);
+    const explanation = await this.#saga.explain();
+    checkSlowness(world, explanation);
+    const longestMs = explanation.wait?.longestMs ?? 0;
+    world.check("wait-is-true", longestMs >= SLOW_MS + 99, () => JSON.stringify(explanation));
+  }
+
+  async #checkWait(): Promise<void> {
+    const world = this.#world;
+    const [infos, beganAt] = [await this.#list(), world.now()];
+    const explanation = await this.#saga.explain();
+    checkSlowness(world, explanation);
+    if (statesOf(infos) === statesOf(await this.#list()))
+      checkWait(world, this.#workers, infos, explanation, beganAt);
   }
 
   /** Heals the steps and lets the last release finish all runs, with an operator's help. */
   async drain(): Promise<void> {
     const [world, workers] = [this.#world, this.#workers];
+    // What waits now becomes slow.
+    await this.act({ do: "wait", ms: SLOW_MS + 100 });
     workers.isHealed = true;
     await this.act({ do: "work", version: 2, replaces: "stop" });
     let open: readonly RunInfo[] = [];
@@ -307,6 +338,7 @@ class Operator {
     const [world, { runs }] = [this.#world, this.#workers];
     await checkCounts(world, "saga/s/");
     const explanation = await this.#saga.explain();
+    checkSlowness(world, explanation);
     for (const info of infos.filter(({ state }) => state === "done")) {
       const { id, state, steps } = info;
       const end = await this.#typed.result(id).catch((error: unknown) => String(error));
@@ -430,6 +462,7 @@ swarmTest("[SAG-28] a saga keeps its promises, whichever features a program uses
     const operator = new Operator(world, withSlack(program, world));
     for (const action of program.steps) await operator.act(action);
     await operator.drain();
+    await operator.checkUnserved();
     if (program.options.weight) await checkShares(world, program.options.weight);
   },
 });

@@ -3,6 +3,7 @@ import type { GroupLag } from "../../../../src/mechanisms/ordering/topic/consume
 import type { TopicHandle } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import { take, upTo } from "../../../support/shorthands.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
+import { waitErrorMs } from "../../swarm/views.ts";
 import type { World } from "../../swarm/world.ts";
 import { totalsOf } from "./consumers.ts";
 import { definitionOf, Group } from "./swarm-group.ts";
@@ -276,6 +277,7 @@ class Run {
       world.check("policy-in-force", isRight, () => JSON.stringify([retention, this.#days]));
     }
     for (const group of this.#groups.filter(({ workers }) => workers.length > 0)) {
+      const beganAt = world.now();
       const { lag, letters, trouble } = await this.#survey(group);
       const hasTrouble = lag !== undefined && lag.stopped + lag.deadLetters > 0;
       world.check("trouble", !hasTrouble || trouble !== undefined, () => "no trouble is shown");
@@ -286,6 +288,7 @@ class Run {
       world.check("slow-is-trouble", hasWait && isSlow === isShown, () =>
         JSON.stringify([trouble, lag]),
       );
+      if (lag !== undefined) checkWait(world, lag, events, beganAt);
       if (lag !== undefined) await this.#checkCounts(group, lag);
       for (const event of events) {
         const [{ payload }, history] = [event, group.historyOf(event.payload)];
@@ -320,6 +323,24 @@ interface Place {
 interface Letter extends Place {
   readonly payload: Payload;
   readonly state: string;
+}
+
+/** HIS-23: a group "waits since its oldest unhandled event was published". */
+function checkWait(
+  world: World,
+  { partitions, wait }: GroupLag,
+  events: readonly (Place & { readonly publishedAt: Date })[],
+  beganAt: number,
+): void {
+  const times = events
+    .filter(({ partition, position }) => position >= (partitions[partition]?.position ?? 0))
+    .map(({ publishedAt }) => Number(publishedAt));
+  if (times.length === 0) return;
+  const [oldestAt, longestMs] = [Math.min(...times), wait?.longestMs ?? NaN];
+  const leastMs = beganAt - oldestAt;
+  const errorMs = waitErrorMs(world);
+  const isTrue = longestMs >= leastMs - errorMs && longestMs <= world.now() - oldestAt + errorMs;
+  world.check("wait-is-true", isTrue, () => JSON.stringify({ wait, leastMs }));
 }
 
 function isAt(a: Place, b: Place): boolean {

@@ -20,12 +20,11 @@ import {
   RECOVERY_MS,
   usesPermits,
 } from "./swarm-promises.ts";
+import { checkFound, checkWait, NAMES, SLOW_MS } from "./swarm-views.ts";
 
 /** `within` finds a deadlock among objects "with at most 256 holders and waiters". */
 const CALLS_MAX = 250;
 const DRAIN_MS = 400_000;
-
-const slowMs = 100;
 
 class Run {
   readonly calls: Call[] = [];
@@ -49,11 +48,15 @@ class Run {
 
   #handle(q: Primitives, { objects, label, permits = 1 }: Pick<Call, "objects"> & Partial<Call>) {
     const [object = "a"] = objects;
-    if (objects.length > 1) return q.locks(objects, { label, slowMs });
-    if (object === "r") return q.rwlock("r", { label, slowMs });
-    return object === "s"
-      ? q.semaphore("s", { label, slowMs, permits })
-      : q.lock(object, { label, slowMs });
+    const [name, options] = [NAMES[object], { label, slowMs: SLOW_MS }];
+    const names = objects.map((each) => NAMES[each]);
+    if (names.length > 1) return q.locks(names, options);
+    if (object === "r") return q.rwlock(name, options);
+    return object === "s" ? q.semaphore(name, { ...options, permits }) : q.lock(name, options);
+  }
+
+  #explain(object: ObjectName): Promise<LockExplanation> {
+    return (this.#leases([object]) as { explain(): Promise<LockExplanation> }).explain();
   }
 
   #leases(objects: readonly ObjectName[]) {
@@ -248,7 +251,8 @@ class Run {
     const world = this.#world;
     const call = this.calls.find((each) => each.objects.includes(object) && holds(world, each));
     const { hold } = call ?? {};
-    const { ok } = await world.wait("revoke", world.q.lock(object).revoke({ reason: "swarm" }));
+    const lock = world.q.lock(NAMES[object]);
+    const { ok } = await world.wait("revoke", lock.revoke({ reason: "swarm" }));
     // "Works only if the holder acquired with `revocable`." Leases and `q.locks` lack that option.
     if (call?.revocable !== true || call.objects.length > 1 || hold === undefined) return;
     const hasAborted = await world.until(() => hold.signal.aborted, 50);
@@ -276,13 +280,9 @@ class Run {
     const agrees = async (): Promise<boolean> => {
       const objects = [...new Set(this.calls.flatMap((call) => call.objects))];
       for (const object of objects) {
-        const handle = this.#leases([object]) as { explain(): Promise<LockExplanation> };
-        const view = await world.wait("explain", handle.explain());
-        const isSlow =
-          view.kind !== "election" && view.waiters.some(({ sinceMs = 0 }) => sinceMs > slowMs);
-        world.check("slow-is-trouble", isSlow === (view.trouble !== undefined), () =>
-          JSON.stringify(view),
-        );
+        const beganAt = world.now();
+        const view = await world.wait("explain", this.#explain(object));
+        checkWait(world, this.calls, view, beganAt);
         this.#views.set(object, view);
       }
       problem = objects
@@ -297,6 +297,15 @@ class Run {
       const isBusy = !world.isExact && (world.log.length > events || world.stallMs > stallMs);
       if (!isBusy) return world.check("views-agree", false, () => problem ?? "");
     }
+  }
+
+  /** Searches for one of the objects. A random choice would change the program. */
+  async find(): Promise<void> {
+    const [world, objects] = [this.#world, [...this.#views.keys()]];
+    const object = objects[world.log.length % objects.length];
+    if (object === undefined) return;
+    const explain = (): Promise<LockExplanation> => this.#explain(object);
+    await world.wait("find", checkFound(world, this.calls, object, explain));
   }
 
   /** Checks the reason of a call that was refused at once. This needs virtual time. */
@@ -334,6 +343,7 @@ async function run(world: World, { options, steps }: Program): Promise<void> {
     await state.settle();
     if (calls.length === count + 1 && world.now() === startedAt)
       state.checkRefusal(calls.at(-1), before);
+    await state.find();
   }
   // Each hold now ends as soon as its nested calls allow. So each wait must end too.
   const isOpen = (call: Call): boolean => call.state !== "ended" && !call.process.isKilled;
@@ -350,6 +360,7 @@ async function run(world: World, { options, steps }: Program): Promise<void> {
     if (!hasMoved) return;
   }
   await state.settle();
+  await state.find();
 }
 
 swarmTest("[SEL-10] [SEL-11] [RWL-1] [SEM-1] [ELE-3] [DLK-1] holds exclude, and each wait ends", {

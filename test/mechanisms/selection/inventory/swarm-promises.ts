@@ -4,6 +4,7 @@
  */
 import type {
   Confirmed,
+  FoundItem,
   Hold,
   HoldResult,
   InventoryOptions,
@@ -323,6 +324,25 @@ export class Shop {
       `${hold.id} ${hold.state} ${textOf(hold)} ${hold.key} ${hold.expiresAt.getTime()}`;
     const expected = this.possible.map(({ now }) => describe(now));
     return listed.map(describe).find((each) => !expected.includes(each));
+  }
+
+  /** Reports whether a search for the hold's id, its sale's key or its customer is right about it. */
+  isFound(told: Told, by: "id" | "key" | "for", items: readonly FoundItem[]): boolean {
+    const { id, state } = told.now;
+    const [own, ...repeats] = items.filter((item) => item.id === id);
+    const isAlone = repeats.length === 0 && (by !== "id" || items.length === (own ? 1 : 0));
+    if (!isAlone || items.some(({ kind, name }) => kind !== "inventory" || name !== "i"))
+      return false;
+    // A customer leads only to open holds.
+    if (by === "for")
+      return own === undefined
+        ? !this.isSurelyOpen(told)
+        : own.state === "held" && state === "held" && this.mayHaveStock(told);
+    if (own === undefined) return this.mayBeDeleted(told);
+    if (state !== "held") return own.state === state;
+    return own.state === "held"
+      ? this.mayHaveStock(told)
+      : own.state === "expired" && !this.isSurelyOpen(told);
   }
 
   /** How far the backend's clock may be from that of the test. */

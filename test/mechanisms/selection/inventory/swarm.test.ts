@@ -5,6 +5,7 @@ import type { Hold, InventoryOptions, Units } from "../../../../src/sdk/index.ts
 import { take } from "../../../support/shorthands.ts";
 import type { Draw } from "../../swarm/draw.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
+import { findItems } from "../../swarm/views.ts";
 import type { World } from "../../swarm/world.ts";
 import { audit, seats } from "./audit.ts";
 import { type Payment, Shop, type Told, type Use } from "./swarm-promises.ts";
@@ -257,6 +258,14 @@ async function run(world: World, program: Program): Promise<void> {
     const listed = (await take(concert.list())) as Hold[];
     const difference = shop.differenceTo(listed);
     if (difference !== undefined) return ["told-stays-true", difference];
+    // The choice moves with the log, because a random number would change the program.
+    const told = toldAt({ back: world.log.length });
+    for (const by of ["id", "key", "for"] as const) {
+      const id = told?.now[by];
+      const items = id === undefined ? undefined : await findItems(world, id);
+      if (told && items && !shop.isFound(told, by, items))
+        return ["find-is-true", { by, told, items }];
+    }
     const totals = await audit(concert).catch(String);
     if (typeof totals === "string") return ["views-agree", totals];
     const units = (await take(concert.units())) as { unit: string; state: string }[];

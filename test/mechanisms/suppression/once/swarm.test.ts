@@ -7,6 +7,7 @@ import {
   QuorateError,
 } from "../../../../src/sdk/index.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
+import { findItems } from "../../swarm/views.ts";
 import type { Process, World } from "../../swarm/world.ts";
 import {
   type CallOptions,
@@ -23,6 +24,8 @@ const THROWN = new Error("the work has failed");
 const ROLLBACK = new Error("the caller rolls back");
 /** More than all the work of a program takes, one piece after the other. */
 const DRAIN_MS = 50 * 3 * 300_000;
+/** `once` accepts longer keys than `q.find` does. */
+const FOUND_BYTES_MAX = 512;
 
 type CallStep = Step & { readonly do: "run" | "begin" };
 
@@ -56,6 +59,23 @@ class Run {
       const known = history.result;
       history.checkRecord(known, await world.wait("get", this.#operator.get(key)));
     }
+    if ("key" in step) await world.wait("find", this.#checkFound(step.key, world.isExact));
+  }
+
+  /** Unless `isQuiet`, a record can change and change back between two reads. */
+  async #checkFound(key: string, isQuiet: boolean): Promise<void> {
+    if (Buffer.byteLength(key) > FOUND_BYTES_MAX) return;
+    const [world, history] = [this.#world, this.#keys.get(key)];
+    const [known, before] = [history?.result, await this.#operator.get(key)];
+    const [items, after] = [await findItems(world, key), await this.#operator.get(key)];
+    if (items === undefined) return;
+    const found = items.map(({ kind, name, id, state }) => `${kind} ${name} ${id} ${state}`).join();
+    const shows = (state: string | undefined): boolean =>
+      found === (state === undefined ? "" : `once o ${key} ${state}`);
+    const isDone = known !== undefined && history?.result === known;
+    const isSteady = isQuiet && JSON.stringify(before) === JSON.stringify(after);
+    const isTrue = (!isDone || shows("done")) && (!isSteady || shows(before?.state));
+    world.check("find-is-true", isTrue, () => JSON.stringify({ items, before, known }));
   }
 
   /** Every call ends, the views agree, and a healthy process gets a result for each key. */
@@ -95,6 +115,7 @@ class Run {
       effectKeys.join(),
     );
     for (const [key, history] of this.#keys) {
+      await world.wait("find", this.#checkFound(key, true));
       await this.#resolve(key, true);
       const reply = await world.wait(
         "the last call",

@@ -18,6 +18,7 @@ import {
   type Step,
 } from "./swarm-program.ts";
 import { Promises, type Sent } from "./swarm-promises.ts";
+import { checkViews } from "./swarm-views.ts";
 
 interface Relay {
   readonly process: Process;
@@ -49,7 +50,9 @@ class Run {
     // reply on a busy machine must not count as one.
     const limits = { timeoutMs, claimMs: Math.max(claimMs, this.#world.slackMs) };
     const key = options.hasKey ? String : undefined;
-    return q.outbox<number>("o", { ...limits, key, retry: this.#retry(options.attempts) });
+    const retry = this.#retry(options.attempts);
+    // The steps last for fractions and multiples of the timeout, so only some waits are slow.
+    return q.outbox<number>("o", { ...limits, key, retry, slowMs: timeoutMs });
   }
 
   #retry(attempts: number | undefined) {
@@ -217,7 +220,8 @@ class Run {
     ];
     for (const step of steps) {
       await this.step(step);
-      if (step.do !== "publish" && step.do !== "relay") await promises.look();
+      if (step.do !== "publish" && step.do !== "relay")
+        await checkViews(world, promises, timeoutMs);
     }
     for (const { stop } of this.#relays) stop.abort();
     await this.step({ do: "resume" });
@@ -233,6 +237,7 @@ class Run {
     const untold = promises.untold();
     world.check("failure-reaches-listener", untold.length === 0, () => untold.join());
     await this.#checkRate(attemptMs);
+    await checkViews(world, promises, timeoutMs);
   }
 
   /** Only messages that never succeed are left. New ones must pass them. */
