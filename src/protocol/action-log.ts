@@ -3,13 +3,14 @@
  *
  * Invariants:
  * - I1 A method that writes is logged unless `TRAFFIC` names it. From the console, it always is.
- * - I2 Of input and result, a line has only `SELECTORS`, `count`, and the reason or error code.
+ * - I2 Of input and result, a line has only `loggedInput`, `count`, and the reason or error code.
  * - I3 The log never changes the outcome of a call.
  */
 import { QuorateError } from "../base/errors.ts";
 import { namespaceOf } from "../mechanisms/kit/name.ts";
 import { withoutUndefined } from "../mechanisms/kit/results.ts";
 import type { Exchange } from "./exchange.ts";
+import { maskKey } from "./redact.ts";
 
 const LEASES = ["lease", "extendLease", "releaseLease"];
 const CLAIMS = ["claim", "complete", "extend", "fail", "release"];
@@ -48,26 +49,28 @@ interface Action {
   /** The name of a method that writes. */
   readonly action: string;
   readonly input: object;
+  /** Returns the id of the job that the input names by its number, if it does. Never rejects. */
+  readonly readJobId: () => Promise<string | undefined>;
 }
 
 /** Calls `run`, and logs its outcome if it is an operator's action. */
-export function withActionLog(
+export async function withActionLog(
   { grant, request, logAction }: Exchange,
-  { kind, name, action, input }: Action,
+  { kind, name, action, input, readJobId }: Action,
   run: () => Promise<object>,
 ): Promise<object> {
   if (TRAFFIC[kind]?.includes(action) && !request.headers.get("quorate-console")) return run();
+  // The action may delete the job, so its id is read first.
+  const id = await readJobId();
   const log = (outcome: string, more: object): void => {
-    // Other keys can be secrets, such as the API key that a limit counts.
-    const selectors = Object.entries(input).filter(
-      ([field]) => SELECTORS.test(field) || (field === "key" && kind === "once"),
-    );
+    const given = Object.fromEntries(loggedInput(kind, action, input));
     const fields = withoutUndefined({
       user: grant.user ?? grant.actor ?? "unknown",
       action,
       object: `${kind} ${name}`,
       namespace: namespaceOf(grant.commitment.prefix),
-      ...Object.fromEntries(selectors),
+      ...given,
+      ...(id !== undefined && id !== given["id"] && { id, number: given["id"] }),
       edited: action === "retry" && "payload" in input ? "payload" : undefined,
       outcome,
       ...more,
@@ -86,6 +89,18 @@ export function withActionLog(
     )
     .catch(() => {});
   return running;
+}
+
+function loggedInput(kind: string, action: string, input: object): [string, unknown][] {
+  return Object.entries(input).flatMap(([field, value]): [string, unknown][] => {
+    if (action === "override" && typeof value === "object")
+      return Object.entries(value).map(([part, limit]) => [`${field}.${part}`, limit]);
+    // Keys can be secrets, such as the API key that a limit counts.
+    if (field === "key" && kind === "limit") return [[field, maskKey([value].flat().map(String))]];
+    const isLogged =
+      action === "override" || SELECTORS.test(field) || (field === "key" && kind === "once");
+    return isLogged ? [[field, value]] : [];
+  });
 }
 
 /** Callers choose names and ids, which must not be able to forge a line or a field. */

@@ -10,7 +10,7 @@ import { fail, QuorateError } from "../base/errors.ts";
 import { TIMEOUT_MS } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import { apis } from "../mechanisms/apis.ts";
-import type { Method } from "../mechanisms/kit/method.ts";
+import type { Method, Target } from "../mechanisms/kit/method.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
 import { requireWrite } from "./access.ts";
 import { withActionLog } from "./action-log.ts";
@@ -58,6 +58,18 @@ export const calls: readonly Call[] = apis.flatMap(({ descriptor, methods }) =>
   }),
 );
 
+/** Returns the id of the job or message that `input` names by its number, if it is found within 1 s. */
+async function jobIdOf(
+  kind: string,
+  object: Pick<Target, "commitment" | "name">,
+  { id }: Readonly<Record<string, unknown>>,
+): Promise<string | undefined> {
+  if (!["queue", "outbox"].includes(kind) || !/^#\d+$/.test(String(id))) return undefined;
+  const get = calls.find((each) => each.kind === kind && each.name === "get")?.method;
+  const job = get?.call({ ...object, options: { timeoutMs: 1_000 } }, { id });
+  return ((await job?.catch(() => {})) as { id?: string } | undefined)?.id;
+}
+
 /** Returns the JSON of the result. */
 export async function runCall(call: Call, exchange: Exchange): Promise<string> {
   const { method } = call;
@@ -98,7 +110,8 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
       ? run()
       : load.ledger.run(growth, room, grant.tenant?.quotaBytes, run);
   const isRead = method.access === "read";
-  const action = { kind: call.kind, name, action: call.name, input };
+  const readJobId = () => jobIdOf(call.kind, { commitment, name }, input);
+  const action = { kind: call.kind, name, action: call.name, input, readJobId };
   const first = isRead ? withRoom : () => withActionLog(exchange, action, withRoom);
   const field = claimFieldOf(method);
   const claimMs = field && (input[field] ?? 0);

@@ -39,6 +39,13 @@ export function appFor(on: OnCommitment, options: HandlerOptions): App {
       what: "needs the option authorize",
       remedy: 'Give a function that returns { access: "read" }, { access: "write" } or undefined.',
     });
+  const { redact = [] } = shared;
+  if (!Array.isArray(redact) || redact.some((field) => typeof field !== "string"))
+    throw fail("INVALID", {
+      object: "handler",
+      what: "needs a list of field names for the option redact",
+      remedy: 'Give a list such as ["email"].',
+    });
   const { closing, logger, standardError } = on.commitment;
   const checked = checkedAuthorize(authorize, logger ?? standardError);
   return createApp({

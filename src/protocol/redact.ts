@@ -27,9 +27,13 @@ export function redacting(fields: readonly string[]): Serialize {
   };
 }
 
-/** Three characters of a hash tell rows apart, and are too few to identify even an IP address. */
+/** Three characters of a hash tell keys apart, and are too few to identify even an IP address. */
+export function maskKey(parts: readonly string[]): string {
+  return `${MASK} ${definitionId(parts).slice(-3)}`;
+}
+
 function withMaskedKey(row: { readonly key?: readonly string[] } | null): unknown {
-  return row?.key?.length ? { ...row, key: [`${MASK} ${definitionId(row.key).slice(-3)}`] } : row;
+  return row?.key?.length ? { ...row, key: [maskKey(row.key)] } : row;
 }
 
 function fieldsWithUserValues(schema: z.ZodType): ReadonlySet<string> {

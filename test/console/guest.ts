@@ -43,6 +43,7 @@ export function guest(openProfile: () => Promise<BrowserContext>): void {
       await receipts.add(1, { id: "first" });
       await receipts.add(2, { id: "second" });
       await app.waitForOutput("listening");
+      assert.equal((await fetch(`${base}/ops`)).status, 200);
       await using profile = await openProfile();
       const page = await profile.newPage();
       await page.goto(`${base}/ops/#/queue?name=receipts`);

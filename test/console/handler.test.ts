@@ -102,6 +102,14 @@ test("[CONSOLE-8] root sees the leader, and the objects that take the most bytes
   assert.equal(Math.round((largest[0]?.bytes ?? 0) / 20_000), 10);
 });
 
+test("[PRO-13] a redact that is not a list of names is INVALID", async () => {
+  await using q = await connect("memory:");
+  for (const redact of ["email", [1], null] as never[])
+    assert.throws(() => consoleHandler(q, { authorize: () => undefined, redact }), {
+      code: "INVALID",
+    });
+});
+
 test("[PRO-13] a search cannot test guesses of a redacted field", async () => {
   await using q = await connect("memory:");
   await q.queue("charges").add({ card: "4242" });

@@ -57,7 +57,7 @@ describe("lists and history", { skip: !findProgram("chromium") && "install chrom
     await tab.button("7 days").click();
     await tab.sees("History by hour");
     await tab.sees(/Counts.*added 3.*done 2/);
-    await tab.link("Done").click();
+    await tab.link("Ended").click();
     await tab.sees("Took");
     const ids = await tab.page.locator("[data-label=Id]").allInnerTexts();
     assert.deepEqual(ids.sort(), ["first", "second"]);

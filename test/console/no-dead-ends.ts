@@ -61,7 +61,7 @@ export function noDeadEnds(open: OpenTab): void {
     await jobs.add(payload, { id: "a" });
     await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "no such host", { final: true });
     await using tab = await open();
-    await tab.show(served.base, ["#/queue?name=emails&id=a", "no such host"]);
+    await tab.show(served.base, ["#/queue?name=emails&id=%231", "no such host"]);
     await tab.button("Edit and retry").click();
     const field = tab.page.locator("textarea");
     const shown = await field.inputValue();
@@ -71,8 +71,39 @@ export function noDeadEnds(open: OpenTab): void {
     await assertAccessible(tab);
     await field.fill(shown.replace("typo", "example.com"));
     await tab.button("Edit and retry").click();
-    await tab.sees("Edit and retry: done");
+    await tab.sees("Edit and retry: done for a in queue emails");
     assert.deepEqual((await jobs.get("a"))?.payload, { ...payload, to: "ann@example.com" });
+    await jobs.complete((await jobs.claim()).jobs[0]?.claimId ?? "");
+    await tab.sees(/The last job with the id a ended as done/);
+  });
+
+  test("[CONSOLE-32] a paused queue shows no time in which it drains", async () => {
+    await using served = await serve();
+    await served.q.queue("held").add(1);
+    await served.q.queue("held").pause();
+    await using tab = await open();
+    await tab.show(served.base, ["#/queue", "Drains in"]);
+    await tab.page.locator("[data-label='Drains in']", { hasText: "paused" }).waitFor();
+  });
+
+  test("[PRO-13] the page of a limit asks for the key to reset if keys are masked", async () => {
+    await using served = await serve();
+    const api = served.q.limit("api", {
+      rate: "1/d",
+      algorithm: "sliding-log",
+      onOutage: "closed",
+    });
+    await api.allow("sesame");
+    await using tab = await open();
+    await tab.show(served.base, ["#/limit?name=api", "[redacted]"]);
+    assert.doesNotMatch(await tab.page.content(), /sesame/);
+    assert.equal(await tab.page.locator("tbody").getByRole("button").count(), 0);
+    await tab.button("Reset").click();
+    await tab.page.locator("dialog [name=key]").fill('"sesame"');
+    await tab.button("Preview").click();
+    await tab.button("Reset").click();
+    await tab.sees("Reset: done");
+    assert.equal((await api.allow("sesame")).ok, true);
   });
 
   if (!isLong) return;
@@ -89,14 +120,5 @@ export function noDeadEnds(open: OpenTab): void {
     await tab.button("Reset").click();
     await tab.sees("Reset: done");
     assert.deepEqual([(await api.allow("zoe/1")).ok, (await api.allow("ann")).ok], [true, false]);
-  });
-
-  test("[PRO-13] the page of a limit offers no reset for a masked key", async () => {
-    await using served = await serve();
-    await served.q.limit("api", { rate: "1/d", onOutage: "closed" }).allow("sesame");
-    await using tab = await open();
-    await tab.show(served.base, ["#/limit?name=api", "[redacted]"]);
-    assert.doesNotMatch(await tab.page.content(), /sesame/);
-    assert.equal(await tab.page.locator("tbody").getByRole("button").count(), 0);
   });
 }

@@ -335,6 +335,23 @@ export function onCall(open: OpenTab): void {
       await tab.sees(/^behind billing@/);
     });
 
+    test("[HIS-52] the demo has the order that the search suggests, and logs an action", async () => {
+      const { running, url } = await startDemo();
+      await using shop = await connect(url);
+      await until(
+        async () => (await shop.find("order-42")).items.length === 3,
+        () => "the key, the run and the job",
+      );
+      await fetch(`${url.replace("quorate:", "http:")}/v1/queue/pause`, {
+        method: "POST",
+        headers: { "content-type": "application/json" },
+        body: '{"name":"documents"}',
+      });
+      await shop.close();
+      running.signal("SIGINT");
+      assert.match((await running.ended).stderr, /"action":"pause"/);
+    });
+
     test("[CONSOLE-10] the demo deletes its store when it stops", async () => {
       const { running, dataDir } = await startDemo();
       assert.ok(existsSync(dataDir));

@@ -1,6 +1,7 @@
 /** Tests the log of operators' actions in a mounted handler. `cases.test.ts` covers every method. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { definitionId } from "../../src/mechanisms/kit/stored-policy.ts";
 import { TRAFFIC } from "../../src/protocol/action-log.ts";
 import { calls } from "../../src/protocol/calls.ts";
 import { protocolHandler } from "../../src/protocol/index.ts";
@@ -13,6 +14,8 @@ const ADMINISTRATIVE =
   deleteGroup deleteJob deleteVersion discard drain flush merge move override pause redrive reset resolve
   restock resume retry retryAll revoke rollback runNow set setPolicy signal skip split stock trim undrain
   unpin withdraw`.split(/\s+/);
+
+const maskKey = (key: readonly string[]): string => `[redacted] ${definitionId(key).slice(-3)}`;
 
 function poster(on: OnCommitment) {
   const { fetch } = protocolHandler(on, {
@@ -54,7 +57,11 @@ test("[HIS-51] an action has its user, object, namespace and outcome as fields, 
     await post("queue/cancelAll", { name, state: "ready" }, { "idempotency-key": "k" });
   await post("queue/retry?namespace=eu", { name, id: "2" });
   await post("limit/allow", { name, key: "sesame", rate: "1/h" });
-  await post("limit/reset", { name, key: "sesame", rate: "1/h" });
+  for (const key of ["sesame", ["sesame", 2]])
+    await post("limit/reset", { name, key, rate: "1/h" });
+  await post("queue/override", { name, concurrency: 1, perTenant: { rate: "5/s" } });
+  await q.namespace("acme").queue("b").add(1, { id: "order-42" });
+  for (const _ of [1, 2]) await post("queue/cancel", { name: "b", id: "#1" });
   await post("schedule/addTo", { name, queue: "a", payload: "sesame", cron: "sesame" });
   await poster(
     wrapped(
@@ -68,7 +75,17 @@ test("[HIS-51] an action has its user, object, namespace and outcome as fields, 
       { action: "add", id: "1" },
       { action: "cancelAll", state: "ready", count: 1 },
       { action: "retry", id: "2", namespace: "acme/eu", outcome: "refused", reason: "not-found" },
-      { action: "reset", object: "limit a" },
+      { action: "reset", object: "limit a", key: maskKey(["sesame"]) },
+      {
+        action: "reset",
+        object: "limit a",
+        key: maskKey(["sesame", "2"]),
+        outcome: "refused",
+        reason: "not-found",
+      },
+      { action: "override", concurrency: 1, "perTenant.rate": "5/s" },
+      { action: "cancel", object: "queue b", id: "order-42", number: "#1" },
+      { action: "cancel", object: "queue b", id: "#1", outcome: "refused", reason: "not-found" },
       { action: "addTo", object: "schedule a", outcome: "failed", reason: "INVALID" },
       { action: "pause", outcome: "unknown", reason: "UNAVAILABLE" },
     ].map((own) => ({ user: "ann", object: "queue a", namespace: "acme", outcome: "ok", ...own })),

@@ -15,7 +15,12 @@ export function run(context: Context, [id = ""]: readonly string[]): Promise<Exi
     if (terminal.format === "json") terminal.json({ ok: true, items, skipped });
     else {
       if (rows.length > 0) terminal.line(await table(heading, rows));
-      else terminal.note(escapeText(`found nothing with the id ${id} in this namespace`));
+      else {
+        terminal.note(escapeText(`found nothing with the id ${id} in this namespace`));
+        terminal.note(
+          "finished jobs are found only among the last 50 of a queue, unless keepResultMs keeps them",
+        );
+      }
       for (const line of skipped) terminal.note(escapeText(`not searched: ${line}`));
     }
     if (items.length > 0) return EXIT.ok;

@@ -3,11 +3,12 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fail } from "../../base/errors.ts";
-import { startServer } from "../../server/index.ts";
+import { type ServerEvent, startServer } from "../../server/index.ts";
 import type { Context } from "../context.ts";
 import { openShop } from "../demo/shop.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
+import { serverLog } from "../server-log.ts";
 import { flagOf, type ServeSettings, SETTINGS } from "../settings.ts";
 import { untilAborted } from "../waiting.ts";
 
@@ -29,7 +30,10 @@ export async function run(
     });
   const dataDir = await mkdtemp(join(tmpdir(), "quorate-demo-"));
   await using _directory = { [Symbol.asyncDispose]: () => rm(dataDir, { recursive: true }) };
-  const server = await startServer({ dataDir, listen, insecureBind, allowOrigins, etcdApi });
+  const log = (line: ServerEvent): void => {
+    if (line.event === "action") serverLog(terminal)(line);
+  };
+  const server = await startServer({ dataDir, listen, insecureBind, allowOrigins, etcdApi, log });
   await using _server = { [Symbol.asyncDispose]: () => server.close() };
   await using _shop = await openShop(server.url);
   const { url, clientUrls } = server;

@@ -56,6 +56,10 @@ export async function openShop(url: string): Promise<AsyncDisposable> {
     });
   mailer.topic(PageViews).work(recommend, { group: "recommendations" });
   workOnOrders(orders);
+  // The console's search box suggests this id.
+  await web
+    .once("checkouts", { keepMs: DAY_MS, onUnknown: "rerun" })
+    .run("order-42", () => placeOrder(web, 42));
   await workOnEmails(mailer);
   await workOnImports(warehouse);
   await onboardSellers(billing);

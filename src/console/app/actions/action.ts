@@ -17,6 +17,8 @@ export interface Action {
   readonly summary?: string | undefined;
   /** The part of the input that the page knows. */
   readonly given?: Fields | undefined;
+  /** What the dialog and the toast call the item. Default: the `id` or `key` in `given`. */
+  readonly item?: string | undefined;
   /** The values with which the form begins. */
   readonly initial?: Fields | undefined;
   /** True if a check has foretold a refusal. The dialog then opens, and explains it. */
@@ -35,8 +37,8 @@ export function titleOf({ title, method }: Action): string {
 }
 
 /** Such as `job #17 of queue emails`. */
-export function targetOf({ subject: { primitive, name }, given = {} }: Action): string {
-  const item = given["id"] ?? given["key"];
+export function targetOf({ subject: { primitive, name }, given = {}, ...action }: Action): string {
+  const item = action.item ?? given["id"] ?? given["key"];
   const object = `${primitive.kind} ${name}`;
   if (typeof given["tenant"] === "string") return `tenant ${given["tenant"]} in ${object}`;
   return typeof item === "string" ? `${item} in ${object}` : object;

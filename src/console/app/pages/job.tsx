@@ -1,4 +1,6 @@
 /** The page of one job or message: each attempt with its stack, the log, the data and the flow. */
+import { useRef } from "react";
+import type { EndedJob } from "../../../mechanisms/assignment/queue/history.ts";
 import type { ChildInfo, JobInfo } from "../../../mechanisms/assignment/queue/job-info.ts";
 import { ActionButton } from "../actions/buttons.tsx";
 import { useLive } from "../live.ts";
@@ -23,14 +25,19 @@ export function JobPage({ subject, id }: { readonly subject: Subject; readonly i
   const live = useItem<Job>(subject, id);
   const job = live.data ?? undefined;
   const noun = nounOf(subject);
-  const action = { subject, given: { id: job?.number } };
+  // The address may have the job's number, but `lastEnded` has only its id.
+  const seen = useRef<{ readonly at: string; readonly id: string }>(undefined);
+  const at = JSON.stringify([subject.name, id]);
+  if (job !== undefined) seen.current = { at, id: job.id };
+  const item = seen.current?.at === at ? seen.current.id : id;
+  const action = { subject, item, given: { id: job?.number } };
   const retry = {
-    subject,
+    ...action,
     given: { ...action.given, payload: undefined, key: undefined, tenant: undefined },
   };
   return (
     <>
-      <Heading title={job?.id ?? id} crumbs={crumbsOf(subject)} state={job?.state}>
+      <Heading title={item} crumbs={crumbsOf(subject)} state={job?.state}>
         {job?.state === "done" && (
           <ActionButton {...action} method="deleteJob" title="Delete" affects="1 job" />
         )}
@@ -62,16 +69,32 @@ export function JobPage({ subject, id }: { readonly subject: Subject; readonly i
       <Loaded live={live}>
         {(found) =>
           found === null ? (
-            <Notice tone="idle">
-              This {noun} is not stored. It has succeeded, was cancelled, or never existed.
-              {noun === "job" && " To keep jobs that succeed, set keepResultMs."}
-            </Notice>
+            <NotStored subject={subject} id={item} />
           ) : (
             <Details subject={subject} job={found} />
           )
         }
       </Loaded>
     </>
+  );
+}
+
+function NotStored({ subject, id }: { readonly subject: Subject; readonly id: string }) {
+  const [call, noun] = [useMethods(subject), nounOf(subject)];
+  const { data } = useLive([id], (signal) => call<Page<Wire<EndedJob>>>("lastEnded", {}, signal));
+  const end = data?.items.find((each) => each.id === id);
+  return (
+    <Notice tone="idle">
+      {end === undefined ? (
+        `This ${noun} is not stored. It has succeeded, was cancelled, or never existed.`
+      ) : (
+        <>
+          The last {noun} with the id {id} ended as <Badge state={end.state} />{" "}
+          <Time at={end.endedAt} />. It is no longer stored.
+        </>
+      )}
+      {noun === "job" && " To keep jobs that succeed, set keepResultMs."}
+    </Notice>
   );
 }
 

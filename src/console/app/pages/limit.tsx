@@ -75,8 +75,18 @@ function Limited({ subject, limit }: { readonly subject: Subject; readonly limit
         ),
     },
   ];
+  const { rate, burst, algorithm } = limit.rates.find(({ isGroup }) => !isGroup) ?? {};
+  const reset = !showsKeys && (
+    <ActionButton
+      subject={subject}
+      method="reset"
+      summary='clear the usage and the block of a key. Keys are hidden here, so enter it in quotes, such as "ann"'
+      given={{ within: undefined }}
+      initial={{ rate, burst, algorithm }}
+    />
+  );
   return (
-    <Card title="At the limit">
+    <Card title="At the limit" aside={reset}>
       <Loaded
         live={
           pages > 0 ? searched : { data: { items: limit.limited, isComplete: limit.isComplete } }

@@ -54,8 +54,12 @@ const WAIT = figure(
 const DRAIN = figure(
   "Drains in",
   (object) => drainMsOf(object, backlogOf(object)),
-  (ms, { activity }) =>
-    ms === Infinity ? "no progress" : `${activity?.etaMs ? "" : "over "}${formatMs(ms)}`,
+  (ms, object) => {
+    if ("paused" in object && object.paused === true) return "paused";
+    return ms === Infinity
+      ? "no progress"
+      : `${object.activity?.etaMs ? "" : "over "}${formatMs(ms)}`;
+  },
 );
 const RATE: Column<AnyObject> = {
   label: "Ended per min",

@@ -56,7 +56,7 @@ export function QueuePage({ subject }: { readonly subject: Subject }) {
               ...STATES.filter((state) => noun === "job" || state !== "blocked").map(
                 (state) => [state, queue[state]] as const,
               ),
-              ["ended", 0, "Done"],
+              ["ended", 0, "Ended"],
               ...(noun === "job" ? [["done", 0, "Kept"] as const] : []),
             ]}
             ended={<LastEnded subject={subject} />}

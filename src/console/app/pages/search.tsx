@@ -47,7 +47,12 @@ function ById({ id }: { readonly id: string }) {
       <Loaded live={useLive([id], read, { everyMs: EVERY_MS })}>
         {({ items, skipped }) => (
           <>
-            {items.length === 0 && <Quiet>Found no job, message, run, key, hold or lock.</Quiet>}
+            {items.length === 0 && (
+              <Quiet>
+                Found no job, message, run, key, hold or lock. Finished jobs are found only among
+                the last 50 of a queue, unless keepResultMs keeps them.
+              </Quiet>
+            )}
             <ul className="lines">
               {items.map((item, at) => (
                 <ItemLine key={at} {...item} />

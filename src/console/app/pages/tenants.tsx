@@ -15,7 +15,8 @@ export function backlogRemedy(
   if (of.workers === 0) return "Start its workers.";
   if (of.trouble?.includes(" for the lock "))
     return "Find out why the lock's holder has not ended.";
-  if (of.trouble?.includes(" for the rate of key ")) return "Raise perKey.rate or slowMs.";
+  if (of.trouble?.includes(" for the rate of key "))
+    return "Raise slowMs, or perKey.rate for new jobs.";
   const [largest] = of.tenants ?? [];
   const remedy = "Add workers, or raise their concurrency. If the policy limits them, override it.";
   return largest

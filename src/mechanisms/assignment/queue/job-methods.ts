@@ -45,11 +45,15 @@ const id = is.word.describe("the id, or a number such as '#17'");
 
 const editWithoutTenant = {
   payload: is.userValue.optional().describe("a new payload; redacted fields keep their values"),
-  key: is.word.optional().describe("the key that your definition computes from the new payload"),
+  key: is.word
+    .optional()
+    .describe("not computed from the new payload: enter the new key if it changes"),
 };
 const edit = {
   ...editWithoutTenant,
-  tenant: is.word.optional().describe("the tenant that it computes from the new payload"),
+  tenant: is.word
+    .optional()
+    .describe("not computed from the new payload: enter the new tenant if it changes"),
 };
 
 const job = {
