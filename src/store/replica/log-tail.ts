@@ -12,6 +12,11 @@ import type { Raft } from "../raft/raft.ts";
 
 /** The size limit is multiplied by this factor during a snapshot transfer. */
 const TRANSFER_FACTOR = 8;
+/**
+ * The end of a transfer makes the leader log an empty entry with the time. A few of those must fit, or
+ * two receivers would make each other's snapshots too old for ever.
+ */
+const TRANSFER_BYTES_MIN = 192;
 
 export class LogTail {
   readonly #raft: Raft;
@@ -50,7 +55,9 @@ export class LogTail {
     }
     this.#keepsMore = this.isSendingSnapshot || (this.#keepsMore && this.#hasUnsent(index));
     // Allow 25% over the limit, so that entries are dropped in batches.
-    const bytesMax = this.#bytesMax * (this.#keepsMore ? TRANSFER_FACTOR : 1);
+    const bytesMax = this.#keepsMore
+      ? Math.max(this.#bytesMax * TRANSFER_FACTOR, TRANSFER_BYTES_MIN)
+      : this.#bytesMax;
     if (this.#bytes <= bytesMax * 1.25) return undefined;
     const { log } = this.#raft;
     let at = log.first;

@@ -85,6 +85,22 @@ test("[REP-28] the leader keeps a backlog that takes several round trips to send
   await run.until("the member catches up without a second load", () => run.hasConverged());
 });
 
+test("[REP-28] the leader keeps the entry that tells a restarted member the time", async () => {
+  const { run, leader, member, resumeLoad } = await startLoad();
+  const third = run.others(leader).find((each) => each !== member) ?? assert.fail();
+  const { log } = leader.raft ?? assert.fail();
+  const { last } = log;
+  third.kill();
+  await run.pass(100);
+  third.start();
+  await run.pass(2_000);
+  third.kill();
+  third.start();
+  await run.until("the leader has logged the time", () => log.commit > last);
+  resumeLoad();
+  await run.until("the member catches up without a second load", () => run.hasConverged());
+});
+
 test("[REP-28] a hand-over to a loading member fails, and the leader continues", async () => {
   const { run, leader, member } = await startLoad();
   assert.equal((await run.runCommand({ kind: "transfer", to: member.id })).ok, false);
