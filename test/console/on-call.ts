@@ -14,14 +14,18 @@ import { type OpenTab, type Tab, VIEWS } from "./browser.ts";
 const LOCKS = isLong ? 5_000 : 500;
 const FIRST_LOAD_BYTES_MAX = 300_000;
 
-export async function assertAccessible({ page }: Tab): Promise<void> {
+export async function assertAccessible(
+  { page }: Tab,
+  ignored: readonly unknown[] = [],
+): Promise<void> {
   await page.evaluate(`globalThis.axe ?? (() => { ${axe.source} })(), undefined`);
   const found = await page.evaluate<axe.Result[]>(
     "axe.run({ resultTypes: ['violations'] }).then((result) => result.violations)",
   );
-  const serious = found.filter(({ impact }) => impact === "serious" || impact === "critical");
   assert.deepEqual(
-    serious.map(({ id, nodes }) => `${page.url()} ${id}: ${nodes[0]?.html}`),
+    found
+      .filter(({ impact }) => !ignored.includes(impact))
+      .map(({ id, nodes }) => `${page.url()} ${id}: ${nodes[0]?.html}`),
     [],
   );
 }

@@ -132,10 +132,10 @@ describe("the documentation site", { skip }, () => {
       await tab.sees(text);
       // Otherwise axe could read a color in the middle of its transition.
       await tab.page.addStyleTag({ content: "* { transition: none !important }" });
-      await assertAccessible(tab);
+      await assertAccessible(tab, ["minor", "moderate"]);
       await tab.page.emulateMedia({ colorScheme: "dark" });
       await tab.page.locator("html.dark").waitFor();
-      await assertAccessible(tab);
+      await assertAccessible(tab, ["minor", "moderate"]);
       await tab.page.setViewportSize({ width: 360, height: 700 });
       assert.equal(await tab.page.evaluate("document.documentElement.scrollWidth"), 360, path);
     }
