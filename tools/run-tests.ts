@@ -88,25 +88,28 @@ const NEVER_STARTED = /^\s*duration_ms: 0$[^]*^\s*failureType: 'cancelledByParen
  * whole report.
  */
 function parseFailures(report: string): { readonly names: string[]; readonly text: string } {
-  const names: string[] = [];
   const diagnostics: string[] = [];
   const failedTests: string[][] = [];
   let test: string[] | undefined;
   for (const line of report.split("\n")) {
     const result = RESULT.exec(line);
     if (result !== null || /^\s*# Subtest: /.test(line)) test = undefined;
-    if (result?.[2] !== undefined) {
-      names.push(line.replace(RESULT, "").trim());
-      failedTests.push((test = []));
-    }
+    if (result?.[2] !== undefined) failedTests.push((test = []));
     if (test !== undefined) test.push(line);
     else if (/^# (?!Subtest: )/.test(line)) diagnostics.push(line);
   }
+  const names = failedTests.map(summaryOf);
   const started = failedTests.filter((lines) => !NEVER_STARTED.test(lines.join("\n")));
   return {
     names,
     text: names.length === 0 ? report : [...started.flat(), ...diagnostics].join("\n"),
   };
+}
+
+/** Returns a failed test's name and the start of its error. A cut log may keep only this line. */
+function summaryOf([title = "", ...details]: readonly string[]): string {
+  const error = /^\s*error: (?:\|-)?([^]*?)^\s*code: /m.exec(details.join("\n"))?.[1] ?? "";
+  return `${title.replace(RESULT, "").trim()}: ${error.replace(/\s+/g, " ").trim().slice(0, 400)}`;
 }
 
 /** Runs one file. Prints its report only at the end, so that parallel reports do not interleave. */

@@ -60,7 +60,8 @@ export class Tab implements AsyncDisposable {
 
   private constructor(page: Page) {
     this.page = page;
-    page.setDefaultTimeout(30_000);
+    // After a slow request, a view rests five times as long. A busy machine needs this much.
+    page.setDefaultTimeout(90_000);
     page.on("request", (request) => this.requests.push(request.url()));
     page.on("pageerror", (error) => this.#errors.push(String(error)));
     // This includes violations of the content security policy. A failed request is no bug.

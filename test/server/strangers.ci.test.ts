@@ -287,12 +287,32 @@ describe("before the login", { skip: oneAddress, timeout: 240_000 }, () => {
     assert.deepEqual([questions, calls.length - questions], [256, 256]);
   });
 
-  test("[BUF-3] a follower does not keep every reply of the leader for a client that does not read", async () => {
+  test("[BUF-3] a follower does not keep every reply of the leader for a client that does not read", async (t) => {
     const put = { kind: "request", id: 1, request: { kind: "put", key, value: LARGE } } as const;
     assert.equal(await codeOf(dial(nativeStart(login("p"), put))), "ok");
     const reads = Array<ClientMessage>(120).fill({ ...READ, forward: true });
+    // An unread reply stops the follower from reading. So the replies wait until it has read all.
+    const original = Reflect.get(Forwarder.prototype, "submit");
+    const held: (() => Promise<void>)[] = [];
+    const { mock } = t.mock.method(
+      Forwarder.prototype,
+      "submit",
+      function (this: Forwarder, ...[message, done]: Parameters<Forwarder["submit"]>) {
+        const forward = (): Promise<void> =>
+          new Promise((resolve) => original.call(this, message, (reply) => resolve(done(reply))));
+        if (message.request.kind === "range") held.push(forward);
+        else void forward();
+      },
+    );
     const stalled = new RawConnection(follower.url, nativeStart(login("p"), ...reads));
     opened.push(stalled);
+    await until(
+      () => held.length >= reads.length,
+      () => `${held.length} requests were read`,
+    );
+    mock.restore();
+    // One at a time, so that none of them times out on a busy machine.
+    for (const forward of held) await forward();
     // A client that does not read notices the end only when it writes.
     await until(
       () => (stalled.socket.write(nativeFrames({ kind: "ping" })), stalled.socket.destroyed),
