@@ -18,8 +18,8 @@ test("[REP-14] when one member at a time is corrupted, the cluster repairs it an
     repaired += found.repaired;
   };
   for (const seed of seeds({ count: 200, ms: 4_000 })) await simulate(seed);
-  // A slow machine has a small sample, which can miss the share by chance.
-  for (let seed = 1; !isCovered() && seed <= 50; seed++) await simulate(seed);
+  // A slow machine has a small sample, which can miss the share by chance. New seeds enlarge it.
+  while (!isCovered() && clusters < 200) await simulate(clusters + 1);
   context.diagnostic(`${corruptions} corruptions, ${repaired} members repaired`);
   assert.ok(isCovered(), `too little coverage: ${corruptions} corruptions, ${repaired} repairs`);
 });

@@ -4,7 +4,7 @@ export const SEEDS: Readonly<Record<string, number>> = {
   E2: 1595,
   E3: 263,
   E4: 219,
-  E5: 305,
+  E5: 46,
   E6: 37,
   E7: 354,
   E8: 78,
