@@ -103,13 +103,27 @@ test("[HIS-21] a job that the rate of its key holds back is slow, unlike a delay
   const retry = { minMs: 10 * MINUTE_MS, maxMs: 10 * MINUTE_MS };
   const jobs = world.q.queue<string>("a", { slowMs, retry, key: String, perKey: { rate: "1/h" } });
   await jobs.add("fails");
-  await Promise.all(upTo(100).map(() => jobs.add("later", { delayMs: 10 * MINUTE_MS })));
+  await Promise.all(upTo(300).map((at) => jobs.add("later", { delayMs: 10 * MINUTE_MS + at })));
   jobs.work(({ payload }) => assert.notEqual(payload, "fails"), { onError: ignore });
   await world.clock.advance(12_000);
   assert.equal((await jobs.explain()).wait, undefined);
   await Promise.all([jobs.add("ann"), jobs.add("ann")]);
   await world.clock.advance(12_000);
   assert.equal((await jobs.explain()).trouble, "oldest waits 12 s for the rate of key ann");
+});
+
+test("[HIS-21] a wait for a rate ends when its job starts or is cancelled", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue<string>("a", { slowMs, key: String, perKey: { rate: "1/min" } });
+  jobs.work(ignore);
+  for (const [at, key] of ["ann", "ann", "bob", "bob", "eve", "eve"].entries()) {
+    await jobs.add(key, { id: String(at) });
+    await world.clock.advance(11_000);
+  }
+  await jobs.cancel("1");
+  assert.match((await jobs.explain()).trouble ?? "", /rate of key bob$/);
+  await world.clock.advance(25_000);
+  assert.match((await jobs.explain()).trouble ?? "", /rate of key eve$/);
 });
 
 test("[HIS-26] a run that waits for a semantic lock is slow, and one that has got it is not", async () => {
@@ -140,7 +154,7 @@ test("[HIS-26] a run that waits for a semantic lock is slow, and one that has go
   assert.equal((await runs.explain()).wait, undefined);
 });
 
-test("[HIS-26] runs that hold a lock after a wait hide no waiter", async () => {
+test("[HIS-26] runs that hold a lock, with or without a wait, hide no waiter", async () => {
   await using world = await virtual();
   const Pay = define.saga<number>("pay", { slowMs });
   const runs = world.q.saga(Pay);
@@ -154,6 +168,7 @@ test("[HIS-26] runs that hold a lock after a wait hide no waiter", async () => {
     await world.clock.advance(1_000);
   }
   for (const at of upTo(130)) await runs.signal(`a${at}`, "go", true);
+  await Promise.all(upTo(1_000).map((at) => runs.start(1_000 + at, { id: `c${at}` })));
   await runs.start(0, { id: "last" });
   await world.clock.advance(MINUTE_MS);
   assert.match((await runs.explain()).trouble ?? "", /^run last has waited/);

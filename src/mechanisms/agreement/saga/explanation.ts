@@ -11,7 +11,7 @@ import {
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { readActivity } from "../../kit/stats.ts";
-import { handOverSchema, itemRefSchema, STATE_PARTS } from "./layout.ts";
+import { handOverSchema, itemRefSchema, LOCK_WAITS, STATE_PARTS } from "./layout.ts";
 import { findLockWait } from "./lock-wait.ts";
 import { survey, type Survey } from "./procedures.ts";
 import type { WorkerVersion } from "./versions.ts";
@@ -48,7 +48,7 @@ export async function explainSaga(
     ready: STATE_LETTERS.ready,
     delayed: STATE_LETTERS.delayed,
   };
-  const counts = await on.countEach({ ...STATE_PARTS, ...jobs, locking: "L" }, call);
+  const counts = await on.countEach({ ...STATE_PARTS, ...jobs, locking: LOCK_WAITS }, call);
   const [surveyed, activity] = await Promise.all([
     on.step(survey, { prefix: on.prefix }, call),
     readActivity(

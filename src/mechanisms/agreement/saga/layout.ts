@@ -7,6 +7,7 @@
  * - `S<state><instant><id>`: a finished run, which is kept until the instant.
  * - `U<tenant>/<id>`: the index of a tenant's runs. The value is the run's state.
  * - `L<id>`: the semantic locks of a run. See `locks.ts`.
+ * - `W<instant><id>`: a run that waits for a semantic lock, by when it began to wait.
  * - `O<id>`: a run that is open after its time limit.
  * - `E<nonce>/`: the outline of a run (see `runs.ts`), and below it the items (see `item-layout.ts`).
  * - `H…`: the counts over time, as in a queue.
@@ -32,6 +33,7 @@ export const STATE_PARTS = {
 } as const;
 
 export const OVERDUE = "O";
+export const LOCK_WAITS = "W";
 
 /** A run is "waiting" while it sleeps, or waits for a signal, a lock or its children. */
 export type RunState = keyof typeof STATE_PARTS;
@@ -121,6 +123,8 @@ export interface Lock {
   ticket?: number | undefined;
   /** The ticket of the holder when the run last looked. */
   holder?: number | undefined;
+  /** When the run first had to wait for one of its locks. It is set on the first lock of the list. */
+  queuedAt?: number | undefined;
 }
 
 export interface Run {
@@ -288,6 +292,7 @@ export const locksSchema: is.Schema<readonly Lock[]> = is.list(
     name: lockName,
     ticket: is.optional(is.positive),
     holder: is.optional(is.positive),
+    queuedAt: is.optional(is.instantMs),
   }),
   LOCKS_MAX,
 );

@@ -3,7 +3,7 @@
  * sagas of a namespace share them.
  *
  * Each holder or waiter has the key `saga-lock/<name>/<ticket>`, whose value names the run. Each
- * run lists its tickets in the key `L<id>` of its saga.
+ * run lists its tickets in the key `L<id>` of its saga. While it waits, it also has a key in `W`.
  *
  * Invariants:
  * - I1 The run with the lowest ticket holds the lock. A new ticket is higher than all others.
@@ -12,11 +12,18 @@
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { jobName, jobNumber } from "../../assignment/queue/layout.ts";
+import { encodeInstant, jobName, jobNumber } from "../../assignment/queue/layout.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { readJson } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
-import { type Lock, locksSchema, runPart, type RunRef, runRefSchema } from "./layout.ts";
+import {
+  type Lock,
+  LOCK_WAITS,
+  locksSchema,
+  runPart,
+  type RunRef,
+  runRefSchema,
+} from "./layout.ts";
 
 /** The locks of one run. */
 export class Locks {
@@ -30,10 +37,11 @@ export class Locks {
 
   /** Takes the locks in order, and queues for the first that is held. Returns true if it has all. */
   acquire(locks: readonly Lock[]): boolean {
-    return locks.every((lock) => {
+    const store = (): void => this.#tx.put(this.#listKey, utf8(JSON.stringify(locks)));
+    const hasAll = locks.every((lock) => {
       if (!this.#hasTicket(lock)) {
         this.#takeTicket(lock);
-        this.#tx.put(this.#listKey, utf8(JSON.stringify(locks)));
+        store();
       }
       const first = this.#end(lock, false);
       if (first === undefined || first.key === keyOf(lock)) return first !== undefined;
@@ -41,6 +49,14 @@ export class Locks {
       if (this.#isAbandoned(first)) this.#remove(lock, first.key);
       return false;
     });
+    const [first] = locks;
+    if (hasAll) this.#endWait(locks);
+    else if (first !== undefined && first.queuedAt === undefined) {
+      first.queuedAt = this.#tx.now;
+      this.#tx.put(this.#waitKey(first.queuedAt), "" as Bytes);
+      store();
+    }
+    return hasAll;
   }
 
   /** Releases all locks. It needs nothing from the run's record, which may be unreadable. */
@@ -48,8 +64,9 @@ export class Locks {
     const kv = this.#tx.get(this.#listKey);
     if (kv === undefined) return;
     this.#tx.delete(kv.key);
-    for (const lock of readJson(kv.value, locksSchema) ?? [])
-      if (this.#hasTicket(lock)) this.#remove(lock, keyOf(lock));
+    const locks = readJson(kv.value, locksSchema) ?? [];
+    this.#endWait(locks);
+    for (const lock of locks) if (this.#hasTicket(lock)) this.#remove(lock, keyOf(lock));
   }
 
   /** Returns the run that holds the lock. */
@@ -60,6 +77,14 @@ export class Locks {
 
   get #listKey(): Bytes {
     return `${this.#run.prefix}L${this.#run.id}` as Bytes;
+  }
+
+  #waitKey(queuedAt: number): Bytes {
+    return (this.#run.prefix + LOCK_WAITS + encodeInstant(queuedAt) + this.#run.id) as Bytes;
+  }
+
+  #endWait([first]: readonly Lock[]): void {
+    if (first?.queuedAt !== undefined) this.#tx.delete(this.#waitKey(first.queuedAt));
   }
 
   /** Reports whether another ticket belongs to a run whose keys were deleted by hand. */

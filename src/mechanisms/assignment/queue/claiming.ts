@@ -168,7 +168,7 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
       if (job === undefined) tenants.track(tenant, name, "");
       if (kv === undefined || job === undefined) continue;
       if (startsAt !== undefined) {
-        jobs.delay(name, { ...tries, slot: true }, startsAt);
+        jobs.delay(name, { ...tries, slot: true }, startsAt, dueAtOf(job, tries));
         continue;
       }
       taken.push(storeClaim(jobs, wanted, name, job, tries));

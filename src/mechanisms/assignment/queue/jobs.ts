@@ -24,6 +24,7 @@ import { block, detachChildren, newFamily, notifyParent } from "./flows.ts";
 import { History } from "./history.ts";
 import { freeSlot, takeSlot } from "./key-slots.ts";
 import {
+  afterInstant,
   encodeInstant,
   instantOf,
   type Job,
@@ -416,7 +417,7 @@ export class Jobs {
       return at(end.is, keys.timed(end.is, end.until, name)) ?? at("failed", SET_ASIDE + name);
     const delayed = this.get(keys.delay(name))?.value;
     if (delayed !== undefined)
-      return at("delayed", STATE_LETTERS.delayed + delayed + name, instantOf(delayed));
+      return at("delayed", keys.timed("delayed", instantOf(delayed), name), instantOf(delayed));
     const waits =
       at("ready", keys.ready(tenant, priority, name)) ??
       (key === undefined ? undefined : at("parked", keys.parked(key, name))) ??
@@ -438,10 +439,10 @@ export class Jobs {
   }
 
   /** Deletes the state entry of a job that is not running. */
-  removeEntry({ name, state, job, entry = "" }: FoundJob): void {
+  removeEntry({ name, state, job, tries, entry = "" }: FoundJob): void {
     this.delete(entry);
     if (state === "ready") this.tenants.requeue(job.tenant ?? "", 0);
-    if (state === "delayed") this.delete(keys.delay(name));
+    if (state === "delayed") this.endDelay(name, tries);
   }
 
   /**
@@ -535,10 +536,20 @@ export class Jobs {
     return this.scan(ranges.tenants, 1).length > 0 && this.get(keys.paused) === undefined;
   }
 
-  delay(name: string, tries: Tries, atMs: number): void {
+  /** `dueAt` is given for a job that is due, and waits for the rate of its key. */
+  delay(name: string, tries: Tries, atMs: number, dueAt?: number): void {
+    const since = dueAt === undefined ? "" : encodeInstant(dueAt);
     this.addEntry(keys.timed("delayed", atMs, name), name, tries);
-    this.put(keys.delay(name), encodeInstant(atMs));
+    this.put(keys.delay(name), encodeInstant(atMs) + since);
+    if (since) this.put(ranges.rateWaits + since + name, encodeInstant(atMs));
     this.scheduleRipen("delayed", atMs);
+  }
+
+  /** Deletes the keys that `delay` has stored beside the state entry. */
+  endDelay(name: string, { slot }: Tries): void {
+    const since = slot && afterInstant(this.get(keys.delay(name))?.value ?? "");
+    if (since) this.delete(ranges.rateWaits + since + name);
+    this.delete(keys.delay(name));
   }
 
   /**

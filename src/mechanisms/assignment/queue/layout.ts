@@ -39,6 +39,8 @@
  * - `!<instant><job>`: a failure that no listener has had yet. See `notices.ts`.
  * - `H…`: the counts over time, and the last ends. See `history.ts`.
  * - `P`: the policy, its override and the order of definitions. See `StoredPolicy` in the kit.
+ * - `i/<instant><job>`: a job that waits for the rate of its key, by when it became due. `i<job>` then
+ *   stores this instant too. The value is the instant of the job's state entry.
  * - `q`: exists while the queue is paused. A deletion stores its mark here. See `deletion.ts`.
  * - `a`: the rate-limit state of the whole queue.
  * - `a/<instant><job>`: a ready message of an outbox, by its latest failure. It may have started since.
@@ -112,6 +114,7 @@ export const ranges = {
   families: "m",
   refused: "y",
   demoted: "a/",
+  rateWaits: "i/",
   ready: (tenant: string): string => `${STATE_LETTERS.ready}${tenant}/`,
   parked: (key: string): string => `${STATE_LETTERS.parked}${key}/`,
   claims: (worker: string): string => `${STATE_LETTERS.running}${worker}/`,

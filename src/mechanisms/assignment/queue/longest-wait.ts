@@ -13,10 +13,9 @@ import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { slowestOf, type Wait, waitOf } from "../../kit/slowness.ts";
 import {
-  aloneMsOf,
+  afterInstant,
   dueAtOf,
   formatJobId,
-  instantOf,
   jobAt,
   jobNumber,
   jobRecord,
@@ -31,8 +30,6 @@ import type { DefinedPolicy } from "./policy.ts";
 import { tenantAt, type TenantInfo } from "./tenant-views.ts";
 
 const [PAGE_KEYS, PAGES] = [256, 4];
-/** Delayed entries are read with their values, which can have 128 KiB each. */
-const PAGE_DELAYED = 32;
 
 interface LongestWait {
   readonly wait: Wait;
@@ -46,16 +43,16 @@ export async function findLongestWait(
   on: PrimitiveObject,
   { ready = 0, parked = 0, delayed = 0 }: Partial<Readonly<Record<JobState, number>>>,
   largest: readonly string[],
-  policy: Pick<DefinedPolicy, "slowMs" | "perKey"> | undefined,
+  policy: Pick<DefinedPolicy, "slowMs"> | undefined,
   call: CallOptions,
 ): Promise<LongestWait | undefined> {
   const prefix = on.withNamespace(on.prefix);
-  const { slowMs, perKey } = policy ?? {};
+  const slowMs = policy?.slowMs;
   const tenants = ready > PAGE_KEYS ? largest.map((each) => ranges.ready(tenantAt(each))) : [];
   const found = await Promise.all([
     ready > 0 ? findOld(on, STATE_LETTERS.ready, tenants, call) : [],
     parked > 0 ? findOld(on, STATE_LETTERS.parked, [], call) : [],
-    delayed > 0 && perKey?.rate ? findOld(on, STATE_LETTERS.delayed, [], call) : [],
+    delayed > 0 ? findRateWait(on, call) : [],
   ]);
   const waits = found.flat().map(async ({ key, name, revision }) => {
     const both = [key, (prefix + keys.job(name)) as Bytes];
@@ -108,22 +105,17 @@ async function findOld(
   call: CallOptions,
 ) {
   const prefix = on.withNamespace(on.prefix);
-  const keysOnly = letter !== STATE_LETTERS.delayed;
   const rangeOf = (part: string, limit: number) => {
     const key = (prefix + part) as Bytes;
-    return { key, end: prefixEnd(key), limit, keysOnly, skipCount: true };
+    return { key, end: prefixEnd(key), limit, keysOnly: true, skipCount: true };
   };
-  const [all, heads] = [
-    rangeOf(letter, keysOnly ? PAGE_KEYS : PAGE_DELAYED),
-    lines.map((line) => rangeOf(line, 1)),
-  ];
+  const [all, heads] = [rangeOf(letter, PAGE_KEYS), lines.map((line) => rangeOf(line, 1))];
   const entries: { key: Bytes; name: string; since: number; revision: number }[] = [];
   for (let page = 0, from = all.key; page < PAGES && from < all.end; page++) {
     const { pages, revision } = await read(on, [...heads.splice(0), { ...all, key: from }], call);
-    for (const { key, value, modRevision: since } of pages.flat()) {
-      const rest = key.slice(all.key.length);
-      const name = jobAt(letter, rest);
-      if (keysOnly || waitsForRate(rest, value)) entries.push({ key, name, since, revision });
+    for (const { key, modRevision: since } of pages.flat()) {
+      const name = jobAt(letter, key.slice(all.key.length));
+      entries.push({ key, name, since, revision });
       from = prefixEnd(key.slice(0, key.length - name.length) as Bytes);
     }
     if (pages.at(-1)?.length !== all.limit) break;
@@ -133,10 +125,16 @@ async function findOld(
   return first && longest ? [...new Set([first, longest])] : [];
 }
 
-/** A delay has no slot, and a backoff ends at `dueAt`. A job that runs alone waits for its worker. */
-function waitsForRate(rest: string, value: Bytes): boolean {
-  const tries = triesOf(value);
-  return tries.slot === true && !aloneMsOf(tries) && Math.ceil(tries.dueAt ?? 0) < instantOf(rest);
+/** Returns the state entry of the job that has waited longest for the rate of its key. */
+async function findRateWait(on: PrimitiveObject, call: CallOptions) {
+  const prefix = on.withNamespace(on.prefix);
+  const start = (prefix + ranges.rateWaits) as Bytes;
+  const first = { key: start, end: prefixEnd(start), limit: 1, skipCount: true };
+  const { pages, revision } = await read(on, [first], call);
+  return pages.flat().map(({ key, value }) => {
+    const name = afterInstant(key.slice(start.length));
+    return { key: (prefix + STATE_LETTERS.delayed + value + name) as Bytes, name, revision };
+  });
 }
 
 /** Reads the ranges at one revision. */

@@ -211,7 +211,7 @@ type StepReply =
 
 /**
  * The maximum number of delayed jobs and expired entries that one transaction handles. A
- * transaction may read and write 96 keys, and a delayed job needs 7.
+ * transaction may read and write 96 keys, and a delayed job needs 8.
  */
 const PAGE = 8;
 
@@ -237,7 +237,7 @@ export const ripen: Procedure<RipenArgs, void> = deadlineProcedure(
         const name = afterInstant(rest);
         if (kind === "tenant") jobs.tenants.update(name);
         if (kind === "idleKey") expireKeyUsage(jobs, name);
-        if (kind === "delayed") jobs.delete(keys.delay(name));
+        if (kind === "delayed") jobs.endDelay(name, triesOf(value));
         if (kind === "ending") deleteEnding(jobs, name);
         const job = kind in STATE_LETTERS ? jobs.job(name) : undefined;
         if (job === undefined) continue;

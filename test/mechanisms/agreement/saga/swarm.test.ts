@@ -1,4 +1,5 @@
 /** The saga's swarm test. This file is the client and the operator, and checks their replies. */
+import assert from "node:assert/strict";
 import {
   define,
   QuorateError,
@@ -354,6 +355,9 @@ class Operator {
       new Map(stored.map(({ key, value }) => [key.slice("saga/s/".length), value])),
       true,
     );
+    const has = (part: string): boolean => stored.some(({ key }) => key === `saga/s/${part}`);
+    for (const [, id] of stored.map(({ key }) => /^saga\/s\/W.{9}(.*)/.exec(key) ?? []))
+      assert.ok(id === undefined || has(`L${id}`), `run ${id} waits for a lock, but has none`);
     const found =
       infos[0] && (await world.q.find(infos[0].id)).items.find(({ name }) => name === "s");
     // The test cannot read two views at one moment, so it compares them only if nothing has changed.

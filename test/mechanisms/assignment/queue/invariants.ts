@@ -59,6 +59,12 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string, isRevi
     if (letter === "w") add(holds, rest, workerOf({ value })?.claims ?? NaN);
     if (letter === "m" && value.includes('"isCancelled":true')) continue;
     if (letter === "m" && value.includes('"above"') && !jobs.has(rest)) continue;
+    if (letter === "i" && rest.startsWith("/")) {
+      assert.ok(has(`d${value}${after.slice(9)}`), `${key} has no delayed job`);
+      continue;
+    }
+    if (letter === "i" && value.length > 9)
+      assert.ok(has(`i/${value.slice(9)}${rest}`), `${rest} is not in the index of rate waits`);
     if ("ilmxy".includes(letter)) assert.ok(jobs.has(rest), `${letter}${rest} has no job`);
     if (letter === "m") {
       const outcomes = all.filter((each) => each.key.startsWith(`${prefix}o${rest}/`));
