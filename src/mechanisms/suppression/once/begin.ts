@@ -1,6 +1,6 @@
 /** Claims an idempotency key, or waits for the call that has claimed it. */
 import type { Bytes } from "../../../base/bytes.ts";
-import { QuorateError } from "../../../base/errors.ts";
+import { fail, QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
@@ -46,7 +46,7 @@ export interface Wanted {
 
 /** Upper bound of `retryAfterMs` for a key that is in flight. */
 const RETRY_MS = 1_000;
-/** A record that stays behind a transaction's write has a staged call that was set aside. */
+/** The most claims on a stale record. It stays stale if a transaction's staged write was refused. */
 const STALE_MAX = 3;
 
 /** Starts the time limits of a call. Throws INVALID for an invalid key or payload. */
@@ -66,6 +66,14 @@ export function newClaim(
     call: () => {
       const leftMs = timeoutMs && Math.max(1, Math.ceil(beganAt + timeoutMs - clock.monotonicMs()));
       return { signal, timeoutMs: leftMs };
+    },
+    interruption: () => {
+      const about = { object: on.object, remedy: "Call again.", outcome: "definite" } as const;
+      const what = `while it waited for ${name}`;
+      if (signal?.aborted === true)
+        return fail("ABORTED", { ...about, what: `the call was aborted ${what}` }, signal.reason);
+      if (clock.monotonicMs() < beganAt + (timeoutMs ?? Infinity)) return undefined;
+      return fail("TIMEOUT", { ...about, what: `timeoutMs has passed ${what}` });
     },
   };
   const salt = on.layer.keyspace.sql === undefined ? claim : undefined;
@@ -125,7 +133,7 @@ async function beginBesideTransactions(
   { call }: Wait,
 ): Promise<OnceReply | { readonly is: "locked" }> {
   const { key, claim } = given;
-  // A claim is tested afterwards, and a result is final. So the first try skips the staged calls.
+  // The first try need not wait for staged calls: `peek` verifies a claim, and a result is final.
   for (let step = given, through = on.unordered, stale = 0; stale < STALE_MAX; through = on) {
     const reply = await through.step(onceSteps, step, call());
     if (reply.is !== "yours" && reply.is !== "unsalted") {
@@ -153,6 +161,8 @@ async function waitForTransaction(on: PrimitiveObject, key: Bytes, wait: Wait): 
   while (on.layer.clock.monotonicMs() < wait.until) {
     await backoff.pause(wait.call().signal);
     if (on.layer.closing.aborted) throw on.layer.closing.reason;
+    const error = wait.interruption();
+    if (error !== undefined) throw error;
     if ((await peek(on, key, wait.call())) !== undefined) return true;
   }
   return false;
@@ -174,6 +184,8 @@ export interface Wait {
   readonly until: number;
   readonly graceMs: number;
   readonly call: () => CallOptions;
+  /** Returns an error if `signal` or `timeoutMs` has ended a call whose work has not begun. */
+  readonly interruption: () => QuorateError | undefined;
 }
 
 /** Waits until a running key ends or its claim may have expired. False if the call may not wait. */

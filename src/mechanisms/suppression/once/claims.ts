@@ -69,7 +69,7 @@ export function claimMethods(on: PrimitiveObject, policy: OnceOptions): OnceClai
     begin: async (name, options = {}) => {
       requireCallOptions(on.object, options, { payload: true, waitMs: true });
       const wanted = newClaim(on, policy, name, options);
-      // Closing waits for this call. Otherwise it could leave a claim that nobody has.
+      // `close()` waits for this call. Otherwise the caller might never get the id of a stored claim.
       const claimed = await claimKey(on, wanted).finally(on.layer.trackCallback(on.object));
       if ("ok" in claimed) return claimed;
       const { effectKey, attempt, until } = claimed;

@@ -36,6 +36,12 @@ export async function runInTransaction(
   if ("ok" in seen) return seen;
   const { clock, sha256, closing: signal } = on.layer;
   const { key, claim, print, keepMs } = wanted.step;
+  // The signal cannot interrupt the statement that waits for another transaction.
+  const interruption = wanted.wait.interruption();
+  if (interruption !== undefined) {
+    await joined.finish(key, undefined);
+    throw interruption;
+  }
   const { salt, counter } = seen.state ?? seen;
   const attempt = (seen.state?.attempt ?? 0) + 1;
   const effectKey = layout.effectKeyOf(key, { salt, counter }, sha256);
@@ -103,6 +109,8 @@ async function lockKey(
   const backoff = new Backoff(on.layer, POLL_PAUSES);
   for (; ; await backoff.pause(closing)) {
     if (closing.aborted) throw closing.reason;
+    const error = wait.interruption();
+    if (error !== undefined) throw error;
     let values = await joined.read(keysOf(key));
     // Only `lock` shows a staged write. A call that will not run the work must not keep that lock.
     for (let isCurrent = false; ; isCurrent = true) {

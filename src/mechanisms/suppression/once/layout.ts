@@ -43,8 +43,8 @@ export const onceState = record("once", stateSchema);
 export type OnceState = RecordOf<typeof onceState>;
 
 /**
- * What `forget` leaves of a key: the counter of its next `effectKey`, until `keep`. With `claim`, it
- * names the attempt with `tx` that has used the counter, or is "" after several.
+ * The counter of a key's next `effectKey`. `forget` writes it, and it expires at `keep`. In a use
+ * record, `claim` is the attempt with `tx` that read the `effectKey`, or "" if several did.
  */
 export const counterRecord = record(
   "once",

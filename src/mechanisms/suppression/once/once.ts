@@ -225,7 +225,7 @@ async function afterWork<T>(
       const { kv } = await on.read(key, wait.call());
       const state = kv && onceState.decode(kv);
       if (state?.done === true) return resultOf(on, name, state, true);
-      // Without a record, `keepMs` has passed and there is no other result to agree with.
+      // The record has expired, so return this call's own result.
       if (state === undefined) return resultOf(on, name, own, false);
       const leftMs = state.until - (await backendTime(on, wait.call()));
       if (leftMs <= 0)

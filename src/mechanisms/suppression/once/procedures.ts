@@ -191,6 +191,9 @@ function begin(tx: Tx, key: Bytes, step: StepOf<"begin">, state: OnceState | und
   // The same claim again renews it: the caller's work has not begun.
   const isRenewal = state?.claim === claim && state.done !== true;
   const obstacle = isRenewal ? undefined : layout.obstacleIn(state, step, tx.now);
+  // The key may have begun under "rerun". Once a call is refused, the key must wait for `resolve`.
+  if (obstacle?.is === "unknown" && state !== undefined && !isHeld(state))
+    put(tx, key, false, { ...state, hold });
   if (obstacle !== undefined) return obstacle;
   const salt = state?.salt ?? ensureSalt(tx, step.salt);
   if (salt === undefined) return { is: "unsalted" };
@@ -239,7 +242,8 @@ function use(tx: Tx, key: Bytes, step: StepOf<"use">): OnceReply {
   const stored = tx.get(layout.keyIn(layout.COUNTERS, key));
   const current = layout.counterAt(stored, tx.now) ?? 0;
   if (step.counter < current) return { is: "lost" };
-  // A higher counter comes from a staged `forget`, whose use came first. Otherwise it has expired.
+  // If the step's counter is above the stored one, either a staged `forget` has raised it, or the
+  // stored counter has expired. In the first case, a use of the previous counter exists.
   const earlier = tx.get(useKey);
   const isLive =
     step.counter === current ||

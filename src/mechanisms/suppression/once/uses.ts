@@ -11,7 +11,10 @@ import * as layout from "./layout.ts";
 import { sendInBackground } from "./perform.ts";
 import { onceSteps, type StepOf } from "./procedures.ts";
 
-/** Each `effectKey` whose use is not stored yet. The clock stands for a real or virtual process. */
+/**
+ * The effect keys whose use is not stored yet, for each process. The map's key is the clock, because
+ * each virtual process has its own.
+ */
 const UNSTORED = new WeakMap<object, Set<string>>();
 
 /** Returns a function that reports whether no earlier attempt has used the key. */

@@ -262,3 +262,17 @@ test("[ONC-17] an expired claim is an unknown outcome, and its late result still
   await world.clock.advance(300_000);
   assert.deepEqual(await world.q.explain("late"), []);
 });
+
+test("[ONC-4] a key that `hold` has refused waits for resolve, although it began under `rerun`", async () => {
+  await using world = await virtual({ strict: true });
+  await assert.rejects(world.q.once("pay", options).run("k", () => assert.fail()));
+  const pay = world.q.once("pay", { ...options, onUnknown: "hold" });
+  for (const _ of [1, 2]) {
+    const result = await pay.run("k", () => 1);
+    assert.deepEqual([result.ok || result.reason, (await pay.explain()).unknown], ["unknown", 1]);
+    await world.clock.advance(2 * DAY_MS);
+  }
+  await pay.resolve("k", { result: 1 });
+  await world.clock.advance(2 * DAY_MS);
+  assert.equal((await pay.explain()).keys, 0);
+});

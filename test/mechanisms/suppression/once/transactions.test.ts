@@ -167,3 +167,37 @@ test("[ONC-11] forget with tx keeps an unknown outcome for another keepMs", asyn
   const next = await pay.run("k", ({ effectKey, attempt }) => (keys.add(effectKey), attempt));
   assert.deepEqual([keys.size, next.ok && next.value], [1, 3]);
 });
+
+test("[ONC-5] timeoutMs ends the wait for a transaction", async () => {
+  await using world = await virtual();
+  const [{ clock }, pay] = [world, world.q.once("pay", OPTIONS)];
+  const first = world.transaction((tx) => pay.run("k", () => clock.sleep(5_000), { tx }));
+  await clock.advance(100);
+  const waiting = pay.run("k", () => 1, { timeoutMs: 1_000 });
+  await assert.rejects(clock.runUntil(waiting), { code: "TIMEOUT", outcome: "definite" });
+  assert.ok(clock.elapsedMs < 1_500);
+  await clock.runUntil(first);
+});
+
+for (const [waiter, owner] of [
+  ["tx", "plain"],
+  ["tx", "tx"],
+  ["plain", "tx"],
+] as const)
+  test(`[ONC-5] a ${waiter} call that is aborted behind a ${owner} call does not run its work`, async () => {
+    await using world = await virtual();
+    const [{ clock }, pay] = [world, world.q.once("pay", OPTIONS)];
+    const call = (kind: string, work: (once: OnceAttempt) => unknown, signal?: AbortSignal) =>
+      kind === "tx"
+        ? world.transaction((tx) => pay.run("k", work, { tx, signal }))
+        : pay.run("k", work, { signal });
+    const first = call(owner, ({ forget }) => clock.sleep(5_000).then(forget));
+    await clock.advance(100);
+    const leaving = new AbortController();
+    void clock.sleep(500).then(() => leaving.abort());
+    const waiting = call(waiter, () => assert.fail("the work ran"), leaving.signal);
+    await assert.rejects(clock.runUntil(waiting), { code: "ABORTED", outcome: "definite" });
+    // A signal cannot interrupt the statement in which one transaction waits for another.
+    if (waiter !== owner) assert.ok(clock.elapsedMs < 1_000);
+    await clock.runUntil(first);
+  });
