@@ -30,7 +30,7 @@ app.use(express.json());
 if (UNSAFE === undefined) app.use("/payments", ...protection);
 app.post("/payments", async (request, response: Response<unknown, { once?: OnceAttempt }>) => {
   const { order, cents } = request.body as { readonly order: string; readonly cents: number };
-  const { effectKey = randomUUID() } = response.locals.once ?? {};
+  const { effectKey = randomUUID(), forget } = response.locals.once ?? {};
   const reply = await fetch(PROCESSOR, {
     method: "POST",
     headers: { "idempotency-key": effectKey },
@@ -46,7 +46,9 @@ app.post("/payments", async (request, response: Response<unknown, { once?: OnceA
   // processor will not charge again. 503 means that the request arrived too late and nothing was
   // charged.
   if (reply === undefined) response.sendStatus(502);
-  else if (!reply.ok) response.sendStatus(503);
-  else response.status(201).json(await reply.json());
+  else if (!reply.ok) {
+    forget?.();
+    response.sendStatus(503);
+  } else response.status(201).json(await reply.json());
 });
 app.listen(Number(PORT), "127.0.0.1").on("listening", () => console.log("ready"));

@@ -7,7 +7,13 @@ import { createReadStream } from "node:fs";
 import { fail } from "../../base/errors.ts";
 import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
-import { isSafe, attemptWithoutKey, type IdempotentOptions } from "./idempotency.ts";
+import {
+  forgetRequest,
+  isSafe,
+  type HttpResponse,
+  attemptWithoutKey,
+  type IdempotentOptions,
+} from "./idempotency.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
 import { checkLimit, type Limit, type RateLimitOptions } from "./rate-limit.ts";
 import {
@@ -63,7 +69,9 @@ export function idempotent<R = ExpressRequest>(
       const body = await bodyOf(req as ExpressRequest & ParsedRequest);
       const request = nodeRequest(req, req.method, req.originalUrl, body, res.getHeaders());
       const storage = { scope: await scope(req as R), replayHeaders };
-      const replacement = await handleNode(once, storage, request, { raw: req, res }, begin);
+      const replacement = await handleNode(once, storage, request, { raw: req, res }, (run) =>
+        begin(run.once),
+      );
       if (replacement !== undefined) sendNode(res, replacement);
     };
     respond().catch(next);
@@ -113,7 +121,7 @@ export function rateLimit<R = ExpressRequest>(
   return (req, res, next) => {
     const check = async (): Promise<void> => {
       const { headers, refusal } = await checkLimit(limit, options, req as R);
-      if (refusal !== undefined) return sendNode(res, refusal);
+      if (refusal !== undefined) return refuse(req, res, refusal);
       addHeaders(res, headers);
       next();
     };
@@ -131,7 +139,7 @@ export function waitInLine<R = ExpressRequest>(
 ): Middleware {
   return (req, res, next) => {
     waitingResponse(room, options, req as R)
-      .then((replacement) => (replacement === undefined ? next() : sendNode(res, replacement)))
+      .then((replacement) => (replacement === undefined ? next() : refuse(req, res, replacement)))
       .catch(next);
   };
 }
@@ -147,12 +155,17 @@ export function fenced<R = ExpressRequest>({ guard }: FencedOptions<R>): Middlew
   return (req, res, next) => {
     const check = async (): Promise<void> => {
       const fence = await checkFence(await guard(req as R), req.headers[FENCING_TOKEN]);
-      if ("status" in fence) return sendNode(res, fence);
+      if ("status" in fence) return refuse(req, res, fence);
       addLocals(res, { fence });
       next();
     };
     check().catch(next);
   };
+}
+
+function refuse(req: ExpressRequest, res: NodeResponse, refusal: HttpResponse): void {
+  forgetRequest(req);
+  sendNode(res, refusal);
 }
 
 function addLocals(res: NodeResponse, values: object): void {

@@ -5,7 +5,9 @@
 import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import {
+  forgetRequest,
   isSafe,
+  type HandlerRun,
   attemptWithoutKey,
   type HttpResponse,
   type IdempotentOptions,
@@ -76,10 +78,19 @@ export function idempotent<R = FastifyRequest>(
     };
     const { raw, method, url, body } = request;
     if (isSafe(method)) return begin(attemptWithoutKey());
+    const start = (run: HandlerRun): void => {
+      // Fastify passes a thrown error and its own timeout to `send`, which makes a response of them.
+      const original = reply.send.bind(reply);
+      reply.send = (payload) => {
+        run.hasThrown ||= payload instanceof Error && !reply.raw.writableEnded;
+        return original(payload);
+      };
+      begin(run.once);
+    };
     const respond = async (): Promise<void> => {
       const storage = { scope: await scope(request as R), replayHeaders };
       const read = nodeRequest(raw, method, url, body, reply.getHeaders());
-      const replacement = await handleNode(once, storage, read, { raw, res: reply.raw }, begin);
+      const replacement = await handleNode(once, storage, read, { raw, res: reply.raw }, start);
       if (replacement === undefined) return;
       if (replacement.isReplay !== true) return send(reply, replacement);
       // A replay has been through the `onSend` hooks, which must not change it a second time.
@@ -98,7 +109,7 @@ export function rateLimit<R = FastifyRequest>(limit: Limit, options: RateLimitOp
   return (request, reply, done) => {
     const check = async (): Promise<void> => {
       const { headers, refusal } = await checkLimit(limit, options, request as R);
-      if (refusal !== undefined) return send(reply, refusal);
+      if (refusal !== undefined) return refuse(request, reply, refusal);
       addHeaders(reply, headers);
       done();
     };
@@ -116,7 +127,9 @@ export function waitInLine<R = FastifyRequest>(
 ): Hook {
   return (request, reply, done) => {
     waitingResponse(room, options, request as R)
-      .then((replacement) => (replacement === undefined ? done() : send(reply, replacement)))
+      .then((replacement) =>
+        replacement === undefined ? done() : refuse(request, reply, replacement),
+      )
       .catch(done);
   };
 }
@@ -132,12 +145,17 @@ export function fenced<R = FastifyRequest>({ guard }: FencedOptions<R>): Hook {
   return (request, reply, done) => {
     const check = async (): Promise<void> => {
       const fence = await checkFence(await guard(request as R), request.headers[FENCING_TOKEN]);
-      if ("status" in fence) return send(reply, fence);
+      if ("status" in fence) return refuse(request, reply, fence);
       Object.assign(request, { fence });
       done();
     };
     check().catch(done);
   };
+}
+
+function refuse({ raw }: FastifyRequest, reply: FastifyReply, refusal: HttpResponse): void {
+  forgetRequest(raw);
+  send(reply, refusal);
 }
 
 /**

@@ -1,9 +1,12 @@
 /** Adapts the Fetch API's `Request` and `Response` to the framework-independent HTTP code. */
-import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
+import type { OnceHandle } from "../../mechanisms/suppression/once/once.ts";
 import {
   BODY_BYTES_MAX,
   handleIdempotent,
   concatBytes,
+  isUnknown,
+  UNKNOWN_HEADER,
+  type HandlerRun,
   type HttpRequest,
   type HttpResponse,
   type StorageOptions,
@@ -17,13 +20,15 @@ const { setTimeout } = globalThis;
  * `presetHeaders` are the response headers that earlier middleware has set.
  */
 export function fetchRequest(
-  { method, url, headers }: Request,
+  raw: Request,
   body: ArrayBuffer,
   presetHeaders: Iterable<[string, string]> = [],
 ): HttpRequest {
+  const { method, url, headers } = raw;
   const { pathname, search } = new URL(url);
   const header = (name: string): string | undefined => headers.get(name) ?? undefined;
   return {
+    raw,
     method,
     path: pathname + search,
     header,
@@ -40,12 +45,17 @@ export function handleFetch(
   once: OnceHandle,
   storage: StorageOptions,
   request: HttpRequest,
-  work: (once: OnceAttempt) => Promise<Response>,
+  work: (run: HandlerRun) => Promise<Response>,
 ): Promise<Response> {
   return new Promise((resolve, reject) => {
     let sent: Response | undefined;
-    const runAndRecord = async (given: OnceAttempt): Promise<HttpResponse> => {
-      const response = await work(given);
+    const runAndRecord = async (run: HandlerRun): Promise<HttpResponse> => {
+      let response = await work(run);
+      if (isUnknown(run, response.status)) {
+        // The headers of a response from `fetch` are immutable.
+        response = new Response(response.body, response);
+        response.headers.set(...UNKNOWN_HEADER);
+      }
       const { status, headers, body } = response;
       const [kept, live] = body?.tee() ?? [];
       sent = live === undefined ? response : new Response(live, response);

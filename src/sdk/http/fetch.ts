@@ -7,7 +7,13 @@ import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/
 import type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import { fetchRequest, fetchResponse, handleFetch } from "./fetch-response.ts";
-import { isSafe, attemptWithoutKey, type IdempotentOptions } from "./idempotency.ts";
+import {
+  forgetRequest,
+  isSafe,
+  type HttpResponse,
+  attemptWithoutKey,
+  type IdempotentOptions,
+} from "./idempotency.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
 import { checkLimit, type Limit, type RateLimitOptions } from "./rate-limit.ts";
 import { waitingResponse, type WaitInLineOptions } from "./wait-in-line.ts";
@@ -46,7 +52,9 @@ export function idempotent<More extends readonly unknown[]>(
     if (isSafe(request.method)) return await handler(request, attemptWithoutKey(), ...more);
     const read = fetchRequest(request, await request.clone().arrayBuffer());
     const storage = { scope: await scope(request), replayHeaders };
-    return await handleFetch(once, storage, read, async (work) => handler(request, work, ...more));
+    return await handleFetch(once, storage, read, async (run) =>
+      handler(request, run.once, ...more),
+    );
   };
 }
 
@@ -61,7 +69,7 @@ export function rateLimit<More extends readonly unknown[]>(
 ): (request: Request, ...more: More) => Promise<Response> {
   return async (request, ...more) => {
     const { headers, refusal } = await checkLimit(limit, options, request);
-    if (refusal !== undefined) return fetchResponse(refusal);
+    if (refusal !== undefined) return refuse(request, refusal);
     const response = await handler(request, ...more);
     // Copy the response, because the headers of a response from `fetch` are immutable.
     const sent = new Response(response.body, response);
@@ -81,7 +89,9 @@ export function waitInLine<More extends readonly unknown[]>(
 ): (request: Request, ...more: More) => Promise<Response> {
   return async (request, ...more) => {
     const replacement = await waitingResponse(room, options, request);
-    return replacement === undefined ? await handler(request, ...more) : fetchResponse(replacement);
+    return replacement === undefined
+      ? await handler(request, ...more)
+      : refuse(request, replacement);
   };
 }
 
@@ -98,6 +108,11 @@ export function fenced<More extends readonly unknown[]>(
 ): (request: Request, ...more: More) => Promise<Response> {
   return async (request, ...more) => {
     const fence = await checkFence(await guard(request), request.headers.get(FENCING_TOKEN));
-    return "status" in fence ? fetchResponse(fence) : await handler(request, fence, ...more);
+    return "status" in fence ? refuse(request, fence) : await handler(request, fence, ...more);
   };
+}
+
+function refuse(request: Request, refusal: HttpResponse): Response {
+  forgetRequest(request);
+  return fetchResponse(refusal);
 }

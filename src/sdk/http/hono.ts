@@ -7,7 +7,14 @@ import type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import { fetchRequest, fetchResponse, handleFetch } from "./fetch-response.ts";
-import { isSafe, attemptWithoutKey, type IdempotentOptions } from "./idempotency.ts";
+import {
+  forgetRequest,
+  isSafe,
+  type HandlerRun,
+  type HttpResponse,
+  attemptWithoutKey,
+  type IdempotentOptions,
+} from "./idempotency.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
 import { checkLimit, type Limit, type RateLimitOptions } from "./rate-limit.ts";
 import { waitingResponse, type WaitInLineOptions } from "./wait-in-line.ts";
@@ -34,6 +41,7 @@ declare module "hono" {
 /** The parts of a Hono context that the middleware uses. */
 export interface HonoContext {
   readonly req: { readonly raw: Request; arrayBuffer(): Promise<ArrayBuffer> };
+  readonly error?: Error | undefined;
   get res(): Response;
   set res(response: Response | undefined);
   set(name: never, value: never): void;
@@ -72,9 +80,10 @@ export function idempotent<C = ScopeContext>(
     // handler can still read the raw request.
     const body = await (raw.bodyUsed ? c.req : raw.clone()).arrayBuffer();
     let hasBegun = false;
-    const run = async (work: OnceAttempt): Promise<Response> => {
+    const run = async (own: HandlerRun): Promise<Response> => {
       hasBegun = true;
-      await begin(work);
+      await begin(own.once);
+      own.hasThrown = c.error !== undefined;
       return c.res;
     };
     const storage = { scope: await scope(c as C), replayHeaders };
@@ -99,7 +108,7 @@ export function rateLimit<C = ScopeContext>(
 ): Middleware {
   return async (c, next) => {
     const { headers, refusal } = await checkLimit(limit, options, c as C);
-    if (refusal !== undefined) return withPresetHeaders(c, fetchResponse(refusal));
+    if (refusal !== undefined) return refuse(c, refusal);
     await next();
     for (const [name, value] of headers) c.header(name, value, { append: true });
     return undefined;
@@ -116,9 +125,7 @@ export function waitInLine<C = ScopeContext>(
 ): Middleware {
   return async (c, next) => {
     const replacement = await waitingResponse(room, options, c as C);
-    return replacement === undefined
-      ? await next()
-      : withPresetHeaders(c, fetchResponse(replacement));
+    return replacement === undefined ? await next() : refuse(c, replacement);
   };
 }
 
@@ -132,10 +139,15 @@ export function waitInLine<C = ScopeContext>(
 export function fenced<C = ScopeContext>({ guard }: FencedOptions<C>): Middleware {
   return async (c, next) => {
     const fence = await checkFence(await guard(c as C), c.req.raw.headers.get(FENCING_TOKEN));
-    if ("status" in fence) return withPresetHeaders(c, fetchResponse(fence));
+    if ("status" in fence) return refuse(c, fence);
     c.set("fence" as never, fence as never);
     return await next();
   };
+}
+
+function refuse(c: HonoContext, refusal: HttpResponse): Response {
+  forgetRequest(c.req.raw);
+  return withPresetHeaders(c, fetchResponse(refusal));
 }
 
 /** Returns `response` with the headers that other middleware has set, for example for CORS. */

@@ -3,8 +3,7 @@
  * runs, and stores and replays its response.
  *
  * Invariants:
- * - I1 The handler runs at most once for each attempt that `once` allows, even if the claim is lost
- *   meanwhile.
+ * - I1 Only `forget` frees a key. A status cannot, because frameworks make it from errors and timeouts.
  * - I2 The handler's response always reaches the client, even if it cannot be stored.
  * - I3 Keys in different scopes never collide.
  * - I4 Cookies and credentials in headers are not stored, unless the user names them.
@@ -30,6 +29,8 @@ const DUPLICATE_WAIT_MS = 30_000;
 const OUTAGE_RETRY_MS = 1_000;
 
 export interface HttpRequest {
+  /** The request object that all middleware shares. */
+  readonly raw: object;
   readonly method: string;
   /** The path, including the query string. */
   readonly path: string;
@@ -53,7 +54,9 @@ export interface HttpResponse {
 /** A stored response. The body is stored as text or as base64, whichever is shorter. */
 interface StoredResponse {
   readonly status: number;
-  readonly headers: HttpResponse["headers"];
+  readonly headers?: HttpResponse["headers"];
+  /** The body was unknown or too large. */
+  readonly isBodyMissing?: true;
   /** The headers of earlier middleware that the response did not have. */
   readonly removedHeaders?: readonly string[];
   readonly text?: string;
@@ -102,6 +105,29 @@ export function attemptWithoutKey(): OnceAttempt {
   };
 }
 
+/** One run of a handler. */
+export interface HandlerRun {
+  readonly once: OnceAttempt;
+  isForgotten: boolean;
+  /** Set if the framework makes the response from an error. */
+  hasThrown: boolean;
+}
+
+const runs = new WeakMap<object, HandlerRun>();
+
+/** Frees the key of a request that is refused before its handler, if `idempotent` has claimed one. */
+export function forgetRequest(raw: object): void {
+  runs.get(raw)?.once.forget();
+}
+
+/** Tells a client that the request may have taken effect, although its status may suggest otherwise. */
+export const UNKNOWN_HEADER = ["idempotent-outcome", "unknown"] as const;
+
+/** Reports whether a response with `status` leaves the outcome of `run` unknown. */
+export function isUnknown({ isForgotten, hasThrown }: HandlerRun, status: number): boolean {
+  return !isForgotten && (hasThrown || status >= 500 || status === 408 || status === 429);
+}
+
 /**
  * Handles a request once per idempotency key. `work` runs the handler and returns its response, and
  * is skipped for a repeated request.
@@ -113,7 +139,7 @@ export async function handleIdempotent(
   once: OnceHandle,
   { scope, replayHeaders = [] }: StorageOptions,
   request: HttpRequest,
-  work: (once: OnceAttempt) => Promise<HttpResponse>,
+  work: (run: HandlerRun) => Promise<HttpResponse>,
 ): Promise<HttpResponse | undefined> {
   const key = parseKey(request.header("idempotency-key"));
   if (typeof key !== "string") return key;
@@ -123,21 +149,22 @@ export async function handleIdempotent(
   try {
     const attempt = async (given: OnceAttempt): Promise<StoredResponse | null> => {
       own.hasBegun = true;
-      // This callback runs again if the claim on the idempotency key was lost and reacquired. Reuse
-      // the first response instead of running the handler twice.
-      const response = (own.response ??= await work(given));
+      const forget = (): void => {
+        run.isForgotten = true;
+        given.forget();
+      };
+      const run = { once: { ...given, forget }, isForgotten: false, hasThrown: false };
+      runs.set(request.raw, run);
+      const response = (own.response = await work(run));
       const { status } = response;
-      if (status >= 500 && status !== 503) throw new Error(`the handler ended with ${status}`);
-      if (status !== 429 && status !== 503)
-        return toStoredResponse(response, request.presetHeaders, named);
-      given.forget();
-      return null;
+      if (isUnknown(run, status)) throw new Error(`the handler ended with ${status}`);
+      return run.isForgotten ? null : toStoredResponse(response, request.presetHeaders, named);
     };
     const result = await once.run(name, attempt, {
       payload: payloadOf(request),
       waitMs: DUPLICATE_WAIT_MS,
     });
-    // A refusal tells the client that this request did nothing, so it must not follow the handler.
+    // If the handler has run, send its response. A refusal would say that nothing has happened.
     if (!result.ok)
       return own.hasBegun ? undefined : refusalResponse(result.reason, result.retryAfterMs);
     return result.duplicate ? replayResponse(result.value, request.presetHeaders) : undefined;
@@ -199,7 +226,7 @@ function withoutBoundary(body: Uint8Array, type: string): Uint8Array {
   if (!/^(multipart\/|application\/x-www-form-urlencoded)/i.test(type)) return body;
   // Latin-1 maps each byte to one character.
   const text = new TextDecoder("latin1").decode(body);
-  // The body knows best. Hono encodes a form that it has parsed again, with a boundary of its own.
+  // Prefer the boundary in the body. Hono re-encodes a parsed form with a new boundary.
   const boundary =
     /^--([^\r\n]{1,70}?)(--)?\r\n/.exec(text)?.[1] ?? /;\s*boundary="?([^";]+)/i.exec(type)?.[1];
   if (boundary === undefined) return body;
@@ -234,7 +261,7 @@ function toStoredResponse(
   presetHeaders: HttpResponse["headers"],
   named: ReadonlySet<string>,
 ): StoredResponse {
-  if (body === undefined) return { status, headers: [] };
+  if (body === undefined) return { status, isBodyMissing: true };
   const valuesOf = (fields: HttpResponse["headers"], name: string): readonly string[] =>
     fields.filter(([each]) => each.toLowerCase() === name).map(([, value]) => value);
   const isStored = (name: string): boolean =>
@@ -261,12 +288,40 @@ function toStoredResponse(
   return { ...head, base64: toBase64(fromArray(body)) };
 }
 
-function replayResponse(
-  record: StoredResponse | null,
-  presetHeaders: HttpResponse["headers"],
-): HttpResponse {
-  const { status, headers, text, base64 } = record ?? { status: 204, headers: [], text: "" };
-  if (text === undefined && base64 === undefined) {
+const isText = (value: unknown): boolean => typeof value === "string";
+const isList = (value: unknown, isItem: (item: unknown) => boolean): value is unknown[] =>
+  Array.isArray(value) && value.every(isItem);
+
+const STORED_FIELDS = new Map<string, (value: unknown) => boolean>([
+  ["status", (value) => Number.isInteger(value) && Number(value) >= 200 && Number(value) < 600],
+  ["headers", (value) => isList(value, (pair) => isList(pair, isText) && pair.length === 2)],
+  ["removedHeaders", (value) => isList(value, isText)],
+  ["isBodyMissing", (value) => value === true],
+  ["text", isText],
+  ["base64", isText],
+]);
+
+/** An operator can store any result with `resolve`. One that is not a response becomes a JSON body. */
+function responseIn(result: unknown): StoredResponse {
+  if (result === null || result === undefined) return { status: 204 };
+  const isResponse =
+    Object.hasOwn(result, "status") &&
+    Object.entries(result).every(([name, value]) => STORED_FIELDS.get(name)?.(value));
+  if (isResponse) return result as StoredResponse;
+  const headers = [["content-type", "application/json"]] as const;
+  return { status: 200, headers, text: JSON.stringify(result) };
+}
+
+function replayResponse(result: unknown, presetHeaders: HttpResponse["headers"]): HttpResponse {
+  const {
+    status,
+    headers = [],
+    removedHeaders = [],
+    isBodyMissing,
+    text,
+    base64,
+  } = responseIn(result);
+  if (isBodyMissing) {
     const detail = `The first request was answered with status ${status}. That response was not stored, because it was larger than ${BODY_BYTES_MAX} bytes or the handler bypassed its framework.`;
     return problem(409, "response-not-stored", "The request has already been processed", detail);
   }
@@ -274,7 +329,7 @@ function replayResponse(
     text === undefined
       ? toArray(fromBase64(base64 ?? "") as Bytes)
       : new TextEncoder().encode(text);
-  const own = new Set([...headers.map(([name]) => name), ...(record?.removedHeaders ?? [])]);
+  const own = new Set([...headers.map(([name]) => name), ...removedHeaders]);
   const preset = presetHeaders.filter(([name]) => name === "set-cookie" || !own.has(name));
   const all = [...preset, ...headers, ["idempotent-replayed", "true"] as const];
   return { status, headers: all, body, isReplay: true };

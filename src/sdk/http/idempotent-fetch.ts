@@ -9,6 +9,7 @@ import { requireKnownOptions } from "../../contract/call-options.ts";
 import { parseRetry, type RetryOptions } from "../../contract/retry-options.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
+import { UNKNOWN_HEADER } from "./idempotency.ts";
 
 export interface IdempotentFetchOptions {
   /**
@@ -31,8 +32,8 @@ const RETRY_AFTER_MS_MAX = 300_000;
  * which means that the first attempt is still running. Returns the response instead if no attempts
  * are left or `Retry-After` exceeds 5 minutes.
  *
- * 429 and 503 say that a request had no effect. They are never returned after an attempt whose
- * outcome is unknown. Both are then retried, and end in an indefinite UNAVAILABLE.
+ * A returned 429 or 503 says that the request had no effect. If one has `Idempotent-Outcome: unknown`,
+ * or follows an attempt whose outcome is unknown, it is retried, and ends in an indefinite UNAVAILABLE.
  *
  * Also throws the error of the last attempt, or the abort reason of the request's signal.
  */
@@ -49,12 +50,16 @@ export async function idempotentFetch(
   if (key !== undefined) request.headers.set("idempotency-key", key);
   else if (!request.headers.has("idempotency-key"))
     request.headers.set("idempotency-key", crypto.randomUUID());
-  const { signal } = request;
+  const { signal, headers, referrer, referrerPolicy } = request;
+  // `request.clone()` would lose options such as `dispatcher`, and Node can collect a clone's signal.
+  const stream = request.body?.pipeThrough(new TransformStream(), { signal });
+  const body = stream === undefined ? null : await new Response(stream).blob();
+  const each = { ...init, signal, headers, referrer, referrerPolicy, body };
   const backoff = new Backoff({ clock: hostClock, entropy: hostEntropy }, { minMs, maxMs });
   let mayHaveRun = false;
   for (let attempt = 1; ; attempt++) {
     const isLast = attempt >= attempts;
-    const response = await fetch(isLast ? request : request.clone()).catch((error: unknown) => {
+    const response = await fetch(request, each).catch((error: unknown) => {
       if (isLast || signal.aborted) throw error;
     });
     let pauseMs = backoff.nextMs();
@@ -62,6 +67,7 @@ export async function idempotentFetch(
     else {
       const { status } = response;
       const after = response.headers.get("retry-after");
+      mayHaveRun ||= response.headers.get(UNKNOWN_HEADER[0]) === UNKNOWN_HEADER[1];
       const isUnknown = status === 502 || status === 504 || (status === 409 && after !== null);
       if (!isUnknown && status !== 503 && !(status === 429 && mayHaveRun)) return response;
       const retryAfterMs = parseRetryAfter(after);
@@ -80,7 +86,7 @@ export async function idempotentFetch(
 function unknownOutcome({ headers }: Request, status: number): Error {
   return fail("UNAVAILABLE", {
     object: "idempotentFetch",
-    what: `an attempt may have taken effect, and its retry was refused with ${status}`,
+    what: `an attempt may have taken effect, and the last response had status ${status}`,
     remedy: `Send the request again later, with the key ${headers.get("idempotency-key")}.`,
     outcome: "indefinite",
   });

@@ -6,16 +6,19 @@
  * - I1 The record is completed however the response ends: by `end`, by `destroy`, by a piped
  *   stream that finishes or fails, or by an application that destroys the request's socket.
  * - I2 Chunks written before the end are sent immediately.
- * - I3 A client disconnect does not stop the handler. The response appears open until the handler
- *   ends it.
+ * - I3 A client disconnect does not stop the handler. The request, the response and their socket
+ *   appear open until the handler ends the response.
  * - I4 Middleware that wraps the response after the recorder runs as it would without it.
  */
-import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
+import type { OnceHandle } from "../../mechanisms/suppression/once/once.ts";
 import {
   BODY_BYTES_MAX,
   handleIdempotent,
   concatBytes,
+  isUnknown,
   problem,
+  UNKNOWN_HEADER,
+  type HandlerRun,
   type HttpRequest,
   type HttpResponse,
   type StorageOptions,
@@ -35,6 +38,7 @@ export interface NodeResponse {
   statusCode: number;
   readonly destroyed: boolean;
   readonly headersSent: boolean;
+  readonly writableEnded: boolean;
   getHeaders(): Readonly<Record<string, unknown>>;
   appendHeader(name: string, value: string): unknown;
   removeHeader(name: string): void;
@@ -45,6 +49,16 @@ export interface NodeResponse {
   readonly destroy: () => unknown;
   readonly emit: (event: "close") => unknown;
 }
+
+/** The parts of Node's `Socket` that the middleware uses. */
+interface Socket {
+  readonly destroyed: boolean;
+  readonly writable: boolean | undefined;
+  destroy(...args: unknown[]): unknown;
+}
+
+/** The methods of an `EventEmitter` that add or remove a listener. */
+const LISTENER_METHODS = /^(on|once|off|(add|prepend|prependOnce|remove)Listener)$/;
 
 /** A readable stream that is piped into a response. */
 interface Source {
@@ -57,14 +71,15 @@ interface Source {
  * earlier middleware has set.
  */
 export function nodeRequest(
-  { headers }: NodeRequest,
+  raw: NodeRequest,
   method: string,
   path: string,
   body: unknown,
   presetHeaders: Readonly<Record<string, unknown>>,
 ): HttpRequest {
-  const header = (name: string): string | undefined => headers[name]?.toString();
+  const header = (name: string): string | undefined => raw.headers[name]?.toString();
   return {
+    raw,
     method,
     path,
     header,
@@ -75,15 +90,15 @@ export function nodeRequest(
 
 /**
  * Handles a Node request once per idempotency key. `next` starts the handler. If the handler was
- * not started, returns the response to send. Throws only errors that occur before the handler
- * starts.
+ * not started, returns the response to send, unless one has been sent. Throws only errors that occur
+ * before the handler starts.
  */
 export async function handleNode(
   once: OnceHandle,
   storage: StorageOptions,
   request: HttpRequest,
   { raw, res }: { readonly raw: NodeRequest; readonly res: NodeResponse },
-  next: (work: OnceAttempt) => void,
+  next: (run: HandlerRun) => void,
 ): Promise<HttpResponse | undefined> {
   const { "content-length": length, "transfer-encoding": coding } = raw.headers;
   if (raw.readableDidRead === false && (coding !== undefined || Number(length ?? 0) > 0)) {
@@ -93,12 +108,17 @@ export async function handleNode(
   }
   let recorder: ResponseRecorder | undefined;
   try {
-    const replacement = await handleIdempotent(once, storage, request, (work) => {
-      recorder = new ResponseRecorder(raw, res);
-      next(work);
-      return recorder.ended;
+    const replacement = await handleIdempotent(once, storage, request, async (run) => {
+      // A timeout may have responded while this request waited for its key.
+      if (res.writableEnded) {
+        run.once.forget();
+        return { status: res.statusCode, headers: [], body: undefined };
+      }
+      recorder = new ResponseRecorder(raw, res, run);
+      next(run);
+      return await recorder.ended;
     });
-    if (recorder === undefined) return replacement;
+    if (recorder === undefined) return res.writableEnded ? undefined : replacement;
     recorder.send(replacement);
   } catch (error) {
     if (recorder === undefined) throw error;
@@ -114,7 +134,8 @@ type InterceptedMethods = Pick<NodeResponse, "writeHead" | "write" | "end" | "de
 class ResponseRecorder {
   /** Resolves with the handler's complete response. Rejects if the response is interrupted. */
   readonly ended: Promise<HttpResponse>;
-  readonly #request: NodeRequest;
+  readonly #run: HandlerRun;
+  readonly #socket: Socket | undefined;
   readonly #res: NodeResponse;
   readonly #original: InterceptedMethods;
   readonly #parts: Uint8Array[] = [];
@@ -125,11 +146,13 @@ class ResponseRecorder {
   #isDisconnected: boolean;
   #resolve = (_response: HttpResponse): void => {};
   #reject = (_error: Error): void => {};
-  #restoreSocket = (): void => {};
+  /** Each function restores a property that `#override` has replaced. */
+  readonly #undo: (() => void)[] = [];
 
-  constructor(request: NodeRequest, res: NodeResponse) {
+  constructor(request: NodeRequest, res: NodeResponse, run: HandlerRun) {
     const { writeHead, write, end, destroy, emit } = res;
-    this.#request = request;
+    this.#run = run;
+    this.#socket = request.socket as Socket | undefined;
     this.#res = res;
     this.#original = { writeHead, write, end, destroy, emit };
     this.#isDisconnected = res.destroyed;
@@ -148,6 +171,7 @@ class ResponseRecorder {
       },
       emit: (event: string, ...args: unknown[]) => this.#emit(event, args),
     });
+    if (this.#socket !== undefined) this.#hideDisconnect(request, this.#socket);
   }
 
   /**
@@ -178,26 +202,54 @@ class ResponseRecorder {
     this.#reject(new Error("the response was interrupted"));
   }
 
+  /** Replaces a property with `get` until the recording ends. `get` receives the real value. */
+  #override(object: object, name: string, get: (real: unknown) => unknown): void {
+    const own = Object.getOwnPropertyDescriptor(object, name);
+    let real: unknown = Reflect.get(object, name);
+    const set = (value: unknown): void => void (real = value);
+    Object.defineProperty(object, name, { get: () => get(real), set, configurable: true });
+    this.#undo.push(() => {
+      if (own === undefined) Reflect.deleteProperty(object, name);
+      else Object.defineProperty(object, name, "value" in own ? { ...own, value: real } : own);
+    });
+  }
+
+  /** Fastify and `sendFile` give up a response if its request or socket shows a disconnect. */
+  #hideDisconnect(request: NodeRequest, socket: Socket): void {
+    const res = this.#res;
+    const get = (_socket: object, name: string | symbol): unknown => {
+      const value: unknown = Reflect.get(socket, name);
+      if (this.#undo.length > 0) {
+        if (name === "destroyed") return false;
+        if (name === "writable") return true;
+        if (name === "destroy") return (...args: unknown[]) => this.#destroySocket(socket, args);
+      }
+      if (typeof value !== "function") return value;
+      return (...args: unknown[]): unknown => {
+        // The response takes these listeners, because its events wait for the handler.
+        const isEnd = args[0] === "close" || args[0] === "error";
+        return isEnd && LISTENER_METHODS.test(String(name))
+          ? (Reflect.apply(Reflect.get(res, name) as Method, res, args), open)
+          : Reflect.apply(value, socket, args);
+      };
+    };
+    const open: object = new Proxy(socket, { get });
+    // The response to a pipelined request has no socket yet.
+    for (const each of [request, res])
+      if (Reflect.get(each, "socket") === socket) this.#override(each, "socket", () => open);
+    this.#override(request, "aborted", (real) => real === true && !socket.destroyed);
+  }
+
   /**
    * After an error in a response that has begun, Express destroys `req.socket` and never ends the
    * response. Node destroys the same socket when the client leaves, but not through the request.
    */
-  #watchSocket(): void {
-    const request = this.#request;
-    const { socket } = request;
-    if (socket === undefined) return;
-    const get = (_socket: object, name: string | symbol): unknown => {
-      const value: unknown = Reflect.get(socket, name);
-      if (typeof value !== "function") return value;
-      return (...args: unknown[]): unknown => {
-        if (name === "destroy") this.#onInterrupted();
-        return Reflect.apply(value, socket, args);
-      };
-    };
-    const expose = (value: object): void =>
-      void Object.defineProperty(request, "socket", { value, configurable: true, writable: true });
-    expose(new Proxy(socket, { get }));
-    this.#restoreSocket = () => expose(socket);
+  #destroySocket(socket: Socket, args: readonly unknown[]): unknown {
+    this.#onInterrupted();
+    // Without the recorder, a complete response would have been sent by now.
+    if (this.#hasEnded) this.#res.once("finish", () => socket.destroy(...args));
+    else socket.destroy(...args);
+    return socket;
   }
 
   /** Overrides the response's closed flags, because streams stop writing to a closed response. */
@@ -207,8 +259,7 @@ class ResponseRecorder {
 
   #restore(): void {
     Object.assign(this.#res, this.#original);
-    this.#restoreSocket();
-    Reflect.deleteProperty(this.#res, "writableEnded");
+    for (const undo of this.#undo.splice(0)) undo();
     if (this.#isDisconnected) this.#setOpenFlags(false);
   }
 
@@ -234,17 +285,19 @@ class ResponseRecorder {
 
   #writeHead(status: number, args: readonly unknown[]): unknown {
     setHeaders(this.#res, args.at(-1));
+    if (isUnknown(this.#run, status)) setHeaders(this.#res, [UNKNOWN_HEADER]);
     this.#recordHead(status);
     // The head of a complete response is sent with its body, once that is stored.
     if (this.#hasEnded) return this.#res;
-    if (!this.#res.headersSent) this.#watchSocket();
     return this.#call("writeHead", [status, ...args.filter((each) => typeof each === "string")]);
   }
 
   #write(part: unknown, args: readonly unknown[]): unknown {
     if (this.#hasEnded) return false;
     this.#recordChunk(part, args[0]);
-    if (!this.#isDisconnected) return this.#call("write", [part, ...args]);
+    // The socket closes a moment before the response does.
+    const isOpen = !this.#isDisconnected && this.#socket?.writable !== false;
+    if (isOpen) return this.#call("write", [part, ...args]);
     for (const done of args) if (typeof done === "function") queueMicrotask(done as () => void);
     return true;
   }
@@ -252,12 +305,13 @@ class ResponseRecorder {
   #end(args: readonly unknown[]): unknown {
     if (this.#hasEnded) return this.#res;
     this.#hasEnded = true;
-    // Frameworks read this flag to decide whether a later hook or the handler still runs.
-    Object.defineProperty(this.#res, "writableEnded", { value: true, configurable: true });
     const [part, encoding] = args.filter((each) => typeof each !== "function");
     for (const done of args)
       if (typeof done === "function") this.#res.once("finish", done as () => void);
     this.#recordChunk(part ?? "", encoding);
+    // Frameworks and handlers read these flags to decide whether their next step still runs.
+    for (const flag of ["writableEnded", "headersSent"])
+      this.#override(this.#res, flag, () => true);
     const body = this.#size > BODY_BYTES_MAX ? undefined : concatBytes(this.#parts);
     if (this.#head !== undefined) this.#resolve({ ...this.#head, body });
     return this.#res;

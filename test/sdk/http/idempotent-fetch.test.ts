@@ -4,6 +4,8 @@ import { once as event } from "node:events";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { describe, test } from "node:test";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { idempotentFetch } from "../../../src/sdk/http/fetch.ts";
 
 type Responder = (response: ServerResponse, request: IncomingMessage) => void;
@@ -37,6 +39,7 @@ const status =
   (response) =>
     void response.writeHead(code, headers).end();
 const breaks: Responder = (_response, request) => void request.socket.destroy();
+const UNKNOWN = { "idempotent-outcome": "unknown" };
 const post = { method: "POST", body: "a=1" };
 
 describe("idempotentFetch", () => {
@@ -65,6 +68,8 @@ describe("idempotentFetch", () => {
     for (const responders of [
       [status(504), status(429), status(503)],
       [breaks, status(429, { "retry-after": "3600" })],
+      [status(429, UNKNOWN), status(429), status(429)],
+      [status(503), status(503), status(503, UNKNOWN)],
     ])
       await withServer(responders, async (url) => {
         const error = { code: "UNAVAILABLE", outcome: "indefinite", message: /key mine/ };
@@ -86,6 +91,33 @@ describe("idempotentFetch", () => {
     await withServer([busy, status(201)], async (url, seen) => {
       assert.equal((await idempotentFetch(url, post)).status, 503);
       assert.equal(seen.length, 1);
+    });
+  });
+
+  test("[HTT-13] every attempt uses the dispatcher of the request", async () => {
+    await withServer([status(200), status(200)], async (url, seen) => {
+      let uses = 0;
+      const dispatcher = { dispatch: () => assert.fail(`refusal ${++uses}`) };
+      const init = { ...post, dispatcher } as unknown as RequestInit;
+      const options = { retry: { attempts: 2, minMs: 1, maxMs: 1 } };
+      await assert.rejects(idempotentFetch(url, init, options));
+      await assert.rejects(idempotentFetch(new Request(url, init), undefined, options));
+      assert.deepEqual([uses, seen], [4, []]);
+    });
+  });
+
+  test("[HTT-13] the signal ends an attempt, also after a garbage collection", async () => {
+    setFlagsFromString("--expose-gc");
+    const leaving = new AbortController();
+    const late: Responder = (response) => {
+      (runInNewContext("gc") as () => void)();
+      leaving.abort(new Error("enough"));
+      response.end();
+    };
+    await withServer([late], async (url) => {
+      await assert.rejects(idempotentFetch(url, { ...post, signal: leaving.signal }), /enough/);
+      const stalled = { ...post, body: new ReadableStream(), duplex: "half" } as const;
+      await assert.rejects(idempotentFetch(url, { ...stalled, signal: leaving.signal }), /enough/);
     });
   });
 

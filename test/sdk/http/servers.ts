@@ -28,8 +28,8 @@ export interface TestServer extends AsyncDisposable {
   disconnects(): number;
 }
 /**
- * Starts a server with two routes. `/payments` uses idempotency keys. `/limited` applies the limit
- * `all` and then `limit`.
+ * Starts a server with two routes. `/payments` uses idempotency keys, and then `limit`. `/limited`
+ * applies the limit `all` and then `limit`.
  *
  * Every adapter except `fetch` also has an outer middleware. It sets `x-outer`, and echoes the
  * request's `x-session` as a header and a cookie.
@@ -43,6 +43,7 @@ const all: Limit = {
 };
 
 const ACCOUNT = "x-account";
+const everybody = { key: () => "all" };
 const replayHeaders = ["X-Api-Key"];
 
 function sessionOf(session: unknown): readonly (readonly [string, string])[] {
@@ -86,8 +87,12 @@ function toResponse({ status = 200, headers = {}, body }: Reply): Response {
 export const servers: Readonly<Record<string, Serve>> = {
   fetch: (once, handler, limit = unlimited) => {
     const scope = (request: Request): string | undefined => request.headers.get(ACCOUNT) ?? "ann";
-    const served = forFetch.idempotent(once, { scope, replayHeaders }, async (_request, given) =>
-      toResponse(await handler(given)),
+    const served = forFetch.idempotent(
+      once,
+      { scope, replayHeaders },
+      forFetch.rateLimit(limit, everybody, async (_request, given: OnceAttempt) =>
+        toResponse(await handler(given)),
+      ),
     );
     const key = (request: Request) => (request.headers.get(ACCOUNT) ?? undefined) as string;
     const inner = forFetch.rateLimit(limit, { key }, () => Response.json({}));
@@ -114,10 +119,15 @@ export const servers: Readonly<Record<string, Serve>> = {
       scope: (c: { req: { header(name: string): string | undefined } }) =>
         c.req.header(ACCOUNT) ?? "ann",
     };
-    app.all("/payments", forHono.idempotent(once, { ...scope, replayHeaders }), async (c) => {
-      const made = toResponse(await handler(c.get("once")));
-      return c.newResponse(made.body, made);
-    });
+    app.all(
+      "/payments",
+      forHono.idempotent(once, { ...scope, replayHeaders }),
+      forHono.rateLimit(limit, everybody),
+      async (c) => {
+        const made = toResponse(await handler(c.get("once")));
+        return c.newResponse(made.body, made);
+      },
+    );
     return listen(createServer(getRequestListener(app.fetch)));
   },
   express: (once, handler, limit = unlimited) => {
@@ -141,6 +151,7 @@ export const servers: Readonly<Record<string, Serve>> = {
     app.all(
       "/payments",
       forExpress.idempotent(once, { ...scope, replayHeaders }),
+      forExpress.rateLimit(limit, everybody),
       async (_req, res) => {
         const {
           status = 200,
@@ -182,7 +193,7 @@ export const servers: Readonly<Record<string, Serve>> = {
     app.route({
       method: ["GET", "POST"],
       url: "/payments",
-      preHandler,
+      preHandler: [preHandler, forFastify.rateLimit(limit, everybody)],
       handler: async (request, reply) => {
         const { once: given } = request as unknown as { readonly once: OnceAttempt };
         const { status = 200, headers = {}, body } = await handler(given);

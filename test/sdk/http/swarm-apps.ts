@@ -14,6 +14,7 @@ import { type Context, Hono, type MiddlewareHandler } from "hono";
 import { compress } from "hono/compress";
 import { setCookie } from "hono/cookie";
 import { cors } from "hono/cors";
+import { HTTPException } from "hono/http-exception";
 import type { OnceHandle } from "../../../src/mechanisms/suppression/once/once.ts";
 import * as forExpress from "../../../src/sdk/http/express.ts";
 import * as forFastify from "../../../src/sdk/http/fastify.ts";
@@ -26,7 +27,7 @@ export const MIDDLEWARE = [
 ] as const;
 export const HANDLERS = [
   ...["json", "declined", "empty", "redirect", "links", "bytes", "stream", "reused-buffer"],
-  ...["throw", "throw-after-chunk"],
+  ...["throw", "throw-after-chunk", "throw-busy"],
 ] as const;
 export type Kind = (typeof MIDDLEWARE)[number];
 
@@ -46,6 +47,8 @@ const limit: Limit = {
   allow: () => Promise.resolve({ ok: true, headers: { RateLimit: '"l";r=9;t=1' } }),
 };
 const LINKS = ["</a>; rel=next", "</b>; rel=last"];
+/** As the error of an HTTP client whose server is overloaded. */
+const BUSY = new HTTPException(503);
 const BYTES = Uint8Array.of(0, 255, 128, 10);
 
 async function* rows(fails: boolean): AsyncGenerator<Uint8Array> {
@@ -104,6 +107,7 @@ function onExpress({ before, after, handler, once, onRun }: App): Server {
   const ours = once ? [forExpress.idempotent(once, scope)] : [];
   app.post("/payments", ...before.map(use), ...ours, ...after.map(use), async (_req, res) => {
     onRun();
+    if (handler === "throw-busy") throw BUSY;
     if (handler === "throw") throw "failed";
     if (handler === "empty") res.status(204).end();
     else if (handler === "redirect") res.redirect(303, "/paid");
@@ -161,6 +165,7 @@ async function onFastify({ before, after, handler, once, onRun }: App): Promise<
   };
   app.post("/payments", hooks, async (_request, reply) => {
     onRun();
+    if (handler === "throw-busy") throw BUSY;
     if (handler === "throw") throw new Error("failed");
     if (handler === "empty") return await reply.code(204).send();
     if (handler === "redirect") return await reply.redirect("/paid", 303);
@@ -200,7 +205,7 @@ const IN_HONO: Record<Kind, MiddlewareHandler> = {
 };
 
 function onHono({ before, after, handler, once, onRun }: App): Server {
-  const app = new Hono().onError((_error, c) => c.text("failed", 500));
+  const app = new Hono().onError((error, c) => c.text("failed", error === BUSY ? 503 : 500));
   for (const kind of before) app.use(IN_HONO[kind]);
   if (once) app.use(forHono.idempotent(once, scope));
   // "On Hono's Node server, a response without a `Content-Type` gets the default one, as behind any
@@ -209,6 +214,7 @@ function onHono({ before, after, handler, once, onRun }: App): Server {
   for (const kind of after) app.use(IN_HONO[kind]);
   app.post("/payments", (c) => {
     onRun();
+    if (handler === "throw-busy") throw BUSY;
     if (handler === "throw" || handler === "throw-after-chunk") throw new Error("failed");
     if (handler === "empty") return c.body(null, 204);
     if (handler === "redirect") return c.redirect("/paid", 303);

@@ -115,7 +115,10 @@ for (const [name, serve] of Object.entries(FRAMEWORKS)) {
     await using keyed = await listen(await serve({ ...app, once, onRun: () => runs++ }));
     const same = (promise: string, seen: Seen, wanted: Seen): void =>
       world.check(promise, isDeepStrictEqual(seen, wanted), () => JSON.stringify({ seen, wanted }));
-    const plain = await send(bare.url, BODIES[body]());
+    let plain = await send(bare.url, BODIES[body]());
+    // "The response gets the header `Idempotent-Outcome: unknown`."
+    if (plain.status >= 500)
+      plain = { ...plain, headers: { ...plain.headers, "idempotent-outcome": "unknown" } };
     same("first-is-plain", await send(keyed.url, BODIES[body]()), plain);
     let again = plain;
     // "A streamed response can reach the client before it is stored."
@@ -123,12 +126,15 @@ for (const [name, serve] of Object.entries(FRAMEWORKS)) {
     const hasEnded = async (): Promise<boolean> =>
       (again = await send(keyed.url, BODIES[body]())).status !== 409 || !isStreamed;
     world.check("key-is-released", await world.until(hasEnded, 0), () => again.body);
-    // "After any other 5xx or a thrown error, `onUnknown` applies."
+    // "After a thrown error, a 5xx, a 408 or a 429, `onUnknown` applies."
     const hasFailed = plain.status === 0 || plain.status >= 500;
     const replay = { ...plain, headers: { ...plain.headers, "idempotent-replayed": "true" } };
     if (hasFailed) same("rerun-is-plain", again, plain);
     else same("replay-is-plain", without(again, NOT_REPLAYED), without(replay, NOT_REPLAYED));
     world.check("runs-once", runs === (hasFailed ? 2 : 1), () => `${runs} runs`);
+    // "Only `forget()` releases the key."
+    const { attempt } = (await once.get("ann/k")) ?? {};
+    world.check("key-is-kept", attempt === runs, () => `attempt ${attempt} after ${runs} runs`);
   };
   test(`[HTT-4] [HTT-9] with other middleware, the response and its replay are as without keys: ${name}`, async (t) =>
     t.diagnostic(await runSeeds({ features: MIDDLEWARE, generate, run }, MEMORY)));
