@@ -1,18 +1,14 @@
 /** Tests idempotency keys over HTTP. The same cases run against every adapter. */
 import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { createServer, type Server } from "node:http";
+import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Readable } from "node:stream";
 import { describe, test } from "node:test";
-import { setImmediate as turn } from "node:timers/promises";
-import { getRequestListener } from "@hono/node-server";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import express from "express";
 import fastify, { type FastifyReply } from "fastify";
 import { Hono } from "hono";
-import { HTTPException } from "hono/http-exception";
 import { gate } from "../../mechanisms/assignment/queue/fixture.ts";
 import type {
   OnceAttempt,
@@ -24,35 +20,11 @@ import * as forFastify from "../../../src/sdk/http/fastify.ts";
 import * as forHono from "../../../src/sdk/http/hono.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
-import { servers, listen, type Handler, type Reply, type TestServer } from "./servers.ts";
+import { servers, listen, post, type Handler, type Reply, type TestServer } from "./servers.ts";
 
 const rerun: OnceOptions = { keepMs: 86_400_000, onUnknown: "rerun" };
 const quick: OnceOptions = { ...rerun, inFlight: "reject" };
 const hold: OnceOptions = { ...rerun, onUnknown: "hold" };
-
-interface PostOptions {
-  readonly key?: string;
-  readonly body?: object | string | Uint8Array;
-  readonly headers?: Readonly<Record<string, string>>;
-  readonly signal?: AbortSignal;
-}
-
-function post(
-  { url }: Pick<TestServer, "url">,
-  { key, body = { cents: 1 }, headers, signal }: PostOptions = {},
-): Promise<Response> {
-  const isBytes = body instanceof Uint8Array;
-  return fetch(url, {
-    method: "POST",
-    body: isBytes || typeof body === "string" ? (body as string) : JSON.stringify(body),
-    headers: {
-      "content-type": isBytes ? "application/octet-stream" : "application/json",
-      ...(key === undefined ? {} : { "idempotency-key": key }),
-      ...headers,
-    },
-    ...(signal === undefined ? {} : { signal }),
-  });
-}
 
 async function problemOf(response: Response): Promise<readonly unknown[]> {
   assert.equal(response.headers.get("content-type"), "application/problem+json");
@@ -651,152 +623,4 @@ test("[HTT-2] a short multipart boundary hides no difference between two forms",
     const body = `--0\r\ncontent-disposition: form-data; name="cents"\r\n\r\n${cents}\r\n--0--\r\n`;
     assert.equal((await app.request("/", { method: "POST", headers, body })).status, status);
   }
-});
-
-const ann = { scope: () => "ann" };
-
-async function onFastify(
-  once: OnceHandle,
-  handler: (reply: FastifyReply) => Promise<unknown>,
-  handlerTimeout = 0,
-): Promise<Server> {
-  const app = fastify(handlerTimeout > 0 ? { handlerTimeout } : {});
-  const preHandler = forFastify.idempotent(once, ann);
-  await app.post("/payments", { preHandler }, (_request, reply) => handler(reply)).ready();
-  return app.server;
-}
-
-function onExpress(once: OnceHandle, handler: (res: express.Response) => unknown): Server {
-  const app = express().set("env", "test").use(express.json(), idempotent(once, ann));
-  return createServer(app.post("/payments", (_req, res) => handler(res)));
-}
-
-async function endedState(once: OnceHandle): Promise<string> {
-  return await until(
-    async () => {
-      const state = (await once.get("ann/k"))?.state ?? "free";
-      return state !== "running" && state;
-    },
-    () => "the key is still in flight",
-  );
-}
-
-for (const status of [401, 429, 503] as const)
-  test(`[HTT-6] a thrown error with status ${status} leaves the outcome unknown`, async () => {
-    await using q = await connect("memory:");
-    const once = q.once("o", hold);
-    const fail = (): Promise<never> => Promise.reject(new HTTPException(status));
-    const hono = new Hono().use(forHono.idempotent(once, ann)).post("/payments", fail);
-    const all = [createServer(getRequestListener(hono.fetch)), await onFastify(once, fail)];
-    // Express shows an error only to its error handlers, so the middleware knows only the status.
-    if (status !== 401) all.push(onExpress(once, fail));
-    for (const [at, each] of all.entries()) {
-      await using server = await listen(each);
-      assert.equal((await post(server, { key: `k${at}` })).status, status);
-      assert.equal((await once.get(`ann/k${at}`))?.state, "unknown");
-    }
-  });
-
-const WITHOUT_BODY = { method: "POST", headers: { "idempotency-key": "k" } };
-const WITH_BODY = {
-  method: "POST",
-  headers: { ...WITHOUT_BODY.headers, "content-type": "application/json" },
-  body: "{}",
-};
-
-test("[HTT-6] Fastify's handlerTimeout leaves the outcome unknown", async () => {
-  await using q = await connect("memory:");
-  const once = q.once("o", hold);
-  let runs = 0;
-  const hang = (): Promise<never> => new Promise(() => void runs++);
-  await using server = await listen(await onFastify(once, hang, 30));
-  // On a busy machine, the timeout can come before the handler.
-  await until(
-    async () => (await fetch(server.url, WITHOUT_BODY)).status === 503 && runs > 0,
-    () => "the handler has not begun",
-  );
-  assert.deepEqual([await endedState(once), runs], ["unknown", 1]);
-});
-
-test("[HTT-9] a request that is answered while it waits for its key does not run, and frees the key", async () => {
-  await using q = await connect("memory:");
-  const once = q.once("o", hold);
-  const other = await once.begin("ann/k", { payload: ["POST /payments"] });
-  assert.ok(other.ok && !other.duplicate);
-  let [runs, calls] = [0, 0];
-  const run = ((...all) => once.run(...all).finally(() => calls++)) as OnceHandle["run"];
-  const app = express().use((_req, res, next) => (next(), void res.sendStatus(504)));
-  app.use(idempotent({ ...once, run }, ann), () => void runs++);
-  await using server = await listen(createServer(app));
-  assert.equal((await fetch(server.url, WITHOUT_BODY)).status, 504);
-  await once.forget(other.claimId);
-  await until(
-    () => calls + runs > 0,
-    () => "the request still waits",
-  );
-  assert.deepEqual([runs, await once.get("ann/k")], [0, undefined]);
-});
-
-type Leave = () => Promise<void>;
-const AFTER_DISCONNECT: Record<
-  string,
-  (once: OnceHandle, leave: Leave) => Server | Promise<Server>
-> = {
-  "a Fastify handler that returns nothing": (once, leave) =>
-    onFastify(once, async (reply) => void (await leave(), reply.code(201))),
-  "an Express handler that tests its socket": (once, leave) =>
-    onExpress(once, async (res) => {
-      await leave();
-      if (!res.req.socket.destroyed) res.sendStatus(201);
-    }),
-  sendFile: (once, leave) =>
-    onExpress(once, async (res) => {
-      await leave();
-      res.status(201).sendFile("package.json", { root: "." });
-    }),
-  "a sendFile that has begun": (once, leave) =>
-    onExpress(once, (res) => {
-      res.once("pipe", (file: Readable) =>
-        queueMicrotask(() => void (file.pause(), leave().then(() => file.resume()))),
-      );
-      res.status(201).sendFile("package.json", { root: "." });
-    }),
-};
-
-for (const [name, serve] of Object.entries(AFTER_DISCONNECT))
-  test(`[HTT-8] a disconnect does not lose the response of ${name}`, async () => {
-    for (const init of [WITHOUT_BODY, WITH_BODY]) {
-      await using q = await connect("memory:");
-      const [once, leaving] = [q.once("o", hold), new AbortController()];
-      const leave = async (): Promise<void> => {
-        leaving.abort();
-        await until(
-          () => server.disconnects() > 0,
-          () => "the server has not noticed the disconnect",
-        );
-      };
-      await using server: TestServer = await listen(await serve(once, leave));
-      await assert.rejects(fetch(server.url, { ...init, signal: leaving.signal }));
-      assert.equal(await endedState(once), "done");
-      assert.equal((await fetch(server.url, init)).status, 201);
-    }
-  });
-
-test("[HTT-9] in Express, headersSent is true once the handler has responded", async () => {
-  await using q = await connect("memory:");
-  let seen: boolean | undefined;
-  const refuse = (res: express.Response): unknown => (seen = res.status(403).json({}).headersSent);
-  await using server = await listen(onExpress(q.once("o", hold), refuse));
-  assert.deepEqual([(await post(server, { key: "k" })).status, seen], [403, true]);
-});
-
-test("[HTT-9] in Express, an error after the response does not keep it from the client", async () => {
-  await using q = await connect("memory:");
-  const once = q.once("o", hold);
-  const slowly = async <T>(result: T): Promise<T> => await turn(await turn(await turn(result)));
-  const run = ((...all) => once.run(...all).then(slowly)) as OnceHandle["run"];
-  const handler = (res: express.Response): never => (res.status(201).json({}), assert.fail());
-  await using server = await listen(onExpress({ ...once, run }, handler));
-  const response = await post(server, { key: "k" });
-  assert.deepEqual([response.status, await response.text()], [201, "{}"]);
 });

@@ -205,3 +205,27 @@ export const servers: Readonly<Record<string, Serve>> = {
     return await listen(app.server);
   },
 };
+
+interface PostOptions {
+  readonly key?: string;
+  readonly body?: object | string | Uint8Array;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly signal?: AbortSignal;
+}
+
+export function post(
+  { url }: Pick<TestServer, "url">,
+  { key, body = { cents: 1 }, headers, signal }: PostOptions = {},
+): Promise<Response> {
+  const isBytes = body instanceof Uint8Array;
+  return fetch(url, {
+    method: "POST",
+    body: isBytes || typeof body === "string" ? (body as string) : JSON.stringify(body),
+    headers: {
+      "content-type": isBytes ? "application/octet-stream" : "application/json",
+      ...(key === undefined ? {} : { "idempotency-key": key }),
+      ...headers,
+    },
+    ...(signal === undefined ? {} : { signal }),
+  });
+}

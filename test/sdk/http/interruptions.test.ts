@@ -1,0 +1,167 @@
+/** Tests idempotency keys when an error, a timeout or a disconnect interrupts a request. */
+import assert from "node:assert/strict";
+import { createServer, type Server } from "node:http";
+import type { Readable } from "node:stream";
+import { test } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
+import { getRequestListener } from "@hono/node-server";
+import express from "express";
+import fastify, { type FastifyReply } from "fastify";
+import { Hono } from "hono";
+import { HTTPException } from "hono/http-exception";
+import type { OnceHandle, OnceOptions } from "../../../src/mechanisms/suppression/once/once.ts";
+import { idempotent } from "../../../src/sdk/http/express.ts";
+import * as forFastify from "../../../src/sdk/http/fastify.ts";
+import * as forHono from "../../../src/sdk/http/hono.ts";
+import { connect } from "../../../src/sdk/index.ts";
+import { until } from "../../support/until.ts";
+import { listen, post, type TestServer } from "./servers.ts";
+
+const hold: OnceOptions = { keepMs: 86_400_000, onUnknown: "hold" };
+const ann = { scope: () => "ann" };
+
+async function onFastify(
+  once: OnceHandle,
+  handler: (reply: FastifyReply) => Promise<unknown>,
+  handlerTimeout = 0,
+): Promise<Server> {
+  const app = fastify(handlerTimeout > 0 ? { handlerTimeout } : {});
+  const preHandler = forFastify.idempotent(once, ann);
+  await app.post("/payments", { preHandler }, (_request, reply) => handler(reply)).ready();
+  return app.server;
+}
+
+function onExpress(once: OnceHandle, handler: (res: express.Response) => unknown): Server {
+  const app = express().set("env", "test").use(express.json(), idempotent(once, ann));
+  return createServer(app.post("/payments", (_req, res) => handler(res)));
+}
+
+async function endedState(once: OnceHandle): Promise<string> {
+  return await until(
+    async () => {
+      const state = (await once.get("ann/k"))?.state ?? "free";
+      return state !== "running" && state;
+    },
+    () => "the key is still in flight",
+  );
+}
+
+for (const status of [401, 429, 503] as const)
+  test(`[HTT-6] a thrown error with status ${status} leaves the outcome unknown`, async () => {
+    await using q = await connect("memory:");
+    const once = q.once("o", hold);
+    const fail = (): Promise<never> => Promise.reject(new HTTPException(status));
+    const hono = new Hono().use(forHono.idempotent(once, ann)).post("/payments", fail);
+    const all = [createServer(getRequestListener(hono.fetch)), await onFastify(once, fail)];
+    // Express shows an error only to its error handlers, so the middleware knows only the status.
+    if (status !== 401) all.push(onExpress(once, fail));
+    for (const [at, each] of all.entries()) {
+      await using server = await listen(each);
+      assert.equal((await post(server, { key: `k${at}` })).status, status);
+      assert.equal((await once.get(`ann/k${at}`))?.state, "unknown");
+    }
+  });
+
+const WITHOUT_BODY = { method: "POST", headers: { "idempotency-key": "k" } };
+const WITH_BODY = {
+  method: "POST",
+  headers: { ...WITHOUT_BODY.headers, "content-type": "application/json" },
+  body: "{}",
+};
+
+test("[HTT-6] Fastify's handlerTimeout leaves the outcome unknown", async () => {
+  await using q = await connect("memory:");
+  const once = q.once("o", hold);
+  let runs = 0;
+  const hang = (): Promise<never> => new Promise(() => void runs++);
+  await using server = await listen(await onFastify(once, hang, 30));
+  // On a busy machine, the timeout can come before the handler.
+  await until(
+    async () => (await fetch(server.url, WITHOUT_BODY)).status === 503 && runs > 0,
+    () => "the handler has not begun",
+  );
+  assert.deepEqual([await endedState(once), runs], ["unknown", 1]);
+});
+
+test("[HTT-9] a request that is answered while it waits for its key does not run, and frees the key", async () => {
+  await using q = await connect("memory:");
+  const once = q.once("o", hold);
+  const other = await once.begin("ann/k", { payload: ["POST /payments"] });
+  assert.ok(other.ok && !other.duplicate);
+  let [runs, calls] = [0, 0];
+  const run = ((...all) => once.run(...all).finally(() => calls++)) as OnceHandle["run"];
+  const app = express().use((_req, res, next) => (next(), void res.sendStatus(504)));
+  app.use(idempotent({ ...once, run }, ann), () => void runs++);
+  await using server = await listen(createServer(app));
+  assert.equal((await fetch(server.url, WITHOUT_BODY)).status, 504);
+  await once.forget(other.claimId);
+  await until(
+    () => calls + runs > 0,
+    () => "the request still waits",
+  );
+  assert.deepEqual([runs, await once.get("ann/k")], [0, undefined]);
+});
+
+type Leave = () => Promise<void>;
+const AFTER_DISCONNECT: Record<
+  string,
+  (once: OnceHandle, leave: Leave) => Server | Promise<Server>
+> = {
+  "a Fastify handler that returns nothing": (once, leave) =>
+    onFastify(once, async (reply) => void (await leave(), reply.code(201))),
+  "an Express handler that tests its socket": (once, leave) =>
+    onExpress(once, async (res) => {
+      await leave();
+      if (!res.req.socket.destroyed) res.sendStatus(201);
+    }),
+  sendFile: (once, leave) =>
+    onExpress(once, async (res) => {
+      await leave();
+      res.status(201).sendFile("package.json", { root: "." });
+    }),
+  "a sendFile that has begun": (once, leave) =>
+    onExpress(once, (res) => {
+      res.once("pipe", (file: Readable) =>
+        queueMicrotask(() => void (file.pause(), leave().then(() => file.resume()))),
+      );
+      res.status(201).sendFile("package.json", { root: "." });
+    }),
+};
+
+for (const [name, serve] of Object.entries(AFTER_DISCONNECT))
+  test(`[HTT-8] a disconnect does not lose the response of ${name}`, async () => {
+    for (const init of [WITHOUT_BODY, WITH_BODY]) {
+      await using q = await connect("memory:");
+      const [once, leaving] = [q.once("o", hold), new AbortController()];
+      const leave = async (): Promise<void> => {
+        leaving.abort();
+        await until(
+          () => server.disconnects() > 0,
+          () => "the server has not noticed the disconnect",
+        );
+      };
+      await using server: TestServer = await listen(await serve(once, leave));
+      await assert.rejects(fetch(server.url, { ...init, signal: leaving.signal }));
+      assert.equal(await endedState(once), "done");
+      assert.equal((await fetch(server.url, init)).status, 201);
+    }
+  });
+
+test("[HTT-9] in Express, headersSent is true once the handler has responded", async () => {
+  await using q = await connect("memory:");
+  let seen: boolean | undefined;
+  const refuse = (res: express.Response): unknown => (seen = res.status(403).json({}).headersSent);
+  await using server = await listen(onExpress(q.once("o", hold), refuse));
+  assert.deepEqual([(await post(server, { key: "k" })).status, seen], [403, true]);
+});
+
+test("[HTT-9] in Express, an error after the response does not keep it from the client", async () => {
+  await using q = await connect("memory:");
+  const once = q.once("o", hold);
+  const slowly = async <T>(result: T): Promise<T> => await turn(await turn(await turn(result)));
+  const run = ((...all) => once.run(...all).then(slowly)) as OnceHandle["run"];
+  const handler = (res: express.Response): never => (res.status(201).json({}), assert.fail());
+  await using server = await listen(onExpress({ ...once, run }, handler));
+  const response = await post(server, { key: "k" });
+  assert.deepEqual([response.status, await response.text()], [201, "{}"]);
+});
