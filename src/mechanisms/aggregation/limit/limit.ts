@@ -132,10 +132,12 @@ class Limit implements LimitHandle {
   async allow(key: Name, call?: CallOptions & CostOptions): Promise<Admitted | NotAdmitted> {
     requireCallOptions(this.#object.object, call, { cost: true });
     const step = this.#step(key, call);
-    if (this.#options.share !== true) return this.#result(key, await this.#decide(step, call));
+    // An aborted call must not renew the share, because the refund would never be sent.
+    if (this.#options.share !== true || call?.signal?.aborted === true)
+      return this.#result(key, await this.#decide(step, call));
     const decision = await shareOf(this.#object.layer, step).decide(step, {
       take: (sent) =>
-        (sent.ahead ?? 0) > 0 ? this.#book(sent, undefined, call) : this.#decide(sent, call),
+        sent.ahead || sent.back ? this.#book(sent, undefined, call) : this.#decide(sent, call),
       refund: (back) => void this.#refund(step, [back, false]),
     });
     return this.#result(key, decision);
@@ -295,7 +297,7 @@ class Limit implements LimitHandle {
         refunding.then(untrack, untrack);
         reject(interruptionError(this.#object, signal));
       });
-      // The listener goes in the same turn, so that an abort cannot refund a returned decision.
+      // Remove the listener first. Otherwise an abort could refund a decision that the caller has.
       void deciding.then(
         (decision) => (stopListening(), resolve(decision)),
         (error) => (stopListening(), reject(error)),

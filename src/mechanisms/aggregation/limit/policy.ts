@@ -38,7 +38,7 @@ export interface LimitOptions {
   readonly within?: { readonly rate: Rate; readonly burst?: number | undefined } | undefined;
   /**
    * Takes capacity in advance, so that most calls need no round trip. A period may then exceed the
-   * rate by up to 5 %. Only for `token-bucket`.
+   * rate by up to 5 %. Only for `token-bucket`, and not with `within` or `blockMs`.
    */
   readonly share?: boolean | undefined;
   /**
@@ -78,8 +78,12 @@ export function policiesOf(on: PrimitiveObject, options: LimitOptions): readonly
     const remedy = `Choose how to treat calls while the backend is unavailable: "open" admits them, "closed" refuses them, "local-share" lets each process admit a tenth of the rate.`;
     throw on.invalidValue("onOutage", onOutage, remedy);
   }
+  // The backend counts unused shares as usage. They would fill a group, or start a block.
+  if (share && (within !== undefined || options.blockMs !== undefined))
+    throw on.invalid("share cannot be used with within or blockMs", "Remove share.");
+  if (within !== undefined)
+    requireKnownOptions(`${on.object}, within`, within, { rate: true, burst: true });
   return [options, ...(within === undefined ? [] : [within])].map(({ rate, burst }, i) => {
-    if (i > 0) requireKnownOptions(`${on.object}, within`, within, { rate: true, burst: true });
     const parsed = parseRate(rate);
     if (parsed === undefined) throw on.invalidValue("rate", rate, RATE_REMEDY);
     const [{ count, periodMs }, letter] = [parsed, algorithm.slice(-1)];

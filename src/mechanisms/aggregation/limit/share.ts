@@ -6,8 +6,7 @@
  *   rate by more than 5 %.
  * - I2 One request at a time renews the share, and refunds its unused part. If no call follows, a
  *   timer or the closing connection refunds it.
- * - I3 A renewal may take the capacity of the calls that are sent behind it. So their refusals start
- *   no block, and they try once more.
+ * - I3 A renewal can take capacity that concurrent calls need. If such a call is refused, it retries once.
  */
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
@@ -50,9 +49,9 @@ class Share {
     }
     if (this.#ahead === undefined)
       return await this.#renew(step, backend, now, !isRetry && now < this.#expiresAt);
-    if (this.#ahead === 0 || isRetry) return await backend.take(step);
-    const [reply, isOutage] = await backend.take({ ...step, blockMs: undefined });
-    if (reply.ok || isOutage) return [reply, isOutage];
+    const mayRetry = this.#ahead > 0 && !isRetry;
+    const [reply, isOutage] = await backend.take(step);
+    if (reply.ok || isOutage || !mayRetry) return [reply, isOutage];
     // The reply to the renewal may have arrived in the same batch.
     await new Promise<void>((resolve) => clock.soon(resolve));
     return await this.decide(step, backend, true);

@@ -228,6 +228,7 @@ for (const variant of variants) {
         { ...daily, algorithm: "leaky" },
         { ...daily, rate: "5000/d", algorithm: "sliding-log" },
         { ...daily, within: { rate: "x" } },
+        { ...daily, within: null },
         { rate: "5/d" },
         undefined,
       ] as unknown as LimitOptions[];
