@@ -37,6 +37,9 @@ export const LIMIT: Kind = {
   requires: { consistency: "linearizable" },
 };
 
+/** A wait that wakes later than this after its turn would run too close to the next turns. */
+const LATE_MS_MAX = 250;
+
 export interface CostOptions {
   /** The amount of capacity that this call uses. Default: 1. */
   readonly cost?: number | undefined;
@@ -79,7 +82,8 @@ export interface LimitHandle {
   /**
    * Waits until the rate allows the call. A later call never delays a waiter. Returns `limited`
    * immediately if the wait would exceed `waitMs` (default: no limit). `timeoutMs` means the same as
-   * in `allow`, and does not end the wait.
+   * in `allow`, and does not end the wait. If a paused process misses the turn by more than 250 ms,
+   * the call asks for a new turn within the rest of `waitMs`.
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /** Clears the usage and the block of `key`. The `within` limit and rates of other periods are unchanged. */
@@ -151,9 +155,11 @@ class Limit implements LimitHandle {
   async #reserve(
     key: Name,
     call: (WaitOptions & CostOptions) | undefined,
-    waiting: { readonly hasSlot: boolean } | undefined,
+    waiting: { readonly hasSlot: boolean; readonly hasMissed: boolean } | undefined,
   ): Promise<Reservation | NotAdmitted> {
     const step = { ...this.#step(key, call), mayRefund: true };
+    // A missed turn is not the key's fault.
+    if (waiting?.hasMissed === true) step.blockMs = undefined;
     const decision = await this.#book(step, waiting, call);
     const result = this.#result(key, decision);
     if (!result.ok) return result;
@@ -175,12 +181,16 @@ class Limit implements LimitHandle {
     // A connection that closes waits for this call, and so for its refund.
     const untrack = layer.trackCallback(this.#object.object);
     let slot: Reservation | undefined;
-    let [turnAt, isUsed] = [Infinity, false];
+    let [turnAt, isUsed, hasMissed] = [Infinity, false, false];
     try {
       for (;;) {
         const leftMs = Math.max(0, endsAt - layer.clock.monotonicMs());
         const hasSlot = slot !== undefined;
-        const result = await this.#reserve(key, { ...call, waitMs: leftMs }, { hasSlot });
+        const result = await this.#reserve(
+          key,
+          { ...call, waitMs: leftMs },
+          { hasSlot, hasMissed },
+        );
         const now = layer.clock.monotonicMs();
         if (result.ok) {
           // The backend's slot replaces a local one.
@@ -192,12 +202,19 @@ class Limit implements LimitHandle {
         const retryMs = result.ok || hasSlot ? Infinity : Math.min(leftMs, result.retryAfterMs);
         const pauseMs = isFinal ? delayMs : Math.min(retryMs, ASK_AGAIN_MS);
         if (pauseMs > 0) await sleep(layer.clock, pauseMs, following.signal);
-        // A timer can fire a little early.
+        // A timer can fire a little early, and a very long one is cut short.
         while (isFinal && !following.signal.aborted && turnAt - layer.clock.monotonicMs() > 1e-3)
-          await sleep(layer.clock, 1);
+          await sleep(
+            layer.clock,
+            Math.max(1, turnAt - layer.clock.monotonicMs()),
+            following.signal,
+          );
         if (following.signal.aborted) throw interruptionError(this.#object, signal);
-        isUsed = isFinal;
-        if (isUsed && slot !== undefined) return slot;
+        if (!isFinal || slot === undefined) continue;
+        isUsed = layer.clock.monotonicMs() - turnAt <= LATE_MS_MAX;
+        if (isUsed) return slot;
+        void slot.cancel();
+        [slot, turnAt, hasMissed] = [undefined, Infinity, true];
       }
     } finally {
       if (!isUsed) void slot?.cancel();

@@ -16,6 +16,8 @@ export interface Call {
   retryAfterMs?: number;
   remaining?: number;
   cancelled?: { readonly step: number; readonly at: number };
+  /** Its process was paused while it waited, so it may have asked again. */
+  wasPaused?: boolean;
   error?: string;
 }
 
@@ -37,6 +39,8 @@ interface Rule {
 
 /** Delays are rounded up to whole milliseconds. */
 const ROUNDING_MS = 2;
+/** A wait that "wakes more than 250 ms after its turn" gets a new turn. */
+const LATE_MS = 250;
 
 function rulesOf(options: Options, calls: readonly Call[]): Rule[] {
   const { algorithm = "token-bucket", within } = options;
@@ -89,8 +93,9 @@ export function checkCalls(world: World, options: Options, calls: readonly Call[
   for (const { error } of calls) world.check("no-error", error === undefined, () => `${error}`);
   const rules = rulesOf(options, calls);
   for (const rule of rules) checkRate(world, options, rule, calls);
-  // The other promises need the time of each decision, which the test cannot see on a real backend.
-  if (!world.isExact) return;
+  // The other promises need the time of each decision, which the test cannot see on a real backend,
+  // or for a wait that asks again.
+  if (!world.isExact || calls.some(({ wasPaused }) => wasPaused)) return;
   const blocks = new Map<string, number>();
   const [own] = rules as [Rule];
   for (const [i, call] of calls.entries()) {
@@ -154,6 +159,8 @@ function checkRate(world: World, options: Options, rule: Rule, calls: readonly C
     const { runsAt: to, cost, cancelled, askedAt } = call;
     // `cancel`: "Cancels an unused reservation and refunds its capacity."
     if (to === undefined || cancelled !== undefined) continue;
+    // The test cannot see whether such a wait got its last turn before or after the reset.
+    if (call.wasPaused && calls.some(({ method }) => method === "reset")) continue;
     // "`reset` also forgives what the pods have reserved, and they still use it."
     const share = [...shares].find(
       ([other, left]) =>
@@ -174,7 +181,8 @@ function checkRate(world: World, options: Options, rule: Rule, calls: readonly C
     const uses = scopes.get(rule.scopeOf(call)) ?? [];
     scopes.set(rule.scopeOf(call), uses);
     uses.push({
-      from: Math.max(askedAt, to - world.slackMs) - world.clockErrorMs,
+      from:
+        Math.max(askedAt, to - world.slackMs - (call.wasPaused ? LATE_MS : 0)) - world.clockErrorMs,
       to,
       cost,
     });

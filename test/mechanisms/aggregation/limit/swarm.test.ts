@@ -9,7 +9,7 @@ import { type Call, checkCalls, type Options } from "./swarm-promises.ts";
 const FEATURES = [
   ...["windows", "burst", "within", "share", "blockMs", "cost", "keys", "groups", "processes"],
   ...["wait", "reserve", "waitMs", "backlog", "cancel", "cancel-all", "early-abort", "restart"],
-  ...["get", "reset", "list"],
+  ...["get", "reset", "list", "pause"],
 ] as const;
 type Feature = (typeof FEATURES)[number];
 
@@ -34,6 +34,7 @@ type Step =
   | { readonly do: "get" | "reset" | "restart" | "list"; readonly options: Target }
   /** `back` counts from the latest call that can be cancelled. */
   | { readonly do: "cancel"; readonly back: number; readonly count: number }
+  | { readonly do: "pause"; readonly process: number; readonly ms: number }
   | { readonly do: "advance"; readonly ms: number };
 
 interface Program {
@@ -50,8 +51,8 @@ function generate(draw: Draw<Feature>): Program {
     rate: `${draw.pick(share ? [7, 40, 100] : [1, 2, 3, 7, 10, 40])}/${draw.pick([1, 1, 3, 10])}s`,
     burst: algorithm ? undefined : draw.sometimes("burst", () => draw.pick([1, 2, 5, 50])),
   });
-  const within = draw.has("within") ? policy() : undefined;
-  const blockMs = draw.sometimes("blockMs", () => draw.durationMs(1));
+  const within = !share && draw.has("within") ? policy() : undefined;
+  const blockMs = share ? undefined : draw.sometimes("blockMs", () => draw.durationMs(1));
   const target = (): Target => ({
     process: draw.sometimes("processes", () => 1),
     user: draw.sometimes("keys", () => draw.pick(["bob", "cy"])),
@@ -73,6 +74,7 @@ function generate(draw: Draw<Feature>): Program {
   const steps = draw.steps<Step>([
     [undefined, 6, ask("allow")],
     [undefined, 4, () => ({ do: "advance", ms: draw.durationMs() % 4_000 })],
+    ["pause", 3, () => ({ do: "pause", process: draw.below(2), ms: draw.durationMs(1) % 4_000 })],
     ["wait", 5, ask("wait")],
     ["reserve", 4, ask("reserve")],
     ["cancel", 4, () => ({ do: "cancel", back: draw.below(6), count: 1 + draw.below(3) })],
@@ -181,7 +183,11 @@ async function run(world: World, program: Program): Promise<void> {
   for (const each of program.steps) {
     step++;
     if (each.do === "advance") await world.advance(each.ms);
-    else if (each.do === "list") await checkList(world, limitOf(0), each.options);
+    else if (each.do === "pause") {
+      if (processes[each.process]?.pause(each.ms) === true)
+        for (const { call } of waitsOf(each.process)) call.wasPaused = true;
+      await world.advance(each.ms);
+    } else if (each.do === "list") await checkList(world, limitOf(0), each.options);
     else if (each.do === "cancel")
       await cancel(
         [...open]

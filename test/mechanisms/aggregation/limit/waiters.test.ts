@@ -114,3 +114,45 @@ test("[LIM-6] a timer that fires early does not end a wait before its turn", asy
   const endedAt = await world.clock.runUntil(api.wait("ann").then(() => world.clock.elapsedMs));
   assert.ok(endedAt - beganAt >= 1_000, `${endedAt - beganAt}`);
 });
+
+for (const algorithm of ["token-bucket", "sliding-log"] as const)
+  test(`[LIM-6] waits that miss their turns in a pause keep to the rate: ${algorithm}`, async () => {
+    await using world = await virtual();
+    const pod = await world.another("pod");
+    const l = pod.q.limit("l", { rate: "1/s", algorithm, onOutage });
+    const turns: number[] = [];
+    const waits = times(6, async () => (await l.wait("k")).ok && turns.push(world.clock.elapsedMs));
+    await world.clock.advance(500);
+    pod.pause(3_000);
+    await world.clock.runUntil(Promise.all(waits));
+    const gaps = turns.slice(1).map((at, i) => at - (turns[i] ?? 0));
+    assert.ok(turns.length === 6 && Math.min(...gaps) >= 999, turns.join());
+  });
+
+test("[LIM-6] [LIM-18] a wait that misses its turn keeps to waitMs, and starts no block", async () => {
+  await using world = await virtual();
+  const pod = await world.another("pod");
+  const l = pod.q.limit("l", { rate: "1/s", blockMs: 600_000, onOutage });
+  const waits = Promise.all(times(3, () => l.wait("k", { waitMs: 2_000 })));
+  await world.clock.advance(500);
+  pod.pause(3_000);
+  const results = await world.clock.runUntil(waits);
+  assert.deepEqual(
+    results.map((result) => result.ok || result.retryAfterMs),
+    [true, true, 1_000],
+  );
+});
+
+test("[LIM-6] a wait that is longer than the longest timer does not poll", async () => {
+  await using world = await virtual();
+  const { commitment } = world.q;
+  let timers = 0;
+  const after = (ms: number, fire: () => void) => {
+    timers++;
+    return commitment.clock.after(Math.min(ms, 700), fire);
+  };
+  const on = { commitment: { ...commitment, clock: { ...commitment.clock, after } } };
+  const api = limitOn(on, "api", { rate: "1/s", onOutage });
+  await world.clock.runUntil(Promise.all(times(2, () => api.wait("ann"))));
+  assert.ok(timers < 20, `${timers} timers`);
+});
