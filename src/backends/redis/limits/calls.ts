@@ -33,8 +33,9 @@ export function takeCommand(args: unknown, namespace = ""): Command | undefined 
 }
 
 /**
- * Each call has three bytes: `ok`, `refusedBy` and its number of policies. `delayMs` and `taken`
- * follow as doubles. Each policy then has a length in one byte, and that many doubles.
+ * Each call has three bytes: `ok`, `refusedBy` and its number of policies. `delayMs` follows as a
+ * double, and so does `taken` or `blockedMs`.
+ * Each policy then has a length in one byte, and that many doubles.
  */
 export function takeResult(reply: RedisReply, label: string): Result | null {
   if (reply === null) return null;

@@ -19,7 +19,7 @@ import { STATE_LUA } from "../lua/state.ts";
 import { ALGORITHMS_LUA } from "./algorithms.ts";
 import { ENTRIES_LUA } from "./entries.ts";
 
-/** A batch begins no call, and a script no batch, after it has visited this much of entries. */
+/** Limits the bytes of entries that are read. Above it, a batch fails, and the script skips its remaining batches. */
 const BYTES_MAX = 256 << 10;
 const VISIT_BYTES = 100;
 
@@ -129,7 +129,8 @@ local function takeOne(step, first)
   local purpose = found[1].row and found[#found].row and ${RESERVES.work} or ${RESERVES.data}
   if growth > 0 and reserve > purpose then return struct.pack('b', ${NO_ROOM}) end
   if blockedUntil > now then reply.refusedBy, reply[1][1], reply[1][2] = 0, 0, max(reply[1][2], reply.delayMs) end
-  local packed = struct.pack('>bBBdd', reply.ok and 1 or 0, reply.refusedBy, #found, reply.delayMs + 0, reply.taken)
+  local packed = struct.pack('>bBBdd', reply.ok and 1 or 0, reply.refusedBy, #found, reply.delayMs + 0,
+    blockedUntil > now and ceil(blockedUntil - now) or reply.taken)
   for i = 1, #found do
     local entry = found[i]
     if states and states[i] then pending[entry.key] = entry.after end

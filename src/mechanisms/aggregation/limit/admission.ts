@@ -32,6 +32,8 @@ export interface Reply {
   /** 1 if the group's policy alone requires the delay, and otherwise 0. */
   readonly refusedBy: number;
   readonly taken: number;
+  /** How long the first key stays blocked, or 0. */
+  readonly blockedMs: number;
   /**
    * The state of each policy after this call: its remaining capacity, the time until all capacity
    * is available again, and the data that `refund` needs.
@@ -51,7 +53,7 @@ export interface Left {
  */
 export const SHARE_OF_FREE = 1 / 8;
 
-/** Each round of the search for a time that fits both policies skips a booked stretch. */
+/** Limits the search for a time that fits both policies. Each round skips one fully booked interval. */
 export const ROUNDS_MAX = 32;
 
 /** Returns the earliest time from `from` at which a call fits every policy. */
@@ -114,19 +116,19 @@ export function decide(found: readonly State[], request: TakeRequest, backendNow
       mark: mayRefund ? rules.mark(state, policy, at) : UNUSED,
     };
   });
-  const reply = { ok, delayMs: Math.ceil(at - now), refusedBy, taken, left };
+  const reply = { ok, delayMs: Math.ceil(at - now), refusedBy, taken, blockedMs: 0, left };
   const hasChanged = taken > 0 || back !== undefined;
   return { reply, states: hasChanged ? states : undefined, exceedsOwn: ownAt - now > waitMs };
 }
 
 /**
- * A reply as it is sent and logged: `ok`, `delayMs`, `refusedBy` and `taken`. Each policy then has a
- * count, and that many numbers: `free`, `resetMs` and its mark.
+ * A reply as it is sent and logged: `ok`, `delayMs`, `refusedBy`, and `taken` or, for a refusal,
+ * `blockedMs`. Each policy then has a count, and that many numbers: `free`, `resetMs` and its mark.
  */
 export type PackedReply = readonly number[];
 
-export function packReply({ ok, delayMs, refusedBy, taken, left }: Reply): PackedReply {
-  const packed = [ok ? 1 : 0, delayMs, refusedBy, taken];
+export function packReply({ ok, delayMs, refusedBy, taken, blockedMs, left }: Reply): PackedReply {
+  const packed = [ok ? 1 : 0, delayMs, refusedBy, ok ? taken : blockedMs];
   for (const { free, resetMs, mark } of left) packed.push(2 + mark.length, free, resetMs, ...mark);
   return packed;
 }
@@ -139,5 +141,7 @@ export function unpackReply(packed: PackedReply): Reply {
     left.push({ free: get(at + 1), resetMs: get(at + 2), mark });
     at += 3 + mark.length;
   }
-  return { ok: get(0) === 1, delayMs: get(1), refusedBy: get(2), taken: get(3), left };
+  const ok = get(0) === 1;
+  const [taken, blockedMs] = [ok ? get(3) : 0, ok ? 0 : get(3)];
+  return { ok, delayMs: get(1), refusedBy: get(2), taken, blockedMs, left };
 }

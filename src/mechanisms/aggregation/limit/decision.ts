@@ -27,7 +27,7 @@ export type Decision = readonly [reply: Reply, isOutage: boolean];
 interface Waiter {
   /** True if it has a local slot already, so that only the backend can give it another. */
   readonly hasSlot: boolean;
-  /** Gets the late reply to a request that the caller will repeat. */
+  /** Refunds a request whose reply came after the timeout. The caller sends a new request. */
   refund(late: Reply): void;
 }
 
@@ -87,7 +87,8 @@ export async function decideCall(
     else warn(on, `the backend is unavailable, so onOutage "${onOutage}" applies`, outcome.cause);
   }
   const refusal = refusals.find(on.layer, step);
-  if (refusal !== undefined && refusal.delayMs > step.waitMs) return [refusal, false];
+  if (refusal !== undefined && (refusal.blockedMs > 0 || refusal.delayMs > step.waitMs))
+    return [refusal, false];
   // A refund in the step belongs to the backend's count, and not to the local one.
   const local = { ...step, back: undefined, afterMs: refusal?.delayMs };
   const mayAdmit = outcome.is === "outage" && waiter?.hasSlot !== true;
@@ -97,6 +98,10 @@ export async function decideCall(
 }
 
 /** Forgets that `keys` were refused. Call this after freeing their capacity. */
-export function forgetRefusals({ layer }: PrimitiveObject, keys: readonly string[]): void {
-  sharedBy(layer).refusals.forget(layer, keys);
+export function forgetRefusals(
+  { layer }: PrimitiveObject,
+  keys: readonly string[],
+  after: "refund" | "reset",
+): void {
+  sharedBy(layer).refusals.forget(layer, keys, after);
 }

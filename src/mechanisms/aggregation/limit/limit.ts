@@ -226,7 +226,7 @@ class Limit implements LimitHandle {
   async reset(key: Name, options?: CallOptions): Promise<Deleted> {
     const [own = ""] = this.#step(key).keys;
     const existed = await this.#object.delete(own as never, options);
-    forgetRefusals(this.#object, [own]);
+    forgetRefusals(this.#object, [own], "reset");
     return deleteResult(`key ${nameText(key, "key")}`, existed);
   }
 
@@ -331,7 +331,7 @@ class Limit implements LimitHandle {
       if (isOutage) decideLocally(layer, this.#options.onOutage, refund);
       else if (back.ok) {
         await this.#object.step(take, refund);
-        forgetRefusals(this.#object, step.keys);
+        forgetRefusals(this.#object, step.keys, "refund");
       }
       return { ok: true, duplicate: false };
     } catch (error) {

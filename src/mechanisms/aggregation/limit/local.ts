@@ -18,7 +18,8 @@ export function decideLocally(
   if (onOutage !== "local-share") {
     const ok = onOutage === "open";
     const delayMs = Math.max(step.afterMs ?? 0, ok ? 0 : OUTAGE_RETRY_MS);
-    return { ok, delayMs, refusedBy: 0, taken: 0, left: [{ free: 0, resetMs: 0, mark: [] }] };
+    const left = [{ free: 0, resetMs: 0, mark: [] }];
+    return { ok, delayMs, refusedBy: 0, taken: 0, blockedMs: 0, left };
   }
   const policies = step.policies.map((policy) => {
     const burst = Math.max(step.cost, Math.floor(policy.burst * OUTAGE_SHARE));

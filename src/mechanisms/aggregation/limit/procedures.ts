@@ -86,7 +86,7 @@ function takeOne(tx: Tx, step: TakeStep): Reply {
   };
   const before = found.map(({ state }) => state);
   const back = step.back && { ...step.back, left: step.back.left.map(markedFor(found)) };
-  // No delay is short enough for a blocked key, so its call takes nothing.
+  // `waitMs: -1` forces a refusal, so a blocked key uses no capacity.
   const decideUntil = (blockedUntil: number): Decided =>
     blockedUntil > now
       ? decide(before, { ...step, back, waitMs: -1, afterMs: blockedUntil - now }, now)
@@ -102,7 +102,7 @@ function takeOne(tx: Tx, step: TakeStep): Reply {
     return { state, since, blockedUntil: i === 0 ? blockedUntil : 0 };
   });
   entries.forEach((entry, i) => write(i, entry));
-  if (blockedUntil > now) return blocked(reply);
+  if (blockedUntil > now) return blocked(reply, Math.ceil(blockedUntil - now));
   if (mayRefund !== true) return reply;
   const left = reply.left.map((each, i) => ({
     ...each,
@@ -152,12 +152,12 @@ function unfold(step: TakeStep): readonly TakeStep[] {
 }
 
 /** Turns a refusal by the rate into a refusal by the block of the first key. */
-function blocked(reply: Reply): Reply {
+function blocked(reply: Reply, blockedMs: number): Reply {
   const { delayMs } = reply;
   const left = reply.left.map((each, i) =>
     i > 0 ? each : { ...each, free: 0, resetMs: Math.max(each.resetMs, delayMs) },
   );
-  return { ...reply, refusedBy: 0, left };
+  return { ...reply, refusedBy: 0, blockedMs, left };
 }
 
 const NO_ENTRY: Entry = { state: UNUSED, blockedUntil: 0, since: 0 };
@@ -195,7 +195,10 @@ const sweepEntries = sweepProcedure("aggregation/limit/sweep@2", (kv) => {
   return entry && expiryOf(entry);
 });
 
-/** Redis sweeps the entries itself, and refuses them to procedures. A move can bring this deadline there. */
+/**
+ * On Redis, a script sweeps the entries, and procedures cannot read them. If a move has copied this
+ * deadline to Redis, it only deletes its marker.
+ */
 export const sweep: typeof sweepEntries = {
   ...sweepEntries,
   run: (tx, args) => {

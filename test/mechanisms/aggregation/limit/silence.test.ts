@@ -10,7 +10,7 @@ import { virtual } from "../../../../src/testing/index.ts";
 const REFUSED = "limit login: a call was refused: this process or another one delayed it by 10 s";
 
 /** Returns an open limit of 5 an hour, on a backend that the test can slow down or hang. */
-async function setUp(t: TestContext) {
+async function setUp(t: TestContext, blockMs?: number) {
   const made = await virtual();
   t.after(() => made.close());
   const client = await made.another("client");
@@ -28,7 +28,7 @@ async function setUp(t: TestContext) {
   Object.assign(commitment.keyspace, { run: slowRun });
   const lines: string[] = [];
   const layer = { ...commitment, logger: { warn: (line: string) => void lines.push(line) } };
-  const login = limit({ commitment: layer }, "login", { rate: "5/h", onOutage: "open" });
+  const login = limit({ commitment: layer }, "login", { rate: "5/h", onOutage: "open", blockMs });
   const ask = async (...args: Parameters<typeof login.allow>): Promise<string> => {
     const result = await made.clock.runUntil(login.allow(...args));
     return result.ok ? (result.outage ? "open" : "counted") : result.reason;
@@ -132,11 +132,43 @@ test("[LIM-16] a refused key stays refused during an outage, until its time", as
   assert.equal(await ask("ann", { cost: 2 }), "open");
 });
 
+test("[LIM-16] calls of other costs do not shorten a refusal", async (t) => {
+  const { clock, backend, ask } = await setUp(t);
+  assert.equal(await ask("ann", { cost: 5 }), "counted");
+  for (const cost of [1, 5, 3, 1]) assert.equal(await ask("ann", { cost }), "limited");
+  await clock.advance(13 * 60_000);
+  assert.equal(await ask("ann"), "counted");
+  backend.isHung = true;
+  assert.equal(await ask("ann", { cost: 3 }), "limited");
+  await clock.advance(24 * 60_000);
+  assert.equal(await ask("ann", { cost: 3 }), "open");
+  assert.equal(await ask("ann", { cost: 5 }), "limited");
+});
+
+test("[LIM-16] [LIM-18] during an outage, a block holds for every call until it ends", async (t) => {
+  const { clock, backend, login, ask } = await setUp(t, 60_000);
+  const reserved = await clock.runUntil(login.reserve("bob"));
+  for (const key of ["ann", "bob", "cy"]) {
+    assert.equal(await ask(key, { cost: 4 }), "counted");
+    assert.equal(await ask(key, { cost: 5 }), "limited");
+  }
+  assert.ok(reserved.ok && (await clock.runUntil(reserved.cancel())).ok);
+  await clock.runUntil(login.reset("cy"));
+  backend.isHung = true;
+  assert.equal(await ask("ann"), "limited", "a lower cost");
+  assert.equal(await ask("bob", { cost: 5 }), "limited", "after a refund");
+  assert.equal((await clock.runUntil(login.wait("ann"))).ok, false);
+  assert.equal(await ask("cy"), "open");
+  await clock.advance(60_000);
+  assert.equal(await ask("ann"), "open");
+  assert.equal(await ask("ann", { cost: 5 }), "limited");
+});
+
 test("[LIM-16] only the last 10,000 refused keys are remembered", async (t) => {
   const { layer } = await setUp(t);
   const refusals = new Refusals();
   const step = (n: number) => ({ prefix: "", keys: [`${n}`], policies: [], cost: 1, waitMs: 0 });
-  const reply = { ok: false, delayMs: 1_000, refusedBy: 0, taken: 0, left: [] };
+  const reply = { ok: false, delayMs: 1_000, refusedBy: 0, taken: 0, blockedMs: 0, left: [] };
   for (let n = 0; n <= 10_000; n++) refusals.record(layer, step(n), reply);
   assert.equal(refusals.find(layer, step(0)), undefined);
   assert.equal(refusals.find(layer, step(1))?.ok, false);
