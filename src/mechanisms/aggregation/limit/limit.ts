@@ -86,7 +86,10 @@ export interface LimitHandle {
    * the call asks for a new turn within the rest of `waitMs`.
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
-  /** Clears the usage and the block of `key`. The `within` limit and rates of other periods are unchanged. */
+  /**
+   * Clears the usage and the block of `key`. The `within` limit and rates of other periods are
+   * unchanged. Calls that already wait keep their turns, and no longer count against the key.
+   */
   reset(key: Name, options?: CallOptions): Promise<Deleted>;
   /**
    * Returns what `key` has left, and uses none of it. The `onOutage` policy does not apply, so an
@@ -227,7 +230,8 @@ class Limit implements LimitHandle {
     const [own = ""] = this.#step(key).keys;
     const existed = await this.#object.delete(own as never, options);
     forgetRefusals(this.#object, [own], "reset");
-    return deleteResult(`key ${nameText(key, "key")}`, existed);
+    const { rate, algorithm = "token-bucket" } = this.#options;
+    return deleteResult(`key ${nameText(key, "key")} for the rate ${rate} (${algorithm})`, existed);
   }
 
   async get(key: Name, options?: CallOptions): Promise<LimitUsage> {

@@ -10,7 +10,9 @@ import { TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
 import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import type { Name } from "../../kit/name.ts";
 import type { Rate } from "../../kit/rate.ts";
+import type { Deleted } from "../../kit/results.ts";
 import { limitDescriptor } from "./descriptor.ts";
 import { ALGORITHMS, type LimitExplanation } from "./explanation.ts";
 import { limit, type LimitHandle } from "./limit.ts";
@@ -93,6 +95,15 @@ function admissionOf(at: Target, result: Admitted | NotAdmitted): z.output<typeo
   });
 }
 
+/** With the wrong period or algorithm, a reset finds no key. So its refusal names the rates in use. */
+async function reset(at: Target, target: LimitHandle, key: Name): Promise<Deleted> {
+  const result = await target.reset(key, at.options);
+  if (result.ok) return result;
+  const { rates } = await target.explain(at.options);
+  const used = rates.filter(({ isGroup }) => !isGroup).map((r) => `${r.rate} (${r.algorithm})`);
+  return { ...result, why: `${result.why}; rates in use: ${used.join(", ") || "none"}` };
+}
+
 export const limitApi: Api = {
   descriptor: limitDescriptor,
   explanation: explains<LimitExplanation>()(
@@ -161,7 +172,7 @@ export const limitApi: Api = {
       positional: ["key"],
       input: ofKey,
       result: z.union([is.ok(), is.refused(["not-found"])]),
-      call: (at, { key, ...options }) => handle(at, options).reset(key, at.options),
+      call: (at, { key, ...options }) => reset(at, handle(at, options), key),
     }),
   },
   streams: {

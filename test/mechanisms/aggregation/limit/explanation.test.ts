@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { limitApi } from "../../../../src/mechanisms/aggregation/limit/methods.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { take, times } from "../../../support/shorthands.ts";
 
@@ -20,4 +21,16 @@ test("[HIS-66] a listed key resets the long key that it stands for", async () =>
   await times(3, (at) => api.allow("a".repeat(at) + "/%".repeat(200)));
   for (const { key } of await take(api.list())) await api.reset(key);
   assert.deepEqual((await api.explain()).limited, []);
+});
+
+test("[LIM-4] a reset with the wrong rate names the rates in use", async () => {
+  await using world = await virtual();
+  const options = { rate: "5/15min", algorithm: "sliding-log", onOutage: "closed" } as const;
+  await world.q.limit("api", options).allow("ann");
+  const at = { commitment: world.q.commitment, name: "api", options: {} };
+  assert.deepEqual(await limitApi.methods["reset"]?.call(at, { key: "ann", rate: "5/min" }), {
+    ok: false,
+    reason: "not-found",
+    why: "there is no key ann for the rate 5/min (token-bucket); rates in use: 5/15min (sliding-log)",
+  });
 });
