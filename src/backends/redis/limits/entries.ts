@@ -8,7 +8,7 @@
  */
 import { TAGS } from "../../../mechanisms/aggregation/limit/entry.ts";
 
-/** A script sweeps this many entries more than it creates. */
+/** A script sweeps at most this many entries, plus one for each entry that it creates. */
 const SWEPT_MAX = 250;
 const SWEPT_BYTES_MAX = 256 << 10;
 const SWEEP_MS = 100;

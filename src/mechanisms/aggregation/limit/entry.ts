@@ -10,14 +10,17 @@ import type { Policy, State } from "./rules.ts";
 export interface Entry {
   readonly state: State;
   readonly blockedUntil: number;
-  /** When the entry first counted a call that can be refunded. It tells the entries of a key apart. */
+  /** The time of the first refundable call. A refund uses it to detect that the entry was reset. */
   readonly since: number;
 }
 
 /** The policy of the latest write. Only `explain` and `list` read it. */
 type Rated = Pick<Policy, "count" | "burst">;
 
-/** `Rated` follows the tag. After `long`, the other two fields precede the state. No UTF-8 text begins with either tag. */
+/**
+ * The layout is: tag, count, burst, state. With `long`, `blockedUntil` and `since` come before the
+ * state. No UTF-8 text begins with either tag.
+ */
 export const TAGS = { short: 0xff, long: 0xfe };
 
 const ENTRY_KEY = /^((?:ns\/[^/]*\/)*)(l\/[^/]+\/)[tgrwTGRW]\d+\//;

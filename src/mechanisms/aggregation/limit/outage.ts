@@ -13,7 +13,7 @@
  * - I1 A reply to any call ends the silence for all calls. So does a passed health check.
  * - I2 A blocked event loop adds at most two ticks to the silence, however long it is blocked. This
  *   holds for the first `BLOCKS_EXCUSED` blocks of one silence.
- * - I3 An outage is known only while a request is waiting to notice its end.
+ * - I3 The detector forgets an outage when no call or probe is pending, because it could not see the end.
  * - I4 At most one probe is in flight. Probing stops when no more calls arrive.
  * - I5 At most one health check is in flight. A backend that replies promptly gets none.
  */

@@ -2,8 +2,8 @@
  * What a rate-limiting algorithm provides, as pure functions.
  *
  * Invariants:
- * - I1 A call counts from the time at which it runs. Until then, it keeps out only the calls that
- *   would leave no room for it.
+ * - I1 A call counts from the time at which it runs. Before that time, another call is delayed only
+ *   if it would use the capacity that this call needs.
  * - I2 A caller that retries at the returned time is admitted, unless other callers came first.
  * - I3 A refund never frees capacity twice. Capacity that has already refilled is not refunded.
  */

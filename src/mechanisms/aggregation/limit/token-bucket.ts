@@ -36,9 +36,9 @@ interface Bucket {
 
 /** A shortfall below this many tokens is a rounding error, and does not delay a call. */
 export const TOLERANCE = 1e-9;
-/** Stored levels and times have rounding errors. A call still fits the gap that it left. */
+/** Stored values have rounding errors. With these tolerances, a call fits the slot of a cancelled one. */
 export const STORED = { tokens: 1e-5, ms: 1e-3 };
-/** A booking lasts at most this fraction of the time until it begins. */
+/** Calls share a booking only while its length is at most this fraction of its delay. */
 export const BOOKING_SHARE = 1 / 32;
 
 /**
