@@ -34,7 +34,8 @@ type Step =
   | { readonly do: "get" | "reset" | "restart" | "list"; readonly options: Target }
   /** `back` counts from the latest call that can be cancelled. */
   | { readonly do: "cancel"; readonly back: number; readonly count: number }
-  | { readonly do: "pause"; readonly process: number; readonly ms: number }
+  /** Begins `waits` calls first, so that the process has turns to miss. */
+  | { readonly do: "pause"; readonly process: number; readonly waits: number; readonly ms: number }
   | { readonly do: "advance"; readonly ms: number };
 
 interface Program {
@@ -74,7 +75,16 @@ function generate(draw: Draw<Feature>): Program {
   const steps = draw.steps<Step>([
     [undefined, 6, ask("allow")],
     [undefined, 4, () => ({ do: "advance", ms: draw.durationMs() % 4_000 })],
-    ["pause", 3, () => ({ do: "pause", process: draw.below(2), ms: draw.durationMs(1) % 4_000 })],
+    [
+      "pause",
+      1,
+      () => ({
+        do: "pause",
+        process: draw.below(2),
+        waits: draw.pick([0, 20]),
+        ms: 1 + draw.below(4_000),
+      }),
+    ],
     ["wait", 5, ask("wait")],
     ["reserve", 4, ask("reserve")],
     ["cancel", 4, () => ({ do: "cancel", back: draw.below(6), count: 1 + draw.below(3) })],
@@ -184,6 +194,8 @@ async function run(world: World, program: Program): Promise<void> {
     step++;
     if (each.do === "advance") await world.advance(each.ms);
     else if (each.do === "pause") {
+      for (let i = 0; i < each.waits; i++) void ask("wait", { process: each.process, cost: 3 });
+      await settle();
       if (processes[each.process]?.pause(each.ms) === true)
         for (const { call } of waitsOf(each.process)) call.wasPaused = true;
       await world.advance(each.ms);
