@@ -4,10 +4,7 @@
  * The time and timer functions are captured at import. A test runner's fake timers therefore cannot
  * stall Quorate or move its clock backwards.
  */
-import { idle, type Clock } from "../base/ports/clock.ts";
-
-/** The maximum delay that Node's timers accept. */
-const DELAY_MAX_MS = 0x7fff_ffff;
+import { idle, neverEarly, type Clock } from "../base/ports/clock.ts";
 
 const { setTimeout, clearTimeout, setImmediate } = globalThis;
 const monotonicMs = performance.now.bind(performance);
@@ -16,11 +13,11 @@ const wallMs = Date.now;
 export const hostClock: Clock = {
   monotonicMs,
   wallMs,
-  after: (delayMs, fire, options) => {
-    const timer = setTimeout(fire, Math.min(DELAY_MAX_MS, Math.max(0, delayMs)));
+  after: neverEarly(monotonicMs, (delayMs, fire, options) => {
+    const timer = setTimeout(fire, delayMs);
     if (options?.idle === true) timer.unref();
     return () => clearTimeout(timer);
-  },
+  }),
   soon: (fire) => {
     setImmediate(fire);
   },

@@ -41,6 +41,28 @@ export interface Clock {
   rest?(wake: () => void): number;
 }
 
+/** The maximum delay that the timers of JavaScript runtimes accept. */
+const DELAY_MAX_MS = 0x7fff_ffff;
+
+/**
+ * Implements `Clock.after` with a runtime's timers. These can fire about 1 ms early, and accept at
+ * most 24.8 days. So the returned function sets another timer while time is left.
+ */
+export function neverEarly(monotonicMs: () => number, setTimer: Clock["after"]): Clock["after"] {
+  return (delayMs, fire, options) => {
+    const dueAt = monotonicMs() + delayMs;
+    const set = (ms: number): Cancel =>
+      setTimer(Math.min(DELAY_MAX_MS, Math.max(0, Math.ceil(ms))), check, options);
+    const check = (): void => {
+      const leftMs = dueAt - monotonicMs();
+      if (leftMs > 0) cancel = set(leftMs);
+      else fire();
+    };
+    let cancel = set(delayMs);
+    return () => cancel();
+  };
+}
+
 /** Explains a timeout under `virtual()`. */
 export const REAL_IO_REMEDY =
   "Virtual time does not wait for real I/O or real timers, unless you pass their promise to clock.waitFor.";
