@@ -42,9 +42,14 @@ export class CallTime {
       : Math.max(1, Math.ceil(this.#callEndsAt - now));
   }
 
+  /** True if `timeoutMs` has elapsed, so that no time is left for another request. */
+  get isOver(): boolean {
+    return this.#clock.monotonicMs() >= this.#callEndsAt;
+  }
+
   /** True if `timeoutMs` has elapsed and is shorter than `waitMs`. The call must then throw. */
   get hasTimedOut(): boolean {
-    return this.#callEndsAt < this.#waitEndsAt && this.#clock.monotonicMs() >= this.#callEndsAt;
+    return this.#callEndsAt < this.#waitEndsAt && this.isOver;
   }
 
   /** Returns the TIMEOUT error for a call that is still waiting. `why` explains the wait. */

@@ -3,7 +3,7 @@
  * its place in the queue. The call opens a new session and joins again.
  */
 import type { Session } from "../../contract/layer.ts";
-import { CallTime } from "./call-time.ts";
+import type { CallTime } from "./call-time.ts";
 import { type PrimitiveObject, withObjectName } from "./object.ts";
 import { retryWhileWaiting } from "./retry-waiting.ts";
 
@@ -36,13 +36,11 @@ export interface QueueingOptions {
  */
 export function retryAcrossSessions<T>(
   on: Pick<PrimitiveObject, "layer" | "object">,
-  options: QueueingOptions,
+  time: CallTime,
+  signal: AbortSignal | undefined,
   attempt: (session: Session, time: CallTime) => Promise<T>,
-  defaultWaitMs: number,
 ): Promise<T> {
   const { layer } = on;
-  const { signal } = options;
-  const time = new CallTime(layer.clock, options, defaultWaitMs);
   return retryWhileWaiting(on, time, signal, async () => {
     for (;;) {
       const session = await withObjectName(on, layer.session(signal, time.requestTimeoutMs));

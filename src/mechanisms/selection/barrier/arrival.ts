@@ -24,7 +24,7 @@ import {
   type PrimitiveObject,
 } from "../../kit/object.ts";
 import { toSessionError } from "../../membership/session/session-error.ts";
-import type { CallTime } from "../../kit/call-time.ts";
+import { CallTime } from "../../kit/call-time.ts";
 import type {
   CallOptions,
   Keyspace,
@@ -193,7 +193,8 @@ export async function arriveAndWait(
       : await waitForParties(on, last, { ...result, revision }, signal, time);
   };
   try {
-    const arrival = await retryAcrossSessions(on, options, attempt, Infinity).catch(
+    const time = new CallTime(on.layer.clock, options, Infinity);
+    const arrival = await retryAcrossSessions(on, time, options.signal, attempt).catch(
       async (error: unknown) => {
         if (last === undefined) throw error;
         return await settleLast(on, last, error);

@@ -22,7 +22,7 @@ import {
 import type { DiagnosticEvents } from "../../../contract/diagnostics.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
-import type { CallTime } from "../../kit/call-time.ts";
+import { CallTime } from "../../kit/call-time.ts";
 import { subjectOf } from "../../kit/diagnostics.ts";
 import { attachObjectName } from "../../kit/object.ts";
 import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
@@ -161,17 +161,18 @@ async function tryAcquire<H extends Held, C>(
 
 /**
  * Tries to acquire the lock. A call that may wait joins the queue again after a lost session or a
- * failed join.
+ * failed join. A call that has already begun passes its `time`.
  */
 export async function contend<H>(
   recipe: Contest<H>,
   claim: Claim,
   options: AcquireOptions,
+  time: CallTime = new CallTime(recipe.on.layer.clock, options, 0),
 ): Promise<H | NotHeld> {
   const { on } = recipe;
   const { signal, waitMs = 0 } = options;
   const mayWait = waitMs > 0;
-  const attempt = (session: Session, time: CallTime): Promise<H | NotHeld> => {
+  const attempt = (session: Session): Promise<H | NotHeld> => {
     const held = heldKeys(on, options.within);
     const id = recipe.newId?.() ?? contenderKey("" as Bytes, session.lease, session.nextHold());
     const [ticket, isNested] = [new Ticket(on, id, held), held !== undefined];
@@ -179,7 +180,7 @@ export async function contend<H>(
   };
   const done = on.layer.keepProcessAlive();
   try {
-    return await retryAcrossSessions(on, options, attempt, 0);
+    return await retryAcrossSessions(on, time, signal, attempt);
   } finally {
     done();
   }
@@ -282,7 +283,7 @@ async function waitInQueue(attempt: Attempt, joined: QueuePosition): Promise<Que
       const news = await waiter.next(signal, time);
       throwIfStopped(attempt);
       if (news === "owns" && ticket.keys.length === 1) return { ...joined, state: "owns" };
-      if (time.hasTimedOut) return waiter.position;
+      if (time.isOver) return waiter.position;
       if (news === undefined) return waiter.isCurrent ? waiter.position : await check(true);
       const position = await check(false);
       if (position.state !== "waits") return position;

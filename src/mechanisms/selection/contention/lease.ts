@@ -109,20 +109,16 @@ async function lease(
   claim: Claim,
   options: LeaseOptions,
 ): Promise<LockLease | NotHeld> {
-  const { ttlMs, signal, waitMs = 0, timeoutMs } = options;
+  const { ttlMs, signal, waitMs = 0 } = options;
   const { clock } = on.layer;
-  const startedAt = clock.monotonicMs();
   const time = new CallTime(clock, options, 0);
   const ifFree = (): Promise<LockLease | NotHeld> => leaseIfFree(on, claim, options, time);
   // A call that may wait need not read a queue in which this connection is already waiting.
   const isBusy =
     waitMs > 0 && (on.prefixes ?? [on.prefix]).some((prefix) => Line.of({ ...on, prefix }));
   let result = isBusy ? undefined : await retryWhileWaiting(on, time, signal, ifFree);
-  if (result === undefined || (!result.ok && waitMs > 0)) {
-    const left = (ms: number): number => Math.max(1, ms - (clock.monotonicMs() - startedAt));
-    const rest = { signal, waitMs: left(waitMs), timeoutMs: timeoutMs && left(timeoutMs) };
-    result = await contend(waitingLease(on, ttlMs), claim, rest);
-  }
+  if (result === undefined || (!result.ok && waitMs > 0))
+    result = await contend(waitingLease(on, ttlMs), claim, { signal, waitMs }, time);
   if (!result.ok || signal?.aborted !== true) return result;
   // The caller left while the reply was on its way (I3).
   const { id } = result;
