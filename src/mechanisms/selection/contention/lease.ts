@@ -9,11 +9,14 @@
  * - I1 The time of a lease begins when it is granted.
  * - I2 A waiter that aborts leaves the queue at once. One that dies leaves when its session ends.
  * - I3 A lease whose id the caller does not get is released.
+ * - I4 Closing the connection waits up to `GRACE_MS` for each grant or release that is under way.
  */
 import { utf8 } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
-import { idle } from "../../../base/ports/clock.ts";
+import { retry } from "../../../base/ports/backoff.ts";
+import { type Cancel, idle } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
 import {
   invalidValue,
   type OptionNames,
@@ -24,9 +27,14 @@ import { LEASE_TTL_MS_MAX } from "../../../contract/validate.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { limitWait } from "../../kit/follow.ts";
-import type { Refused } from "../../kit/object.ts";
+import { attachObjectName, type Refused } from "../../kit/object.ts";
 import { undoLateRequest, waitBounded } from "../../kit/retry-release.ts";
-import { interruptionError, retryWhileWaiting } from "../../kit/retry-waiting.ts";
+import {
+  asIndefinite,
+  interruptionError,
+  isTemporaryForMember,
+  retryWhileWaiting,
+} from "../../kit/retry-waiting.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
 import { type FencingToken, fencingToken } from "../../kit/token.ts";
 import { contend, type Contest, removedFromQueue, reportAcquire } from "./acquire.ts";
@@ -34,6 +42,9 @@ import { type NotHeld, notHeld } from "./api.ts";
 import { Line } from "./line.ts";
 import type { Queues } from "./lock-object.ts";
 import { type Claim, Ticket } from "./ticket.ts";
+
+/** How long a request may continue after its caller has aborted or closed the connection. */
+const GRACE_MS = 3_000;
 
 export interface LeaseOptions extends QueueingOptions {
   /**
@@ -50,6 +61,7 @@ export interface LockLease {
   readonly token: FencingToken;
   /** When the lease ends, by the backend's clock. */
   readonly expiresAt: Date;
+  /** Releases the lease. Waits at most a second, then keeps retrying in the background. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
@@ -120,10 +132,8 @@ async function lease(
   if (result === undefined || (!result.ok && waitMs > 0))
     result = await contend(waitingLease(on, ttlMs), claim, { signal, waitMs }, time);
   if (!result.ok || signal?.aborted !== true) return result;
-  // The caller left while the reply was on its way (I3).
-  const { id } = result;
-  const released = releaseLease(on, id).catch(() => releaseOrphan(on, id, ttlMs));
-  await waitBounded(clock, released);
+  // The caller left just after the reply had arrived (I3).
+  await waitBounded(clock, releaseUntilConfirmed(on, result.id, ttlMs));
   throw interruptionError(on, signal);
 }
 
@@ -136,9 +146,9 @@ async function leaseIfFree(
 ): Promise<LockLease | NotHeld> {
   const id = newId(on);
   const ticket = new Ticket(on, id);
-  const call = (): CallOptions => ({ signal, timeoutMs: time.requestTimeoutMs });
-  const request = ticket.join(claim, { lease: "0", queue: false, ttlMs }, call);
-  const result = await releaseIfInDoubt(on, id, ttlMs, request);
+  const result = await requestGrant(ticket, { ttlMs, signal }, time, (call) =>
+    ticket.join(claim, { lease: "0", queue: false, ttlMs }, call),
+  );
   if (result.state !== "owns") return notHeld("held", ticket.whyBlocked(result), result.holder);
   const token = fencingToken(result.tokenBase, Number(result.created));
   return leaseOf(on, id, token, result.expiresAt ?? 0);
@@ -149,11 +159,11 @@ function waitingLease(on: Queues, ttlMs: number): Contest<LockLease> {
     on,
     newId: () => newId(on),
     newHold: async ({ created, token }, { ticket, signal, time }) => {
-      const { id } = ticket;
-      const request = ticket.detach(created, ttlMs, { signal, timeoutMs: time.requestTimeoutMs });
-      const { expiresAt } = await releaseIfInDoubt(on, id, ttlMs, request);
+      const { expiresAt } = await requestGrant(ticket, { ttlMs, signal }, time, (call) =>
+        ticket.detach(created, ttlMs, call()),
+      );
       if (expiresAt === undefined) throw removedFromQueue(on.object);
-      return leaseOf(on, id, token, expiresAt);
+      return leaseOf(on, ticket.id, token, expiresAt);
     },
   };
 }
@@ -164,7 +174,9 @@ function leaseOf(on: Queues, id: string, token: FencingToken, expiresAt: number)
     id,
     token,
     expiresAt: dateOf(expiresAt),
-    [Symbol.asyncDispose]: () => waitBounded(on.layer.clock, releaseLease(on, id)),
+    // Any process may have extended the lease, so its end is unknown.
+    [Symbol.asyncDispose]: () =>
+      waitBounded(on.layer.clock, releaseUntilConfirmed(on, id, Infinity)),
   };
 }
 
@@ -190,29 +202,86 @@ async function releaseLease(
   return left ? { ok: true } : notFound(id);
 }
 
-/** Returns the reply to `request`. If its outcome is unknown, releases the lease `id` (I3). */
-function releaseIfInDoubt<R>(
-  on: Queues,
-  id: string,
-  ttlMs: number,
-  request: Promise<R>,
+/**
+ * Sends a request that can grant a lease, and releases the lease unless the caller gets the reply
+ * (I3). An abort or `close()` ends the call at once. The request continues, because a release that
+ * is sent before its reply could overtake it.
+ */
+function requestGrant<R extends { readonly expiresAt?: number | undefined }>(
+  { on, id }: Ticket,
+  { ttlMs, signal }: LeaseOptions,
+  time: CallTime,
+  send: (call: () => CallOptions) => Promise<R>,
 ): Promise<R> {
-  return request.catch((error: unknown) => {
-    if (QuorateError.is(error) && error.outcome === "indefinite") void releaseOrphan(on, id, ttlMs);
-    throw error;
+  const isStopped = (): boolean => signal?.aborted === true || on.layer.closing.aborted;
+  return new Promise((resolve, reject) => {
+    if (isStopped()) return reject(attachObjectName(on, interruptionError(on, signal)));
+    const grace = startGrace(on, signal, () =>
+      reject(asIndefinite(attachObjectName(on, interruptionError(on, signal)))),
+    );
+    const onReply = (reply: R): void => {
+      if (isStopped() && reply.expiresAt !== undefined) void releaseUntilConfirmed(on, id, ttlMs);
+      resolve(reply);
+    };
+    const onError = (error: unknown): void => {
+      if (QuorateError.is(error) && error.outcome === "indefinite")
+        void releaseOrphan(on, id, ttlMs);
+      reject(error);
+    };
+    void send(() => ({ signal: grace.signal, timeoutMs: time.requestTimeoutMs }))
+      .then(onReply, onError)
+      .finally(grace.end);
   });
 }
 
-/**
- * Releases a lease after a failed request that might still have created it. The caller never got
- * the id, and cannot release the lease itself. Stops retrying after `ttlMs` or when the connection
- * closes.
- */
+/** Releases a lease after a failed request that might still create it. */
 async function releaseOrphan(on: Queues, id: string, ttlMs: number): Promise<void> {
   const clock = idle(on.layer.clock);
   const { signal, stop } = limitWait({ ...on.layer, clock }, on.layer.closing, ttlMs);
-  await undoLateRequest({ clock, entropy: on.layer.entropy, signal }, () => releaseLease(on, id));
+  const release = (): Promise<void> => releaseUntilConfirmed(on, id, ttlMs);
+  await undoLateRequest({ clock, entropy: on.layer.entropy, signal }, release);
   stop();
+}
+
+/** Releases a lease, and retries temporary errors for at most `forMs`. Never rejects. */
+async function releaseUntilConfirmed(on: Queues, id: string, forMs: number): Promise<void> {
+  const clock = idle(on.layer.clock);
+  const endsAt = clock.monotonicMs() + forMs;
+  const canRetry = (error: unknown): boolean =>
+    isTemporaryForMember(error) && clock.monotonicMs() < endsAt;
+  const { signal, end } = startGrace(on);
+  const release = (): Promise<unknown> => releaseLease(on, id, { signal });
+  await retry({ clock, entropy: on.layer.entropy }, release, { canRetry, signal }).catch(() => {});
+  end();
+}
+
+/**
+ * Makes `close()` wait until `end` is called (I4). When `given` aborts or the connection begins to
+ * close, calls `onStop`. The returned signal aborts `GRACE_MS` later.
+ */
+function startGrace(
+  { layer, object }: Queues,
+  given?: AbortSignal,
+  onStop?: () => void,
+): { readonly signal: AbortSignal; readonly end: () => void } {
+  const over = new AbortController();
+  const untrack = layer.trackCallback(`a lease of ${object}`);
+  let cancel: Cancel | undefined;
+  const stop = (): void => {
+    onStop?.();
+    cancel ??= idle(layer.clock).after(GRACE_MS, () => {
+      over.abort();
+      untrack();
+    });
+  };
+  const listeners = [given, layer.closing].map((each) => onAbort(each, stop));
+  if (layer.closing.aborted) stop();
+  const end = (): void => {
+    for (const stopListening of listeners) stopListening();
+    cancel?.();
+    untrack();
+  };
+  return { signal: over.signal, end };
 }
 
 function newId(on: Queues): string {

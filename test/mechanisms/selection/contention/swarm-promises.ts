@@ -31,6 +31,7 @@ export interface Call extends Omit<Ask, "process"> {
   hasHandedOver?: boolean | undefined;
   /** When its process was killed or closed, plus the time that its session may outlast that. */
   goneAt?: number | undefined;
+  wasKilled?: boolean | undefined;
   why?: string | undefined;
 }
 
@@ -42,7 +43,10 @@ export const LEASE_MS = 60_000;
 function mayLinger(world: World, call: Call): boolean {
   const { process, goneAt = 0, expiresAt = 0, method, holdMs = LEASE_MS } = call;
   // "A holder that dies keeps the lease until it expires." Its grant may have been in flight.
-  const endsAt = goneAt > 0 && method === "lease" ? Math.max(expiresAt, goneAt + holdMs) : goneAt;
+  // LEA-4: after `close()`, only a lease that the caller has got remains.
+  const mayHaveLease =
+    goneAt > 0 && method === "lease" && (call.wasKilled || call.lease !== undefined);
+  const endsAt = mayHaveLease ? Math.max(expiresAt, goneAt + holdMs) : goneAt;
   return world.now() < Math.max(endsAt, process.pausedUntil + RECOVERY_MS);
 }
 

@@ -266,7 +266,8 @@ class Run {
     if (kind === "kill" && !process.kill()) return;
     this.#closed.add(process);
     const goneAt = world.now() + (kind === "kill" ? RECOVERY_MS : 0);
-    for (const call of this.calls) if (call.process === process) call.goneAt = goneAt;
+    for (const call of this.calls)
+      if (call.process === process) Object.assign(call, { goneAt, wasKilled: kind === "kill" });
     if (kind === "kill") this.#killed.add(process);
     else await world.wait("close", process.close());
     process.isKilled = true;
