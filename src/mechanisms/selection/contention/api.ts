@@ -49,8 +49,8 @@ export interface ContenderOptions {
 export interface AcquireOptions extends QueueingOptions {
   /**
    * The locks that the caller keeps while it waits. Listing them enables deadlock detection. If
-   * waiting would cause a deadlock, the call leaves the queue and throws DEADLOCK (definite). Cost:
-   * one key per listed lock, and one more round trip if the call has to wait.
+   * waiting would cause a deadlock, the call leaves the queue and throws DEADLOCK (definite). Cost,
+   * if the call has to wait: one key per listed lock, and one more round trip.
    */
   readonly within?: Held | readonly Held[] | undefined;
 }

@@ -11,11 +11,13 @@
  *   contender that the search did not read is assumed to make progress.
  * - I2 Only the youngest waiter in a cycle gets the error. Each waiter checks after joining, and
  *   ignores waiters that joined later.
- * - I3 A lower number of permits can close a cycle too, and wakes only the semaphore's waiters. So
- *   these do not ignore a waiter of another object that joined before the change.
+ * - I3 Lowering `permits` can also cause a deadlock. Only the semaphore's waiters check again. So
+ *   their check includes every waiter of another object that joined before the change.
+ * - I4 The search reads first what is most likely to be in a cycle: the locks that the caller holds,
+ *   then the latest waits of holders, and last the other locks of waiters.
  *
- * Limits: 28 objects, and 256 contenders per object. A larger deadlock is not reported, and lasts
- * until `waitMs` ends.
+ * Limits: the search reads 28 objects, and 256 contenders per object. A deadlock that needs more is
+ * not reported, and lasts until `waitMs` ends.
  *
  * Source: Holt, Some Deadlock Properties of Computer Systems (Computing Surveys 1972), reduction of
  * general resource graphs.
@@ -27,9 +29,9 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { decodeKeyPart } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { contenderOf, readQueue } from "./contenders.ts";
-import { decodeRecord, describe } from "./layout.ts";
+import { decodeRecord, describe, prefixOfKey } from "./layout.ts";
 import { decodePermits, permitsKey } from "./permits.ts";
-import { type Contender, findBlocker, type Rule } from "./rules.ts";
+import { type Contender, countHolders, findBlocker, type Rule } from "./rules.ts";
 import { type Place, readWaits } from "./wait-records.ts";
 
 const OBJECTS_MAX = 28;
@@ -58,6 +60,13 @@ interface Node extends Contender {
   readonly after: readonly (Place & { readonly rule: Rule })[];
 }
 
+/** A queue that the search has not read yet. */
+interface Lead {
+  readonly prefix: string;
+  readonly rule: Rule;
+  readonly rank: number;
+}
+
 interface Visited {
   readonly rule: Rule;
   /** The contenders, in the order in which they get the lock. */
@@ -71,7 +80,7 @@ export function refuseDeadlock(tx: Tx, caller: Caller): void {
   const isIgnored = ({ prefix, created }: Node): boolean =>
     created > caller.created && (prefix === own || created > (permits?.modRevision ?? 0));
   const graph = new Graph(tx, isIgnored);
-  for (const { prefix, key } of caller.places) graph.visit({ prefix, key, rule: caller.rule });
+  graph.visit(caller);
   graph.reduce();
   for (const place of caller.places) {
     const path = graph.findPath(place, (node) => caller.held.includes(node.key));
@@ -115,20 +124,34 @@ class Graph {
   }
 
   /**
-   * Reads the lock queue that contains `place`. The contenders in that queue may be waiting for
-   * other locks, so also reads the queues of those locks, recursively.
+   * Reads the caller's queues, and then the queues for which their contenders wait, recursively.
+   * Reads the lead with the lowest rank first (I4).
    */
-  visit(place: Place & { readonly rule: Rule }): void {
-    const open = [place];
-    for (let each = open.pop(); each !== undefined; each = open.pop()) {
-      if (this.#objects.has(each.prefix)) continue;
-      const object = this.#objects.size < OBJECTS_MAX ? this.#read(each) : undefined;
-      this.#objects.set(each.prefix, object);
-      for (const node of object?.byAge ?? []) for (const next of node.after) open.push(next);
+  visit({ places, rule, held }: Caller): void {
+    const open = new Map<string, Lead>(
+      places.map(({ prefix }) => [prefix, { prefix, rule, rank: -1 }]),
+    );
+    const holding = new Set(held.map(prefixOfKey));
+    while (open.size > 0 && this.#objects.size < OBJECTS_MAX) {
+      const lead = [...open.values()].reduce((best, each) => (each.rank < best.rank ? each : best));
+      const object = this.#read(lead);
+      open.delete(lead.prefix);
+      this.#objects.set(lead.prefix, object);
+      if (object === undefined) continue;
+      const holders = countHolders(object.rule, object.byAge);
+      for (const [at, node] of object.byAge.entries()) {
+        if (this.#isIgnored(node)) continue;
+        const first = lead.rank + 2 + (at < holders ? 0 : OBJECTS_MAX);
+        for (const [nth, { prefix, rule }] of node.after.entries()) {
+          const rank = holding.has(prefix as Bytes) ? 0 : first + nth;
+          if (!this.#objects.has(prefix) && rank < (open.get(prefix)?.rank ?? Infinity))
+            open.set(prefix, { prefix, rule, rank });
+        }
+      }
     }
   }
 
-  #read({ prefix, rule }: Place & { readonly rule: Rule }): Visited | undefined {
+  #read({ prefix, rule }: Lead): Visited | undefined {
     // A semaphore has one more key, for its number of permits.
     const { kvs, present, all } = readQueue(this.#tx, prefix, CONTENDERS_MAX + 1);
     if (!all || present.length > CONTENDERS_MAX) return undefined;

@@ -31,6 +31,11 @@ export function contenderKey(prefix: Bytes, lease: bigint, hold: number): Bytes 
   return (prefix + (hold === 0 ? hex : `${hex}-${hold}`)) as Bytes;
 }
 
+/** Returns the prefix of the queue that a contender's key is in. */
+export function prefixOfKey(key: string): Bytes {
+  return key.slice(0, key.lastIndexOf("/") + 1) as Bytes;
+}
+
 export function isContender(prefix: Bytes, key: Bytes): boolean {
   return !key.slice(prefix.length).includes("/");
 }

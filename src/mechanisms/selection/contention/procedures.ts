@@ -34,6 +34,7 @@ import {
   encodeRecord,
   isNewer,
   newerLayoutError,
+  prefixOfKey,
   type SeenRecord,
 } from "./layout.ts";
 import { deleteUnusedPermits, permitsKey, readPermits, storePermits } from "./permits.ts";
@@ -53,10 +54,6 @@ interface Named {
 
 function keysOf({ key, others = [] }: Named): readonly Bytes[] {
   return [key, ...others] as Bytes[];
-}
-
-function prefixOfKey(key: string): Bytes {
-  return key.slice(0, key.lastIndexOf("/") + 1) as Bytes;
 }
 
 /** A caller's place, with its queue and the key that it has there. */
@@ -148,6 +145,7 @@ export const enter: Procedure<EnterArgs, QueuePosition> = lockProcedure(
     const joined = { state: "owns", created, tokenBase: base, now, waiting: 0, expiresAt } as const;
     const isShort = places.every(({ all }) => all);
     if (isShort && blocked === undefined) return joined;
+    writeWaits(tx, args, places);
     if (isShort && args.hasCopies === true) return { ...joined, ...blocked, state: "waits" };
     const queues = places.map(({ key, kvs, all }) =>
       all ? [...kvs, { key: key as Bytes, value, createRevision: 0 }].map(storedOf) : null,
@@ -181,21 +179,18 @@ function findBlocked(
 function storeContender(
   tx: Tx,
   args: EnterArgs,
-  found: readonly Place[],
+  places: readonly Place[],
 ): { readonly value: Bytes; readonly expiresAt: number | undefined } {
-  const { held, rule, ttlMs } = args;
+  const { ttlMs } = args;
   const lease = BigInt(args.lease);
   // Round up, because deadlines are stored in whole milliseconds and must not fire early.
   const expiresAt = ttlMs === undefined ? undefined : Math.ceil(tx.now + ttlMs);
   const record = Object.assign({}, args.record, { since: tx.now, expiresAt });
   const value = (args.raw as Bytes) ?? encodeRecord(record);
-  const places = found.map(({ prefix, key }) => ({ prefix, key }));
   for (const { key } of places) {
     tx.put(key as Bytes, value, { lease });
     if (expiresAt !== undefined) tx.setDeadline(expiresAt, key, expire, { key });
   }
-  if (held !== undefined)
-    writeWaits(tx, { held, places, rule }, args.key.slice(args.prefix.length), lease);
   return { value, expiresAt };
 }
 

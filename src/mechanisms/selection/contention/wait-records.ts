@@ -1,9 +1,9 @@
 /**
  * The stored edges of the wait graph, for deadlock detection.
  *
- * A call with `within` writes one record per held key. The record names the places where the call
- * waits. It is attached to the session's lease and deleted when the call leaves the queue. Once the
- * call holds the lock, the record has no effect.
+ * A call with `within` that has to wait writes one record per held key. The record names the places
+ * where the call waits. It is attached to the session's lease and deleted when the call leaves the
+ * queue. Once the call holds the lock, the record has no effect.
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
@@ -30,10 +30,11 @@ export interface Wait {
   readonly rule: Rule;
 }
 
-/** The lock keys that a caller already holds, and the queues in which it is about to wait. */
-interface Within {
-  readonly held: readonly string[];
-  readonly places: readonly Place[];
+/** A caller that is about to wait. `held` has the lock keys that it holds already. */
+interface Within extends Place {
+  readonly held?: readonly string[] | undefined;
+  /** The session's lease id in decimal. */
+  readonly lease: string;
   readonly rule: Rule;
 }
 
@@ -46,21 +47,26 @@ export function waitsKey(held: string, suffix: string): Bytes {
  * Records for each held key which locks its holder is waiting for. Deadlock detection reads these
  * records.
  */
-export function writeWaits(tx: Tx, within: Within, suffix: string, lease: bigint): void {
-  const { places, rule } = within;
+export function writeWaits(tx: Tx, within: Within, found: readonly Place[]): void {
+  if (within.held === undefined) return;
+  const places = found.map(({ prefix, key }) => ({ prefix, key }));
+  const [suffix, lease] = [within.key.slice(within.prefix.length), BigInt(within.lease)];
   for (const held of within.held) {
-    const wait: Wait = { layout: 1, held, places, rule };
+    const wait: Wait = { layout: 1, held, places, rule: within.rule };
     tx.put(waitsKey(held, suffix), utf8(JSON.stringify(wait)), { lease });
   }
 }
 
 /**
- * Returns the wait records of this lock's holders. Each record lists the other locks that a holder
- * is waiting for.
+ * Returns the wait records of this lock's holders, newest first. Each record lists the other locks
+ * that a holder is waiting for. An older wait has usually ended.
  */
 export function readWaits(tx: Tx, prefix: Bytes): readonly Wait[] {
   const from = (WAITS + prefix) as Bytes;
-  return tx.range(from, prefixEnd(from)).flatMap((kv) => decodeWait(kv.value) ?? []);
+  const kvs = tx.range(from, prefixEnd(from));
+  return kvs
+    .toSorted((a, b) => b.createRevision - a.createRevision)
+    .flatMap((kv) => decodeWait(kv.value) ?? []);
 }
 
 /** Decodes a wait record. Returns undefined if it is invalid or has an unknown layout. */

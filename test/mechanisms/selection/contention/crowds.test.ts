@@ -7,12 +7,15 @@ import { lock } from "../../../../src/mechanisms/selection/lock/lock.ts";
 import { locks } from "../../../../src/mechanisms/selection/locks/locks.ts";
 import { rwlock } from "../../../../src/mechanisms/selection/rwlock/rwlock.ts";
 import { semaphore } from "../../../../src/mechanisms/selection/semaphore/semaphore.ts";
+import type { Held } from "../../../../src/sdk/index.ts";
 import { HeadReads } from "../../../../src/store/keyspace/run-procedure.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { wrapped } from "../../../support/wrapped.ts";
 
 const gate = (on: OnCommitment) => semaphore(on, "x", { permits: 4 });
 const nothing = (): void => {};
+
+type World = Awaited<ReturnType<typeof virtual>>;
 
 interface Crowd {
   /** Joining reads 65 keys, and so does a check. A few more are for the events and the release. */
@@ -159,6 +162,65 @@ test("[DLK-4] a deadlock is found once its queue has become short enough", async
   await clock.runUntil(refused, { withinMs: 1_000 });
   await b.release();
   await older;
+});
+
+/** Each function makes lock `a`, which `held` holds, lead to many locks that are in no deadlock. */
+const BYSTANDERS: Record<string, (world: World, held: Held) => Promise<void>> = {
+  "calls for several locks wait beside it": async ({ q }) => {
+    for (let i = 0; i < 30; i++)
+      q.locks(["a", `user${i}`])
+        .acquire()
+        .catch(nothing);
+  },
+  "a holder has acquired many free locks": async ({ q }, within) => {
+    for (let i = 0; i < 70; i++) await q.lock(`item${i}`).acquire({ within });
+  },
+};
+
+for (const [what, addBystanders] of Object.entries(BYSTANDERS))
+  for (const names of ["ab", "abcd"])
+    test(`[DLK-4] a deadlock of ${names.length} locks is found although ${what}`, async () => {
+      await using world = await virtual();
+      const { q, clock } = world;
+      const holds = await Promise.all(names.split("").map((name) => q.lock(name).acquire()));
+      for (const [at, name] of names.slice(1).split("").entries())
+        q.lock(name).acquire({ within: holds[at] }).catch(nothing);
+      await clock.advance(10);
+      await addBystanders(world, holds[0] as Held);
+      await clock.advance(10);
+      const last = q.lock("a").acquire({ within: holds.at(-1) });
+      await assert.rejects(clock.runUntil(last, { withinMs: 1_000 }), { code: "DEADLOCK" });
+    });
+
+test("[DLK-4] a deadlock is found although a holder has waited for many locks before", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const [a, b, c] = await Promise.all(["a", "b", "c"].map((name) => q.lock(name).acquire()));
+  for (let i = 0; i < 49; i++) {
+    const busy = await q.lock(`item${i}`).acquire();
+    await Promise.all([
+      q.lock(`item${i}`).acquire({ within: a }),
+      clock.advance(1).then(() => busy.release()),
+    ]);
+  }
+  q.lock("b").acquire({ within: a }).catch(nothing);
+  q.lock("c").acquire({ within: b }).catch(nothing);
+  await clock.advance(10);
+  const last = q.lock("a").acquire({ within: c });
+  await assert.rejects(clock.runUntil(last, { withinMs: 1_000 }), { code: "DEADLOCK" });
+});
+
+test("[DLK-4] a deadlock through one of many waiters for several locks is found", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const [, b] = [await q.lock("a").acquire(), await q.lock("b").acquire()];
+  for (let i = 0; i < 61; i++)
+    q.locks(["a", i === 30 ? "b" : `user${i}`])
+      .acquire()
+      .catch(nothing);
+  await clock.advance(10);
+  const last = q.lock("a").acquire({ within: b });
+  await assert.rejects(clock.runUntil(last, { withinMs: 1_000 }), { code: "DEADLOCK" });
 });
 
 test("[DLK-2] if a lower number of permits closes a cycle, the semaphore's waiter gets DEADLOCK", async () => {
