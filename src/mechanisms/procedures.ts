@@ -46,6 +46,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   contention.expire,
   contention.extend,
   contention.detach,
+  contention.stamp,
   contention.proclaim,
   contention.list,
   contention.resize,

@@ -1,8 +1,9 @@
-/** Tests the wait graph, and the end of a waiting lease whose process dies, under virtual time. */
+/** Tests the wait graph, the age of a holder, and a waiting lease whose process dies, under virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { waitGraph } from "../../../src/mechanisms/selection/contention/wait-graph.ts";
+import { lock } from "../../../src/mechanisms/selection/lock/lock.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import { observed } from "../../support/observed.ts";
@@ -140,4 +141,39 @@ test("[LEA-3] a waiting lease whose process dies blocks others only until its se
   await held.release();
   const next = await world.clock.runUntil(world.q.lock("x").lease(options), { withinMs: 11_000 });
   assert.ok(next.ok);
+});
+
+test("[SEL-45] the age of a holder does not include its wait", async () => {
+  await using all = await processes();
+  const { ann, bob, cat, world } = all;
+  const before = [await ann.lock("x").acquire(), await ann.election("e").campaign()];
+  await all.wait(bob.locks(["x", "y"]).acquire());
+  await all.wait(bob.election("e").campaign());
+  await world.clock.advance(60_000);
+  for (const each of before) await each[Symbol.asyncDispose]();
+  await world.clock.advance(1_000);
+  for (const object of [cat.lock("x"), cat.lock("y"), cat.election("e")]) {
+    const { summary, holders } = await object.explain();
+    assert.match(summary, / by bob@.* for 1 s$/);
+    assert.equal(holders[0]?.sinceMs, 1_000);
+  }
+  const refused = await cat.lock("x").tryAcquire();
+  assert.match(refused.ok ? "" : refused.why, / for 1 s /);
+});
+
+test("[SEL-45] only a long hold after a long wait costs a write for its age", async () => {
+  await using world = await virtual();
+  const view = observed(world.q);
+  const countWrites = async (waitMs: number, holdMs: number): Promise<number> => {
+    const held = await world.q.lock("x").acquire();
+    const next = lock(view, "x").run(() => world.clock.sleep(holdMs));
+    await world.clock.advance(waitMs);
+    await held.release();
+    await world.clock.runUntil(next);
+    await world.clock.advance(1_000);
+    return view.requests.splice(0).filter((each) => each === "stamp").length;
+  };
+  assert.equal(await countWrites(900, 5_000), 0);
+  assert.equal(await countWrites(5_000, 90), 0);
+  assert.equal(await countWrites(5_000, 5_000), 1);
 });

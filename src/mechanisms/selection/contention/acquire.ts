@@ -13,6 +13,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
+import type { Cancel } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import {
   type OptionNames,
@@ -216,7 +217,12 @@ async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H |
   const joined = await join(attempt);
   if (joined.state === "refused") return notHeld("held", ticket.whyBlocked(joined), joined.holder);
   const created = Number(joined.created);
-  const release = (): Promise<unknown> => ticket.leave(created, { timeoutMs: session.ttlMs });
+  const joinedAt = layer.clock.monotonicMs();
+  let cancelStamp: Cancel | undefined;
+  const release = (): Promise<unknown> => {
+    cancelStamp?.();
+    return ticket.leave(created, { timeoutMs: session.ttlMs });
+  };
 
   try {
     // 2. Wait for the contenders ahead.
@@ -235,13 +241,35 @@ async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H |
     const token = fencingToken(position.tokenBase, created);
     const { keys } = ticket;
     const acquired = { layer, object, session, keys, created, token, release, claim };
-    return await recipe.newHold(acquired, attempt);
+    const hold = await recipe.newHold(acquired, attempt);
+    // The grant of a lease stores its time, and a raw value has no time.
+    if (hold instanceof Held && claim.raw === undefined)
+      cancelStamp = stampLater(ticket, created, joinedAt);
+    return hold;
   } catch (error) {
     // Leave the queue (I2). Once timeoutMs has passed, the caller does not wait for the reply.
     const left = retryRelease(layer, session, release);
     if (!time.hasTimedOut) await left;
     throw error;
   }
+}
+
+/** After a shorter wait, the time of the join counts as the start of the hold. */
+const LONG_WAIT_MS = 1_000;
+/** A shorter hold records no start, so that a lock that changes hands quickly costs no more. */
+const LONG_HOLD_MS = 100;
+
+/**
+ * Records when a hold began, because a takeover writes nothing. Otherwise the holder's age would
+ * include its wait. Only views read that time, so an error is ignored.
+ */
+function stampLater(ticket: Ticket, created: number, joinedAt: number): Cancel | undefined {
+  const { clock } = ticket.on.layer;
+  const heldAt = clock.monotonicMs();
+  if (heldAt - joinedAt < LONG_WAIT_MS) return undefined;
+  const stamp = (): void =>
+    void ticket.stamp(created, Math.round(clock.monotonicMs() - heldAt)).catch(() => {});
+  return clock.after(LONG_HOLD_MS, stamp, { idle: true });
 }
 
 /**

@@ -17,7 +17,8 @@ export interface Acquirable<H extends Held = Held, C = unknown> {
    * Tries to acquire the lock, waiting at most `waitMs` (default 0). Returns `ok: false` with the
    * holder if the lock is taken.
    * Cost: one round trip and one flush. Waiting adds watches, which the waiters of a connection
-   * share.
+   * share. After a wait of a second or more, a hold that lasts 100 ms writes its start in the
+   * background.
    */
   tryAcquire(options?: AcquireOptions & C): Promise<H | NotHeld>;
   /** Waits until the lock is acquired. Throws ABORTED if `signal` aborts first. */

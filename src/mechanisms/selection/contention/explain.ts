@@ -35,7 +35,7 @@ export interface LockParty extends ContenderInfo {
   readonly token: number;
   /** For a lease: the id that `extendLease` and `releaseLease` take. */
   readonly leaseId?: string | undefined;
-  /** The time since the contender joined the queue, in ms. */
+  /** How long it has waited or held, in ms. A holder's time can include a wait of under a second. */
   readonly sinceMs: number | undefined;
 }
 

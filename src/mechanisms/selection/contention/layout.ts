@@ -48,7 +48,7 @@ export interface ContenderRecord {
   readonly pid: number;
   readonly label?: string | undefined;
   readonly slowMs?: number | undefined;
-  /** When the contender joined the queue, in ms on the backend's clock. */
+  /** When the contender joined the queue or got the lock, in ms on the backend's clock. */
   readonly since: number;
   readonly mode?: "read" | "write" | undefined;
   readonly weight?: number | undefined;

@@ -373,6 +373,20 @@ export const detach = lockProcedure(
   (args) => args.key,
 );
 
+/** Records that a holder got the lock `heldMs` ago. Does nothing if one of its keys is gone. */
+export const stamp = lockProcedure(
+  "selection/contention/stamp@1",
+  is.shape({ key: is.key, others, created: is.count, heldMs: is.durationMs }),
+  (tx, args): null => {
+    const isOwn = (kv: KeyValue): boolean =>
+      kv.createRevision === args.created && decodeRecord(kv).layout === 1;
+    for (const kv of readHold(tx, args, isOwn))
+      tx.put(kv.key, updateRecord(kv, { since: tx.now - args.heldMs }), { lease: kv.lease });
+    return null;
+  },
+  (args) => args.key,
+);
+
 /** Returns all keys of a hold, or none if one is gone or does not match. */
 function readHold(tx: Tx, named: Named, matches: (kv: KeyValue) => boolean): readonly KeyValue[] {
   const keys = keysOf(named);
@@ -469,7 +483,7 @@ export const resize = lockProcedure(
     storePermits(tx, prefix as Bytes, after);
     return null;
   },
-  // This distinct string keeps `resize` and `enter` in separate commits. A waiter watches from the
-  // revision after its `enter`, so it would miss a resize in the same commit.
+  // This contention key differs from that of `enter`, so that they never share a commit. A waiter
+  // watches from the revision after its `enter`, so it would miss a resize in the same commit.
   ({ prefix }) => `${prefix}resize`,
 );

@@ -16,7 +16,16 @@ import type { QueuePosition } from "./contenders.ts";
 import type { ContenderRecord } from "./layout.ts";
 import { Line } from "./line.ts";
 import type { Queues } from "./lock-object.ts";
-import { check, detach, enter, type EnterArgs, extend, leave, resize } from "./procedures.ts";
+import {
+  check,
+  detach,
+  enter,
+  type EnterArgs,
+  extend,
+  leave,
+  resize,
+  stamp,
+} from "./procedures.ts";
 import { QueueCopy } from "./queue-copy.ts";
 import { waitsKey } from "./wait-records.ts";
 
@@ -217,6 +226,10 @@ export class Ticket {
 
   detach(created: number, ttlMs: number, call: CallOptions): Promise<Deadline> {
     return this.#run(detach, { ...this.#named, created, ttlMs }, call);
+  }
+
+  stamp(created: number, heldMs: number): Promise<null> {
+    return this.#run(stamp, { ...this.#named, created, heldMs });
   }
 
   extend(ttlMs: number, call?: CallOptions): Promise<Deadline> {

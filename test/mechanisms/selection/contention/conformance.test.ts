@@ -1,6 +1,7 @@
 /** Conformance tests for revocation and handover. */
 import assert from "node:assert/strict";
 import { QuorateError } from "../../../../src/base/errors.ts";
+import { stamp } from "../../../../src/mechanisms/selection/contention/procedures.ts";
 import { lock } from "../../../../src/mechanisms/selection/lock/lock.ts";
 import { keysOf, waitForAbort } from "../../../support/shorthands.ts";
 import { observed } from "../../../support/observed.ts";
@@ -172,6 +173,22 @@ for (const variant of variants) {
       await put("semaphore/newer/policy/permits", { layout: 2, shares: 5 });
       const semaphore = a.semaphore("newer", { permits: 3 });
       await assert.rejects(semaphore.tryAcquire(), { code: "LAYOUT" });
+    });
+
+    test("[SEL-45] recording the start of a hold keeps its token and its session", async ({
+      a,
+      open,
+    }) => {
+      const c = await open.client("cat");
+      const { key, token } = await c.lock("stamped").acquire();
+      const created = (await a.kv.get(key))?.createRevision ?? 0;
+      const { keyspace, prefix } = c.commitment;
+      await keyspace.run(stamp, { key, created, heldMs: 3_600_000 }, { prefix });
+      await keyspace.run(stamp, { key, created: created + 1, heldMs: 0 }, { prefix });
+      const [holder] = (await a.lock("stamped").explain()).holders;
+      assert.deepEqual([holder?.token, (holder?.sinceMs ?? 0) > 3_000_000], [token, true]);
+      await c.close();
+      assert.deepEqual(await keysOf(a, "lock/stamped/"), []);
     });
 
     test("[SEL-39] a leader hands over to a candidate that joins later", async ({ a, b }) => {

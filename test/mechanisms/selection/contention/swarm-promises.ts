@@ -32,6 +32,8 @@ export interface Call extends Omit<Ask, "process"> {
   /** When its process was killed or closed, plus the time that its session may outlast that. */
   goneAt?: number | undefined;
   wasKilled?: boolean | undefined;
+  /** When its latest hold began. */
+  heldAt?: number | undefined;
   why?: string | undefined;
 }
 

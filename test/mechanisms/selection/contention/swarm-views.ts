@@ -8,6 +8,8 @@ import { type Call, holds } from "./swarm-promises.ts";
 export const SLOW_MS = 100;
 /** SEL-43: a connection holds back a join "for at most 20 ms". */
 const HELD_BACK_MS = 20;
+/** SEL-45: a holder writes its start once the hold "has lasted for 100 ms". */
+const STAMP_MS = 100;
 
 /** A whole name, names in parts, a part that needs encoding, and a path. */
 export const NAMES = {
@@ -19,7 +21,7 @@ export const NAMES = {
   e: "e",
 } as const;
 
-/** Checks the `wait` and `trouble` of a view whose read began at `beganAt`. */
+/** Checks the ages, `wait` and `trouble` of a view whose read began at `beganAt`. */
 export function checkWait(
   world: World,
   calls: readonly Call[],
@@ -28,6 +30,14 @@ export function checkWait(
 ): void {
   const { kind, wait, waiting, trouble } = view;
   const shown = (): string => JSON.stringify(view);
+  for (const { label, sinceMs = 0 } of view.holders) {
+    const call = calls.find((each) => each.label === label && holds(world, each));
+    if (call?.heldAt === undefined || !world.isExact || call.process.pausedUntil > 0) continue;
+    if (beganAt - call.heldAt <= STAMP_MS) continue;
+    // SEL-45: "A holder's age does not include a wait of a second or more."
+    const isTrue = sinceMs <= world.now() - call.heldAt + 1_000 + waitErrorMs(world);
+    world.check("age-is-true", isTrue, () => `${label} has held for ${sinceMs} ms`);
+  }
   // HIS-22: "An election has no `wait`."
   const waiters = kind === "election" ? [] : view.waiters;
   const longestMs = Math.max(0, ...waiters.map(({ sinceMs = 0 }) => sinceMs));

@@ -170,7 +170,7 @@ class Run {
   }
 
   #grant(call: Call, finish: () => void): void {
-    Object.assign(call, { state: "holds", finish });
+    Object.assign(call, { state: "holds", finish, heldAt: this.#world.now() });
     this.#world.note(`${call.label} holds`);
     this.#world.check("handover-is-final", call.hasHandedOver !== true, () => call.label);
     checkGrant(this.#world, this.calls, call, this.#tokens);
