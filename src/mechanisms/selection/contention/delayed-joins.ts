@@ -42,7 +42,10 @@ export class DelayedJoins {
     return new Promise((resolve) => this.#sends.push(() => resolve(send())));
   }
 
-  /** Call it after a waiter has left the line. Its release, if it comes at once, shares the commit. */
+  /**
+   * Call this after a waiter has left the line. If that waiter releases at once, the release and the
+   * delayed joins share one commit.
+   */
   onLeft(hasLock: boolean): void {
     const now = this.#clock.monotonicMs();
     if (hasLock) this.#grantedAt = now;

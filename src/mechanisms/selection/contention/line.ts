@@ -189,8 +189,9 @@ export class Line {
   }
 
   /**
-   * Returns the key of I3, if there is one. A reader watches the last writer ahead of it. Any other
-   * waiter watches the key two places ahead, so that it follows the queue before its turn comes.
+   * Returns the single key to watch, or undefined if the line must watch the whole queue (I3). A
+   * reader watches the last writer ahead of it. Any other waiter watches the key two places ahead,
+   * so that it follows the queue before its turn comes.
    */
   #findAwaited(): { readonly key: string; readonly isFar: boolean } | undefined {
     const { copy } = this;

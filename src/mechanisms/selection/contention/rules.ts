@@ -62,7 +62,7 @@ export function findBlocker<C extends Contender>(
   }
 }
 
-/** Reports whether a contender is no holder, and needs more permits than exist. */
+/** Reports whether a waiter needs more permits than exist. */
 export function isTooHeavy(rule: Rule, { weight, created }: Contender): boolean {
   return rule.kind === "permits" && weight > rule.permits && created > (rule.kept ?? 0);
 }

@@ -53,8 +53,8 @@ interface Deadline {
 
 type How = Pick<EnterArgs, "lease" | "queue" | "ttlMs">;
 
-/** A call with less time than this joins at once, so that it has nearly all of it for the reply. */
-const PATIENT_MS = 1_000;
+/** A join is not delayed if the call has less than this left to wait. */
+const DELAYABLE_WAIT_MS_MIN = 1_000;
 
 export class Ticket {
   readonly on: Queues;
@@ -90,7 +90,7 @@ export class Ticket {
   join(claim: Claim, how: How, call: () => CallOptions, waitMs = 0): Promise<QueuePosition> {
     const lines = this.#lines;
     const isPlain = lines.length === 1 && this.#held === undefined;
-    if (isPlain && waitMs >= PATIENT_MS && lines[0]?.joins.hasRoom === true) {
+    if (isPlain && waitMs >= DELAYABLE_WAIT_MS_MIN && lines[0]?.joins.hasRoom === true) {
       const { signal } = call();
       if (signal?.aborted !== true)
         return lines[0].joins.add(() => this.#join(claim, how, call, waitMs), signal);
@@ -175,7 +175,8 @@ export class Ticket {
     } catch (error) {
       if (!QuorateError.is(error, "TOO_MANY_OPERATIONS")) throw error;
     }
-    // There was room among many holders. Join like a waiter, and leave if the room has gone.
+    // The call could acquire, but the queue is too long for one etcd transaction. Join the queue,
+    // and leave it if the call would have to wait.
     const joined = await this.#run(enter, { ...args, queue: true }, call());
     if (joined.state !== "waits") return joined;
     try {

@@ -10,7 +10,7 @@ export class Waiter {
   readonly #joined: QueuePosition;
   readonly #joinedAt: number;
   readonly #lines: readonly Line[];
-  /** The keys that are no holders yet. */
+  /** The call's keys that still wait. */
   readonly #waiting: Set<string>;
   #mustCheck: boolean;
   #wake: (() => void) | undefined;
@@ -41,7 +41,8 @@ export class Waiter {
   async next(signal: AbortSignal, time: CallTime): Promise<"owns" | "check" | undefined> {
     const hasNews = (): boolean => this.#waiting.size === 0 || this.#mustCheck;
     await this.#until(hasNews, signal, time.waitMs);
-    // A crowd waits for its line to catch up, as long as it would wait for a request.
+    // With many local waiters, wait for the shared copy of the queue instead of reading it. The
+    // request timeout limits this wait.
     const catchUpMs = time.hasTimedOut ? 0 : time.requestTimeoutMs;
     await this.#until(() => hasNews() || !this.#isBehind, signal, catchUpMs);
     if (this.#waiting.size === 0) return "owns";
@@ -75,7 +76,7 @@ export class Waiter {
     for (const [at, key] of this.#ticket.keys.entries()) this.#lines[at]?.leave(key);
   }
 
-  /** Describes the first queue in whose copy the call waits, among the lines with or without a crowd. */
+  /** Describes the first queue that blocks the call. Checks only the lines with this `isCrowded`. */
   #blocked(isCrowded: boolean): Blocked | undefined {
     const at = this.#ticket.keys.findIndex((key, each) => {
       const line = this.#lines[each];

@@ -181,7 +181,7 @@ for (const variant of variants) {
     }) => {
       const c = await open.client("cat");
       const { key, token } = await c.lock("stamped").acquire();
-      const created = (await a.kv.get(key))?.createRevision ?? 0;
+      const created = (await a.kv.get(key))?.revision ?? 0;
       const { keyspace, prefix } = c.commitment;
       await keyspace.run(stamp, { key, created, heldMs: 3_600_000 }, { prefix });
       await keyspace.run(stamp, { key, created: created + 1, heldMs: 0 }, { prefix });
