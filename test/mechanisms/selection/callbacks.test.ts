@@ -141,3 +141,15 @@ for (const how of ["resign", "abort", "close"])
     };
     await world.clock.runUntil(q.election("e").lead(work, { signal: stop.signal }));
   });
+
+test("[SEL-38] a revocation reaches a holder whose watch was refused for a while", async () => {
+  await using world = await virtual();
+  const faulty = faultyConnection(world.q);
+  const held = await faulty.q.lock("a").acquire({ revocable: true });
+  await world.clock.advance(10);
+  faulty.endWatches("UNAUTHENTICATED");
+  await world.clock.advance(10);
+  assert.equal((await world.q.lock("a").revoke({ reason: "deploy" })).ok, true);
+  await world.clock.advance(2_000);
+  assert.match(String(held.signal.reason), /REVOKED/);
+});

@@ -1,7 +1,8 @@
 /** Extends `Held` with hand-over and revocation, for locks and elections. */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
-import { Backoff } from "../../../base/ports/backoff.ts";
+import { Backoff, retry } from "../../../base/ports/backoff.ts";
+import { idle } from "../../../base/ports/clock.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions, ProcedureResult } from "../../../contract/keyspace.ts";
 import { CallTime } from "../../kit/call-time.ts";
@@ -137,7 +138,7 @@ export class HeldExclusive extends Held {
     const { layer, object } = this.#on;
     const after = this.created;
     const { signal, stop } = layer.anySignal([this.ending, this.session.signal]);
-    try {
+    const watch = async (): Promise<void> => {
       for await (const { kv } of follow(this.#on, this.key as Bytes, { signal, after })) {
         if (kv === undefined) return;
         const { revoked } = decodeRecord(kv);
@@ -146,11 +147,11 @@ export class HeldExclusive extends Held {
         const remedy = "Finish the work and release the lock. It stays held until then.";
         return Held.requestStop(this, fail("REVOKED", { object, what, remedy }));
       }
-    } catch {
-      // Ignore watch errors. `revoke()` only asks the holder to release, so the lock stays held
-      // even if the request is missed.
-    } finally {
-      stop();
-    }
+    };
+    // Nobody would see an error, and `revoke()` relies on this watch. So every error is retried.
+    const canRetry = (): boolean => !layer.closing.aborted;
+    const ports = { clock: idle(layer.clock), entropy: layer.entropy };
+    await retry(ports, watch, { canRetry, signal }).catch(() => {});
+    stop();
   }
 }
