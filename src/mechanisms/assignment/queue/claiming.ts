@@ -27,6 +27,7 @@ export interface ClaimedJob extends Pick<
   "payload" | "id" | "tenant" | "key" | "addedAt" | "plannedAt" | "timeoutMs" | "traceparent"
 > {
   readonly name: string;
+  readonly editedAt?: Job["editedAt"];
   /** The revision of the claim. */
   readonly claim: number;
   readonly attempt: number;
@@ -74,6 +75,7 @@ export function claimedJob(
     tenant: job.tenant,
     key: job.key,
     addedAt,
+    editedAt: job.editedAt,
     plannedAt,
     timeoutMs,
     traceparent,

@@ -6,6 +6,8 @@ import { keepNotice } from "./notices.ts";
 
 /** A correction helps a full store to drain. A job that grows by more than this is new data. */
 const CORRECTION_BYTES = 1_024;
+/** The room for `editedAt`, which the caller has not chosen. */
+const STAMP_BYTES = 32;
 
 /** Stores and returns the edited job. The caller has deleted its state entry, and adds the next one. */
 export function editJob(
@@ -13,15 +15,18 @@ export function editJob(
   { name, job: old, tries }: FoundJob,
   edit: JobRequest,
 ): Pick<FoundJob, "job" | "tries"> {
-  const given = jobs.withPolicy(edit, old);
+  // An edit needs no key or tenant, because the old ones stay.
+  const given = jobs.withPolicy({ ...edit, mayRefuse: false });
+  jobs.backlog.requireRoom(given.tenant, old);
   const { payload, key = old.key, tenant = old.tenant, slots, rate } = given;
   const { weight = tenant === old.tenant ? old.weight : undefined } = given;
   const ordering = key !== old.key && { key, slots, rate };
-  const job = { ...old, payload, tenant, weight, ...ordering, end: undefined };
+  const editedAt = Math.max(jobs.tx.now, (old.editedAt ?? 0) + 1);
+  const job = { ...old, payload, editedAt, tenant, weight, ...ordering, end: undefined };
   const stored = jobRecord.encode(job);
   requireRoom(jobs.tx, stored);
   const growth = stored.length - (jobs.get(keys.job(name))?.value.length ?? 0);
-  if (growth <= CORRECTION_BYTES) jobs.tx.useReserve("work");
+  if (growth <= CORRECTION_BYTES + STAMP_BYTES) jobs.tx.useReserve("work");
   // A listener that has not had the failure yet gets the payload that failed.
   keepNotice(jobs, name, old, () => jobs.put(keys.job(name), stored));
   if (tenant !== old.tenant) jobs.tenants.track(old.tenant, name, "");

@@ -169,6 +169,8 @@ export type JobRef = is.Shape<typeof refFields>;
 export interface Job {
   readonly payload?: unknown;
   readonly addedAt: number;
+  /** When `retry` last replaced the payload. Each edit gets a later time. */
+  readonly editedAt?: number | undefined;
   /** The end of the delay that it was added with. */
   readonly dueAt?: number | undefined;
   readonly plannedAt?: number | undefined;
@@ -292,6 +294,7 @@ const jobFields: is.FieldsOf<Omit<Job, "isUnreadable">> = {
   retry: is.list(is.durationMs, 3),
   keep: is.list(is.durationMs, 2),
   addedAt: is.instantMs,
+  editedAt: is.optional(is.number),
   dueAt: is.optional(is.number),
   demotedAt: is.optional(is.instantMs),
   parent: is.optional(is.shape({ ...refFields, index: is.count })),

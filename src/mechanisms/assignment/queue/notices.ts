@@ -35,6 +35,7 @@ const noticeSchema = is.shape({
   attempt: is.count,
   attempts: is.count,
   addedAt: is.instantMs,
+  editedAt: is.optional(is.number),
   plannedAt: is.optional(is.instantMs),
   id: is.optional(is.bytes),
   tenant: is.optional(is.bytes),
@@ -60,7 +61,7 @@ export function addNotice(jobs: Jobs, name: string, job: Job, tries: Tries): voi
   const keepMs = Math.max(KEEP_MS_MIN, keep[1] ?? 0);
   const isCopied = keepMs !== keep[1] && jsonBytes(payload) <= PAYLOAD_BYTES_MAX;
   const [copy, worker] = [isCopied ? { payload } : undefined, reporter?.worker];
-  const facts = { attempt, attempts, addedAt, plannedAt, id, tenant, key };
+  const facts = { attempt, attempts, addedAt, editedAt: job.editedAt, plannedAt, id, tenant, key };
   const notice: Notice = { error, ...facts, copy, worker };
   const rest = encodeInstant(tx.now + keepMs) + name;
   jobs.putJson(NOTICES + rest, notice);

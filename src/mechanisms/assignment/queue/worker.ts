@@ -128,7 +128,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
         worker,
         tokenBase,
         // Job numbers start again if the queue is deleted or a backup is restored.
-        key: `${name} ${job.addedAt} ${job.salt}`,
+        // An edited job is other work, so a handler of its old payload must not get its claim.
+        key: `${name} ${job.addedAt} ${job.salt} ${job.editedAt}`,
         label: `${itemName} ${id}`,
         fields: { tenant: partText(job.tenant), key: partText(job.key) },
         lastAttempt: maxAttemptsOf(job),

@@ -20,6 +20,42 @@ test("[HIS-62] a listener gets the payload that failed, and the handler gets the
   assert.deepEqual(seen.toSorted(), ["failed old", "sent new"]);
 });
 
+for (const way of ["an edit", "a replacement", "a new job with its id", "a new queue"])
+  test(`[HIS-62] a handler that has lost its claim cannot end the payload of ${way}`, async () => {
+    await using world = await virtual();
+    const [{ clock }, other] = [world, await world.another("p")];
+    const jobs = world.q.queue("j", { keepResultMs: HOUR_MS });
+    other.q
+      .queue("j")
+      .work(({ payload }) => other.sleep(60_000).then(() => payload), { concurrency: 2 });
+    await jobs.add("old", { id: "x" });
+    await clock.advance(100);
+    other.pause(20_000);
+    await clock.advance(15_000);
+    await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "no", { final: true });
+    if (way === "a new job with its id") await jobs.deleteJob("x");
+    if (way === "a new queue") await jobs.delete();
+    if (way === "an edit") await jobs.retry("x", { payload: "new" });
+    else await jobs.add("new", { id: "x", replace: way === "a replacement" });
+    await clock.advance(90_000);
+    assert.equal((await jobs.get("x"))?.result, "new");
+  });
+
+test("[HIS-62] an edit without the definition keeps the key and tenant, or their absence", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("j");
+  await jobs.add(1, { delayMs: HOUR_MS });
+  await jobs.setPolicy({ key: true, tenant: true });
+  await jobs.add(1, { delayMs: HOUR_MS, key: "k", tenant: "t" });
+  const edit = async (id: string): Promise<unknown> => {
+    await jobs.retry(id, { payload: 2 });
+    const { payload, key, tenant } = (await jobs.get(id)) ?? {};
+    return [payload, key, tenant];
+  };
+  assert.deepEqual(await edit("#1"), [2, undefined, undefined]);
+  assert.deepEqual(await edit("#2"), [2, "k", "t"]);
+});
+
 test("[HIS-63] an edit obeys the size of a job, and the backlog of its new tenant", async () => {
   await using world = await virtual();
   const jobs = world.q.queue<string>("jobs", {

@@ -35,8 +35,7 @@ export function schemaCases(test: WorkerTest): void {
         jobs.retry("edited", { payload: 2 as never }),
         /does not match the schema/,
       );
-      await assert.rejects(b.queue(name).retry("edited", { payload: "2" }), /needs a key/);
-      await assert.rejects(jobs.retry("edited", { key: "k2" }), /need a payload/);
+      await assert.rejects(b.queue(name).retry("edited", { key: "k2" }), /need a payload/);
       assert.equal((await jobs.get("edited"))?.state, state);
 
       assert.deepEqual(await jobs.retry("edited", { payload: "2" }), { ok: true });

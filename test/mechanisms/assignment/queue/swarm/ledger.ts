@@ -15,6 +15,8 @@ export interface Run {
   readonly startedAt: number;
   readonly token: number;
   readonly attempt: number;
+  /** The `edits` of the payload that it got. */
+  readonly edits: number | undefined;
   /** When the run ended, or may have lost its claim. */
   heldUntil: number;
   outcome?: "done" | "threw";
@@ -53,6 +55,7 @@ export interface Entry {
   wasRetried?: boolean;
   /** How many edits were accepted. */
   edits?: number;
+  wasSeenFailed?: boolean;
   wasReported?: boolean;
 }
 
@@ -209,7 +212,7 @@ export class Ledger {
     check("children-first", !waits, "before its children have ended");
     // Guide: "A handler that ignores `signal` keeps running alongside the next job".
     const heldUntil = now + (this.options.timeoutMs ?? Infinity);
-    const run = { job, startedAt: now, token, attempt, heldUntil };
+    const run = { job, startedAt: now, token, attempt, heldUntil, edits: given.payload.edits };
     // Limits apply to claims. Only in virtual time does a handler begin at the time of its claim.
     if (this.isExact && !wasPaused) this.#checkLimits(run, check);
     job.runs.push(run);

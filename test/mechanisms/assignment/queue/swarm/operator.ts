@@ -303,9 +303,10 @@ export class Operator {
     const [name, [job]] = this.#target(which, false);
     if (name === undefined || job === undefined) return;
     job.wasRetried = true;
-    const { key, tenant } = this.#ledger.policyOf(job.spec);
+    // Guide: callers without the definition "keep the old key and tenant".
+    const queue = which % 2 === 0 ? this.#ledger.world.q.queue("jobs") : this.#queue;
     const payload = { n: job.n, edits: (job.edits ?? 0) + 1 };
-    if ((await this.#queue.retry(name, { payload, key, tenant })).ok) job.edits = payload.edits;
+    if ((await queue.retry(name, { payload })).ok) job.edits = payload.edits;
     const after = await this.#queue.get(name);
     const isTrue = after === undefined || after.payload?.edits === job.edits;
     this.#ledger.world.check("edit-applies", isTrue, () => `job ${job.n}`);

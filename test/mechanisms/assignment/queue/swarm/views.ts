@@ -3,7 +3,7 @@ import type { QueueHandle } from "../../../../../src/sdk/index.ts";
 import { take, upTo } from "../../../../support/shorthands.ts";
 import { slowSchema } from "../slow-schema.ts";
 import type { World } from "../../../swarm/world.ts";
-import type { Entry, Ledger, Payload } from "./ledger.ts";
+import type { Entry, Ledger, Payload, Run } from "./ledger.ts";
 import type { Operator, View } from "./operator.ts";
 import type { BacklogSpec, BurstSpec, JobSpec } from "./program.ts";
 import { checkQueue } from "../invariants.ts";
@@ -69,7 +69,10 @@ export async function checkViews(
     check("lost-claim-has-cause", job.lostClaims <= ledger.risks || ledger.hasStalled);
     check("rollback-adds-nothing", info === undefined || job.isRolledBack !== true);
     check("accepted-work-is-visible", info !== undefined || !ledger.isOpen(job));
-    if (info?.state === "done") check("done-is-true", ledger.hasSucceeded(job));
+    const isLatest = (run: Run): boolean =>
+      run.outcome === "done" && run.edits === info?.payload?.edits;
+    if (info?.state === "done") check("done-is-true", job.runs.some(isLatest));
+    job.wasSeenFailed ||= info?.state === "failed";
     // Guide: if a worker dies, "its jobs start elsewhere after at most 10 s (`claimMs`)".
     // "A job's timeout starts with its batch." On a real backend, the view is already old.
     const longestMs = ledger.fillMs + (options.timeoutMs ?? Infinity);
