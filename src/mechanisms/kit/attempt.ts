@@ -134,6 +134,7 @@ export class Attempt<T extends Task, J, D> {
   reclaim(task: T): void {
     [this.task, this.isHeld, this.#isReclaimed] = [task, true, true];
     if (this.outcome?.is === "lost") this.outcome = { is: "release" };
+    this.#prepared?.onReclaim?.(task);
   }
 
   /** Sets the outcome, unless there is one. */

@@ -100,6 +100,8 @@ export interface Prepared<J, D> {
   readonly dataOf?: ((result: unknown) => Promise<D | undefined>) | undefined;
   /** Resolves when the data may be stored. Never rejects, and has no time limit. */
   readonly beforeReport?: (() => Promise<void> | undefined) | undefined;
+  /** Called when the attempt continues under a new claim. `task` comes from the same source. */
+  onReclaim?(task: Task): void;
 }
 
 export interface WorkSource<T extends Task, J, D> {

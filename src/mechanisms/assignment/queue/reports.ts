@@ -76,6 +76,8 @@ export const reportSchema = is.shape({
   retry: is.optional(is.list(is.durationMs, 3)),
   /** The log of this attempt. Only in `progress` reports. */
   lines: is.optional(linesSchema),
+  /** The claim under which this log began, if the worker has claimed the job again since. */
+  firstClaim: is.optional(is.count),
   ...failureFields,
 });
 export type Report = is.Read<typeof reportSchema>;
@@ -275,7 +277,7 @@ function isCulprit({ retry: [attempts = 1] }: Job, tries: Tries, claims: number)
 
 /** A report has all lines of its attempt. With `appends`, it has only the new ones. */
 export function storeNotes(jobs: Jobs, job: Job, report: Report, appends = false): void {
-  const { job: name, claim, value, lines = [] } = report;
+  const { job: name, firstClaim: claim = report.claim, value, lines = [] } = report;
   const old = jobs.getJson(keys.notes(name), notesSchema);
   const progress = value === undefined ? old?.progress : value;
   const replaces =

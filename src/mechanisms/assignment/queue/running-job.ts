@@ -149,7 +149,12 @@ export function prepareRun<T>(
     if (value === undefined && staged === undefined) return undefined;
     return { value, changes: await staged?.finish() };
   };
-  return { argument, dataOf, beforeReport: () => staged?.awaitCommitted() };
+  const onReclaim = (task: JobTask): void => {
+    notes = { ...notes, claim: task.job.claim, firstClaim: claim };
+    // The backend has ignored the notes that arrived between the two claims.
+    if ("value" in notes || "lines" in notes) onNotes(notes);
+  };
+  return { argument, dataOf, beforeReport: () => staged?.awaitCommitted(), onReclaim };
 }
 
 /**

@@ -1,6 +1,7 @@
 /** Tests refused payloads and failed jobs together with rates, keys and replacements. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { RunningJob } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { slowSchema } from "./slow-schema.ts";
 
@@ -115,6 +116,29 @@ test("[WRK-5] a handler that gives up a lost claim with its library's error lose
   other.pause(15_000);
   await world.clock.advance(30_000);
   assert.equal((await jobs.get("#1"))?.state, "done");
+});
+
+test("[WRK-1] a handler whose worker claims its job again keeps its progress and log", async () => {
+  await using world = await virtual();
+  const [jobs, other] = [world.q.queue("j"), await world.another("p")];
+  await jobs.add(1);
+  const handle = async ({ log, progress }: RunningJob<unknown>): Promise<void> => {
+    for (const step of [1, 2, 3]) {
+      log(`step ${step}`);
+      progress(step);
+      await other.sleep(12_000);
+    }
+  };
+  other.q.queue("j").work(handle, { concurrency: 2 });
+  await world.clock.advance(100);
+  other.pause(15_000);
+  const notesAfter = async (ms: number): Promise<unknown> => {
+    await world.clock.advance(ms);
+    const { attempts, progress, logs } = (await jobs.get("#1")) ?? {};
+    return [attempts, progress, logs];
+  };
+  assert.deepEqual(await notesAfter(16_000), [2, 2, ["step 1", "step 2"]]);
+  assert.deepEqual(await notesAfter(12_000), [2, 3, ["step 1", "step 2", "step 3"]]);
 });
 
 test("[QUE-43] cancelling a root that runs aborts its running children", async () => {
