@@ -72,7 +72,7 @@ export function addNotice(jobs: Jobs, name: string, job: Job, tries: Tries): voi
   else reporter.failures.push(failedJob(rest, notice, undefined, jobs.salt()));
 }
 
-/** Calls `remove`, which deletes or edits a failed job. Its notice stays, because nobody has seen the failure. */
+/** Calls `remove`, which replaces or retries a failed job. An unconfirmed notice stays, with a copy of the payload. */
 export function keepNotice(
   jobs: Jobs,
   name: string,

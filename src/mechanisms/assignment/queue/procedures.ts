@@ -587,7 +587,8 @@ function retry(jobs: Jobs, name: string, edit: JobRequest | undefined): QueueRep
   }
   const { history, wasClaimed } = found.tries;
   jobs.removeEntry(found);
-  if (edit === undefined) jobs.put(keys.job(name), jobRecord.encode(job));
+  if (edit === undefined)
+    keepNotice(jobs, name, found.job, () => jobs.put(keys.job(name), jobRecord.encode(job)));
   else Object.assign(job, editJob(jobs, found, edit).job);
   const tries = { count: 0, history, wasClaimed, tenant: job.tenant, dueAt: jobs.tx.now };
   if (end !== undefined) {

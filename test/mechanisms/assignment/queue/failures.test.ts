@@ -102,6 +102,20 @@ test("[WRK-14] another worker gets a failure whose listener had not finished", a
   assert.deepEqual(told, ["#1"]);
 });
 
+test("[WRK-14] a listener gets the failures of jobs that are retried and done before it starts", async () => {
+  await using world = await virtual();
+  const [jobs, told] = [world.q.queue("j"), [] as unknown[]];
+  const payloads = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12];
+  for (const payload of payloads) {
+    await jobs.add(payload);
+    await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "no", { final: true });
+  }
+  await jobs.retryAll();
+  jobs.work(() => {}, { concurrency: 12, onError: (_, { payload }) => told.push(payload) });
+  await world.clock.advance(1_000);
+  assert.deepEqual(told, payloads);
+});
+
 test("[WRK-5] a handler that gives up a lost claim with its library's error loses no attempt", async () => {
   await using world = await virtual();
   const [jobs, other] = [world.q.queue("j"), await world.another("p")];

@@ -155,7 +155,9 @@ export async function checkEnds(ledger: Ledger, view: View): Promise<void> {
     const info = view.get(job);
     ledger.world.check("accepted-work-ends", !ledger.isOpen(job), () => `job ${job.n} never ran`);
     checkNext(ledger, job);
-    if (info?.state !== "failed") continue;
+    // Only a deletion takes a failure away from the listener. A retry does not.
+    const isOwed = job.wasSeenFailed && job.namedBy.size === 0 && job.spec.padBytes === undefined;
+    if (info?.state !== "failed" && isOwed !== true) continue;
     // Guide: "If a job of over 300 kB is no longer kept, its failure is logged instead."
     if (job.spec.padBytes !== undefined && ledger.options.keepFailedMs !== undefined) continue;
     // Guide: "That can take two minutes, or `claimMs` and 30 s if that is longer."
