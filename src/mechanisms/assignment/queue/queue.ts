@@ -680,9 +680,10 @@ export class Queue<K extends string> extends Claims<unknown> {
   /** Converts a job id, or a job number such as `#17`, to the form that the backend expects. */
   #nameOf(id: string): string {
     const [, number] = /^#(\d{1,15})$/.exec(id) ?? [];
-    return number === undefined
-      ? (partOf(this.#on, "id", id ?? "") ?? "")
-      : `#${jobName(Number(number))}`;
+    if (number !== undefined) return `#${jobName(Number(number))}`;
+    const part = partOf(this.#on, "id", id ?? "") ?? "";
+    // The backend reads what follows # as an internal name. No job has the empty name.
+    return part.startsWith("#") ? "#" : part;
   }
 
   async #find(id: string, options?: CallOptions): Promise<FoundJob | undefined> {

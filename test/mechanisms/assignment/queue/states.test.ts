@@ -235,3 +235,14 @@ test("[QUE-12] cancelAll of the failed jobs spares one that is retried meanwhile
   await jobs.fail(await claim(jobs), "error");
   assert.deepEqual(await Promise.all([jobs.retryAll(), jobs.cancelAll("failed")]), [1, 0]);
 });
+
+test("[QUE-70] a text that begins with # and is not a number names no job", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("j");
+  await jobs.add(1, { delayMs: 1_000 });
+  for (const call of ["cancel", "retry", "deleteJob"] as const) {
+    const result = await jobs[call]("#a1");
+    assert.equal(result.ok || result.reason, "not-found");
+  }
+  assert.deepEqual([await jobs.get("#a1"), (await jobs.get("#1"))?.state], [undefined, "delayed"]);
+});
