@@ -145,10 +145,11 @@ function BulkButtons(props: {
     const selected = { subject, ids, affects: countOf(ids.length, noun) };
     if (isDone)
       return <ActionButton {...selected} method="deleteJob" title={`Delete ${ids.length}`} />;
+    const method = state === "failed" && noun === "job" ? "deleteJob" : "cancel";
     return (
       <>
         <ActionButton {...selected} method="retry" title={`Retry ${ids.length}`} />
-        <ActionButton {...selected} method="cancel" title={`${cancel} ${ids.length}`} />
+        <ActionButton {...selected} method={method} title={`${cancel} ${ids.length}`} />
       </>
     );
   }

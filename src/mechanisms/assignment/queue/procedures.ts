@@ -137,7 +137,12 @@ export type QueueStep = QueueArgs &
         readonly parts: readonly FlowPart[];
       }
     | ({ readonly do: "cancel"; readonly reason: string } & NamedJob)
-    | ({ readonly do: "retry"; readonly edit?: JobRequest | undefined } & NamedJob)
+    /** With `childrenFirst`, it refuses a parent unless all of its descendants are done. */
+    | ({
+        readonly do: "retry";
+        readonly edit?: JobRequest | undefined;
+        readonly childrenFirst?: boolean | undefined;
+      } & NamedJob)
     | { readonly do: "look" | "follow"; readonly name: string }
     | ({ readonly do: "sweep" } & SweepStep)
     /** With `state`, it spares a job that somebody has retried since the caller listed it. */
@@ -158,7 +163,7 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
     },
     extend: { open: is.list(is.struct<JobRef>(refFields)), parts: is.list(partSchema) },
     cancel: { ...namedFields, reason: is.text },
-    retry: { ...namedFields, edit: is.optional(newJobSchema) },
+    retry: { ...namedFields, edit: is.optional(newJobSchema), childrenFirst: is.optional(is.flag) },
     delete: { ...namedFields, state: is.optional(is.oneOf("done", "failed")) },
     setPolicy: { policy: policySchema },
     override: { limits: is.optional(overrideSchema) },
@@ -355,7 +360,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "delete":
         return deleteEnded(jobs, nameOf(jobs, step.name), step.state);
       case "retry":
-        return retry(jobs, nameOf(jobs, step.name), step.edit);
+        return retry(jobs, nameOf(jobs, step.name), step.edit, step.childrenFirst);
       case "sweep":
         if (step.mark === undefined) changePolicy(jobs, { do: "override" });
         return sweep(jobs, step, (name, reason) => {
@@ -511,13 +516,15 @@ function cancelNamed(jobs: Jobs, given: string, reason: string): QueueReply {
   return { ...other, duplicate: other.duplicate === true && reply.is !== "ok" };
 }
 
+/** Deletes a job as the end of its retention period would. Its children continue. */
 function deleteEnded(jobs: Jobs, name: string, state: Ended | undefined): QueueReply {
   const found = jobs.find(name);
-  if (found?.state === "failed" && state !== "done") return cancel(jobs, name, "it had failed");
-  if (found?.state !== "done" || state === "failed")
+  const hasEnded = found?.state === "done" || found?.state === "failed";
+  if (!hasEnded || found.state !== (state ?? found.state))
     return { is: "none", exists: found !== undefined };
+  if (phaseOf(jobs, found) === "setAside") return cancel(jobs, name, "it had failed");
   jobs.removeEntry(found);
-  jobs.forget(name, found.job);
+  jobs.forget(name, found.job, failureOf(found.job, found.tries));
   return { is: "ok" };
 }
 
@@ -557,7 +564,7 @@ function failureOf(job: Job, { error }: Tries): HowEnded | undefined {
  * Requeues a failed job and resets its attempt count, or ends the delay of a delayed job. Throws
  * LAYOUT if the job is unreadable.
  */
-function retry(jobs: Jobs, name: string, edit: JobRequest | undefined): QueueReply {
+function retry(jobs: Jobs, name: string, edit?: JobRequest, childrenFirst = false): QueueReply {
   const found = jobs.find(name);
   if (found?.job.isUnreadable === true) requireReadable(jobs, name);
   const action = ACTIONS[phaseOf(jobs, found)].retry;
@@ -585,6 +592,7 @@ function retry(jobs: Jobs, name: string, edit: JobRequest | undefined): QueueRep
     const why = `${family.failing} of its children failed or were cancelled: ${remedy}`;
     return { is: "children", why };
   }
+  if (childrenFirst && hasLeftovers(family)) return { is: "children", why: "they go first" };
   const { history, wasClaimed } = found.tries;
   jobs.removeEntry(found);
   if (edit === undefined)

@@ -234,10 +234,10 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
   retryAll(options?: BulkOptions & TenantOptions): Promise<number>;
   /**
    * Cancels the jobs that are in `state` now, and returns their count. Works page by page, so it is
-   * not atomic. Jobs that are `failed` or `done` are deleted.
+   * not atomic. Jobs that are `failed` or `done` are deleted, as by `deleteJob`.
    */
   cancelAll(state: JobState, options?: BulkOptions & TenantOptions): Promise<number>;
-  /** Deletes a job that is done or has failed, with its result. */
+  /** Deletes a job that is done or has failed, with its result. Its children continue. */
   deleteJob(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
   /**
    * Deletes the queue or outbox with its data. Its jobs are cancelled, and running ones also lose their
@@ -484,7 +484,8 @@ export class Queue<K extends string> extends Claims<unknown> {
   async retryAll(options: BulkOptions = {}): Promise<number> {
     const parents: NamedJob[] = [];
     let count = await this.#changeAll("failed", options, async (job, call) => {
-      const reply = await this.#step({ do: "retry", ...job }, call).catch((error: unknown) => {
+      const step = { do: "retry", ...job, childrenFirst: true } as const;
+      const reply = await this.#step(step, call).catch((error: unknown) => {
         if (!QuorateError.is(error, "LAYOUT")) throw error;
       });
       // An unreadable job stays set aside.
@@ -495,8 +496,10 @@ export class Queue<K extends string> extends Claims<unknown> {
     // Children must be requeued before their parents. A child has a higher job number than its
     // parent, so sort in descending order.
     const call = { signal: options.signal, timeoutMs: options.timeoutMs };
-    for (const job of parents.toSorted((x, y) => (x.name < y.name ? 1 : -1)))
+    for (const job of parents.toSorted((x, y) => (x.name < y.name ? 1 : -1))) {
       if ((await this.#step({ do: "retry", ...job }, call)).is === "ok") count++;
+      options.onProgress?.(count);
+    }
     return count;
   }
 

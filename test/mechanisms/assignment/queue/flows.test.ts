@@ -104,6 +104,42 @@ test("retrying a parent with a cancelled child is refused with advice to add the
   assert.match(retried.ok ? "" : retried.why, /cancelled.*add the flow again/);
 });
 
+for (const tenant of ["t", undefined])
+  test(`[QUE-42] retryAll ${tenant ? "with" : "without"} a tenant makes a parent wait for its failed child`, async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue("flow", { tenant: () => "t", retry: { attempts: 1 } });
+    const failNext = async (): Promise<unknown> =>
+      await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "down");
+    await jobs.add("parent", { children: [{ onFailure: "ignore" }] });
+    await failNext();
+    await failNext();
+    // The child now has both the higher number and the later failure.
+    await world.clock.advance(10);
+    await jobs.retry("#2");
+    await failNext();
+    const counts: number[] = [];
+    const onProgress = (count: number): void => void counts.push(count);
+    assert.equal(await jobs.retryAll({ ...(tenant && { tenant }), onProgress }), 2);
+    assert.deepEqual([(await jobs.get("#1"))?.state, counts.at(-1)], ["blocked", 2]);
+  });
+
+for (const [method, state] of [
+  ["deleteJob", "ready"],
+  ["cancelAll", "ready"],
+  ["cancel", undefined],
+] as const)
+  test(`[QUE-43] ${method} of a failed parent ${state ? "spares" : "cancels"} its other children`, async () => {
+    await using world = await virtual({ strict: true });
+    const jobs = world.q.queue("flow");
+    await jobs.add("parent", { children: [{}, {}] });
+    await jobs.cancel("#2");
+    await world.clock.advance(1_000);
+    await (method === "cancelAll" ? jobs.cancelAll("failed") : jobs[method]("#1"));
+    await world.clock.advance(1_000);
+    assert.deepEqual([await jobs.get("#1"), (await jobs.get("#3"))?.state], [undefined, state]);
+    await checkQueue(world.q, "flow");
+  });
+
 test("[QUE-43] no descendant is claimed after cancel has returned, however many there are", async () => {
   await using world = await virtual();
   const jobs = world.q.queue("flow");

@@ -229,15 +229,15 @@ export class Operator {
     const [{ world, isExact }, [name, [job]]] = [this.#ledger, this.#target(which, false)];
     if (name === undefined || job === undefined) return;
     const state = view.get(job)?.state;
-    // Deleting a failed job cancels its children.
-    if (state === "failed" || !isExact) this.#name(job, "cancelled");
+    // Guide: "The children of a failed parent continue."
+    if (state === "failed" || !isExact) job.namedBy.add("cancelled");
     const reply = await this.#queue.deleteJob(name);
     world.note(`delete ${name}`, reply);
     const wanted = state === undefined ? "not-found" : /done|failed/.test(state) ? "ok" : "open";
     const isGone = !reply.ok || (await this.#queue.get(name)) === undefined;
     const isTrue = isGone && (!isExact || wanted === (reply.ok ? "ok" : reply.reason));
     world.check("delete-is-true", isTrue, () => `${name} was ${state}`);
-    if (isExact && state === "failed") this.#stop(job);
+    if (isExact && state === "failed") job.stoppedAt ??= world.now();
   }
 
   async deleteQueue(): Promise<void> {
@@ -281,14 +281,18 @@ export class Operator {
     const named = this.#jobsOf(tenant).filter(
       (job) => view.get(job)?.state === state || !ledger.isExact,
     );
-    for (const job of named) this.#name(job, "cancelled");
+    for (const job of named)
+      if (state === "failed") job.namedBy.add("cancelled");
+      else this.#name(job, "cancelled");
     const count = await this.#queue.cancelAll(state, only(tenant));
     ledger.world.check("count-is-true", count <= named.length, () => `${count} were ${state}`);
     // A child may be cancelled with its parent, and a job that is not ready may move meanwhile.
     const mustFind = ledger.isExact && state === "ready" && named.some(({ parent }) => !parent);
     ledger.world.check("count-is-true", count > 0 || !mustFind, () => "no ready job was found");
     // Reference: it "Works page by page, so it is not atomic".
-    if (ledger.isExact && count === named.length) for (const job of named) this.#stop(job);
+    for (const job of ledger.isExact && count === named.length ? named : [])
+      if (state === "failed") job.stoppedAt ??= ledger.world.now();
+      else this.#stop(job);
   }
 
   async retry(which: number, byId: boolean | undefined): Promise<void> {
