@@ -13,7 +13,7 @@ import { assert } from "../../../base/assert.ts";
 import { utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { unwrapStep } from "../../kit/batch.ts";
-import { queueSteps } from "../queue/procedures.ts";
+import { jobsOf, queueSteps } from "../queue/procedures.ts";
 import { cronTimes } from "./cron.ts";
 import {
   FIRE,
@@ -110,14 +110,16 @@ function advance(
 /** Adds the job for a planned time, unless it is already waiting or running. */
 function addJob(tx: Tx, { times }: Plan, target: Target, at: number, backfill: boolean): Added {
   const recurs = (times.cron ?? times.everyMs) !== undefined || undefined;
+  const prefix = queuePrefix(target.queue);
   const job = {
     ...target.job,
+    // The schedule's copy of the policy may be many releases old. Only a queue without one gets it.
+    policy: jobsOf(tx, prefix).stored.policy ? undefined : target.job.policy,
     id: utf8(jobId(target, at)),
     plannedAt: at,
     recurs,
     mayRefuse: false,
   };
-  const prefix = queuePrefix(target.queue);
   const [outcome] = queueSteps.run(tx, [{ do: "add", prefix, job, delayMs: 0 }]);
   const added = unwrapStep(outcome);
   assert("name" in added, "an added job has a name");

@@ -207,3 +207,16 @@ test("[SCH-21] a short job that a backfill has delayed skips no time, although t
   await clock.advance(68_000);
   assert.deepEqual(ran, [-10, 10, 20, 60]);
 });
+
+test("[SCH-18] a job gets the queue's policy in force, and not the one that addTo was given", async () => {
+  await using world = await virtual({ strict: true });
+  const { q, clock } = world;
+  const release = (attempts: number) => define.queue("jobs", { retry: { attempts, maxMs: 1_000 } });
+  await q.queue(release(2)).setPolicy();
+  await q.schedule("s", { at: second(10) }).addTo(release(1), null);
+  let attempts = 0;
+  const fail = (): never => assert.fail(`attempt ${++attempts}`);
+  q.queue(release(3)).work(fail, { onError: () => {} });
+  await clock.advance(20_000);
+  assert.equal(attempts, 3);
+});
