@@ -17,10 +17,10 @@ import { retryRelease } from "../../kit/retry-release.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { keepWatching } from "../../kit/run-loop.ts";
 import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
-import { type Define, holdDefinition, idOfPlan } from "./define.ts";
+import { type Define, holdDefinition } from "./define.ts";
 import { policyOf, requireCron, warnOfDropped } from "./plan.ts";
 import { type ScheduleReply, scheduleSteps } from "./procedures.ts";
-import type { Plan } from "./state.ts";
+import { idOfPlan, type Plan } from "./state.ts";
 
 const POLL_MS = 5_000;
 const GRACE_MS = 20_000;

@@ -14,9 +14,9 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { lockProcedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
-import { definitionId, Definitions, DEFINITIONS_MAX } from "../../kit/stored-policy.ts";
+import { Definitions, DEFINITIONS_MAX } from "../../kit/stored-policy.ts";
 import { requireRoom } from "../queue/layout.ts";
-import { type Plan, planSchema, type ScheduleState } from "./state.ts";
+import { idOfPlan, type Plan, planSchema, type ScheduleState } from "./state.ts";
 import { changeTimes, hasHadItsRun, intervalStart, resumedSince } from "./times.ts";
 
 export const defineFields = {
@@ -36,11 +36,6 @@ export type Define = is.Shape<typeof defineFields>;
 
 /** The state of the later definitions, if they keep the caller's out of force. */
 export type Later = "set" | "alive" | "gone";
-
-/** A change of the queue's own policy does not make a new definition of the schedule. */
-export function idOfPlan({ target, ...plan }: Plan): string {
-  return definitionId([plan, target?.queue, { ...target?.job, policy: undefined }]);
-}
 
 /** Returns up to `limit` of the keys that are held for the definitions whose ids begin with `id`. */
 export function readHolders(tx: Tx, key: string, id: string, limit: number): readonly KeyValue[] {
@@ -85,6 +80,7 @@ export function define(
   }
   const own = definitions.arrive({ id });
   own.inherits = inherits || undefined;
+  own.isOvertaken = undefined;
   if (!isExplicit) own.isCall = undefined;
   if (isExplicit || how === "unheld") own.isSet = true;
   if (id === inForce)

@@ -2,7 +2,12 @@
 import { historySchema } from "../../kit/attempt-history.ts";
 import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
-import { appearedFields, type Appeared, DEFINITIONS_MAX } from "../../kit/stored-policy.ts";
+import {
+  appearedFields,
+  type Appeared,
+  definitionId,
+  DEFINITIONS_MAX,
+} from "../../kit/stored-policy.ts";
 import { newJobSchema } from "../queue/layout.ts";
 
 /** The defaults of the option `retry`. */
@@ -43,6 +48,11 @@ export const planSchema = is.shape({
   ),
 });
 export type Plan = is.Read<typeof planSchema>;
+
+/** A change of the queue's own policy does not make a new definition of the schedule. */
+export function idOfPlan({ target, ...plan }: Plan): string {
+  return definitionId([plan, target?.queue, { ...target?.job, policy: undefined }]);
+}
 
 /** The job that the schedule adds to a queue at each planned time. */
 export type Target = NonNullable<Plan["target"]>;
@@ -95,6 +105,7 @@ export const scheduleState = record(
             since?: number | undefined;
             isCall?: boolean | undefined;
             inherits?: boolean | undefined;
+            isOvertaken?: boolean | undefined;
           }
         >({
           ...appearedFields,
@@ -103,6 +114,8 @@ export const scheduleState = record(
           isCall: is.optional(is.flag),
           /** `setPolicy` has taken its target from a release, which can be rolled back. */
           inherits: is.optional(is.flag),
+          /** The single run of a later definition has begun since this one was in force. */
+          isOvertaken: is.optional(is.flag),
         }),
         DEFINITIONS_MAX,
       ),

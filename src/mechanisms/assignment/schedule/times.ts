@@ -9,6 +9,7 @@ import { dateOf } from "../../kit/date-of.ts";
 import {
   type Busy,
   FORMER_MAX,
+  idOfPlan,
   type Plan,
   type ScheduleState,
   type Skipped,
@@ -165,12 +166,24 @@ export function resumedSince(
 
 /** Returns true if `own` is a single run that was moved, and has begun at its new time. */
 export function hasHadItsRun(
-  { plan, since, begun = -Infinity }: ScheduleState,
+  { plan, since, begun = -Infinity, definitions }: ScheduleState,
   own: Plan,
 ): boolean {
-  return (
-    oneShotTime(own.times, 0) !== undefined && begun >= (oneShotTime(plan.times, since) ?? Infinity)
-  );
+  const isOver = begun >= (oneShotTime(plan.times, since) ?? Infinity);
+  if (!isOver || oneShotTime(own.times, 0) === undefined) return false;
+  const ownId = idOfPlan(own);
+  const known = definitions?.find(({ id }) => id === ownId);
+  // An unknown definition counts as the oldest.
+  return known === undefined || known.isOvertaken === true;
+}
+
+/** When a single run begins, marks the earlier definitions. It may be their run at a new time. */
+function overtake(state: ScheduleState, at: number): ScheduleState["definitions"] {
+  const { plan, since, definitions } = state;
+  if (definitions === undefined || at !== oneShotTime(plan.times, since)) return definitions;
+  const inForce = idOfPlan(plan);
+  const rank = definitions.findIndex(({ id }) => id === inForce);
+  return definitions.map((each, index) => (index < rank ? { ...each, isOvertaken: true } : each));
 }
 
 /** Returns the planned time of a one-shot schedule, or undefined if the schedule repeats. */
@@ -301,7 +314,8 @@ export function markStarted(state: ScheduleState, at: number, isBackfill: boolea
       backfill: countsAsExtra(each, at - state.last),
     }));
     const former = state.former?.some(({ to }) => at < to) ? state.former : undefined;
-    return { ...state, last: at, begun: at, former, busy: busy && joinPeriods(busy) };
+    const definitions = overtake(state, at);
+    return { ...state, last: at, begun: at, former, definitions, busy: busy && joinPeriods(busy) };
   }
   const { backfill } = state;
   const isOver = backfill === undefined || at >= backfill.to;

@@ -19,10 +19,9 @@ import { type FencingToken, fencingToken } from "../../kit/token.ts";
 import { isTransient } from "../../kit/transient.ts";
 import type * as kit from "../../kit/work-source.ts";
 import { Declaration } from "./declaration.ts";
-import { idOfPlan } from "./define.ts";
 import type { ScheduleOptions } from "./plan.ts";
 import { POLL_MS_MAX, type ScheduleReply, type ScheduleStep, scheduleSteps } from "./procedures.ts";
-import { type Plan, type ScheduleState, scheduleState } from "./state.ts";
+import { idOfPlan, type Plan, type ScheduleState, scheduleState } from "./state.ts";
 import { decide, type Decision, hasHadItsRun, loadOwedTimes } from "./times.ts";
 
 /** The argument passed to the work function. */

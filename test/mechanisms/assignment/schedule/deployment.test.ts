@@ -129,6 +129,26 @@ for (const how of ["work", "addTo"] as const) {
       assert.deepEqual(ran, runs);
     });
 
+  for (const [wrong, releases] of [
+    ["a run that is over", [at(1), at(200), at(1), at(200)]],
+    ["a delay that is over", [1_000, 170_000, 1_000, 170_000].map((delayMs) => ({ delayMs }))],
+    ["a past date", [at(1), at(200), at(-900), at(200)]],
+    ["a time that has run", [at(1), at(200), { ...at(1), misfire: "all" }, at(200)]],
+  ] as const)
+    test(`[SCH-27] ${how}: a single run returns after a release with ${wrong}`, async () => {
+      await using world = await virtual();
+      const { ran, start } = deploymentOf(world, how);
+      let before: Awaited<ReturnType<typeof start>> | undefined;
+      for (const times of releases) {
+        const pod = await start(times);
+        await before?.close();
+        await world.clock.advance(30_000);
+        before = pod;
+      }
+      await world.clock.advance(90_000);
+      assert.deepEqual(ran.map(Math.round), [1, 200]);
+    });
+
   test(`[SCH-28] ${how}: a rollback that overtakes another ends with its own definition`, async () => {
     await using world = await virtual();
     const { start, expectAfter } = deploymentOf(world, how);
