@@ -60,6 +60,8 @@ export function define(
     (each) => readHolders(tx, key, `${each.id}/`, 1).length > 0,
   );
   const rankOf = (of: string): number => definitions.all.findIndex((each) => each.id === of);
+  const hasOtherTarget = (): boolean =>
+    idOfPlan({ ...state.plan, target: plan.target }) !== inForce;
   const isOwn = by !== undefined && by === state.installer;
   const isExplicit = how === "set" || (isOwn && id !== inForce);
   const current = definitions.find(inForce);
@@ -71,8 +73,7 @@ export function define(
   if (isExplicit) definitions.set({ id, isCall: true });
   else if (id !== inForce && (how === "repeat" || rankOf(id) >= 0)) {
     if (hasHadItsRun(state, plan)) return { after: state, later: "set" };
-    if (current?.inherits && idOfPlan({ ...state.plan, target: plan.target }) !== inForce)
-      current.isSet = undefined;
+    if (current?.inherits && hasOtherTarget()) current.isSet = undefined;
     const newest = definitions.newerThan(id).at(-1);
     if (newest !== undefined) return { after: state, later: newest.isSet ? "set" : "alive" };
     const hasWaited = takeover?.from === inForce && tx.now <= takeover.until;
@@ -92,7 +93,10 @@ export function define(
   if (current !== undefined) current.since = intervalStart(state.plan.times, state.since, tx.now);
   const resumes = !isExplicit && (takeover ?? plan.times.delayMs) !== undefined;
   const since = resumes ? resumedSince(state, plan.times, own.since, tx.now) : undefined;
-  const after = withPlan(tx, plan, state, since);
+  // An explicit call with another job would be lost if it kept a delay that is over.
+  const isOver = state.since + (state.plan.times.delayMs ?? Infinity) <= state.last;
+  const restarts = isExplicit && isOver && plan.target !== undefined && hasOtherTarget();
+  const after = withPlan(tx, plan, state, since, restarts);
   return { after: { ...after, installer, definitions: definitions.all } };
 }
 
@@ -101,11 +105,13 @@ function withPlan(
   plan: Plan,
   state: ScheduleState | undefined,
   since?: number,
+  restarts = false,
 ): ScheduleState {
   // The transaction that adds a job also stores the schedule, which has a copy of it.
   if (plan.target !== undefined) requireRoom(tx, utf8(JSON.stringify(plan.target)), 2);
   const timesOf = ({ times: { timeZone = "UTC", ...others } }: Plan): unknown => [timeZone, others];
-  if (state !== undefined && isSame(timesOf(state.plan), timesOf(plan))) return { ...state, plan };
+  if (state !== undefined && !restarts && isSame(timesOf(state.plan), timesOf(plan)))
+    return { ...state, plan };
   return changeTimes(state, plan, Math.floor(tx.now), since);
 }
 

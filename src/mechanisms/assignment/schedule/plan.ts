@@ -38,7 +38,8 @@ export type ScheduleTimes =
       /**
        * Runs once after this delay, measured by the backend's clock. The delay begins when the
        * schedule is first stored. Storing the same delay again does not restart it, so any number of
-       * processes can declare the schedule. Storing a different delay plans a new run.
+       * processes can declare the schedule. Storing a different delay plans a new run. Once the delay
+       * is over, so does `addTo` with `replace` and another queue or payload.
        */
       readonly delayMs: number;
     };

@@ -285,3 +285,23 @@ for (const when of ["before", "during", "after replace"] as const)
     await clock.advance(ROLLBACK_MS + 10_000);
     assert.equal(latest, replace ? "bad" : "good");
   });
+
+test("[SCH-30] a delay that is over begins again only for an explicit call with another job", async () => {
+  await using world = await virtual({ strict: true });
+  const ran: unknown[] = [];
+  world.q.queue("jobs").work(({ payload }) => void ran.push(payload));
+  const store = async (payload: string, replace: boolean, ms = 2_000) => {
+    const { q } = await world.another("pod");
+    const reply = await q.schedule("s", { delayMs: 1_000 }).addTo("jobs", payload, { replace });
+    await world.clock.advance(ms);
+    return reply;
+  };
+  await store("draft", true, 600);
+  await store("first", true, 600);
+  assert.deepEqual(ran, ["first"]);
+  await store("second", true);
+  assert.deepEqual(await store("second", true), { ok: true, duplicate: true });
+  await world.q.schedule("s").setPolicy({ delayMs: 1_000, misfire: "all" });
+  await store("release", false);
+  assert.deepEqual(ran, ["first", "second"]);
+});
