@@ -3,7 +3,9 @@
  * claims it. Workers in different processes compete for the claim in the schedule's record.
  */
 import { fail } from "../../../base/errors.ts";
+import { type Cancel, idle } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
 import {
   hasLostTooMany,
   OUTAGE_MS,
@@ -52,12 +54,17 @@ type WithoutKey<S> = S extends unknown ? Omit<S, "key"> : never;
 type Step = WithoutKey<ScheduleStep>;
 
 const CLAIM_MS = 30_000;
+/** How often a worker compares its two clocks. This is well below `LATE_MS`. */
+const CLOCK_CHECK_MS = 20_000;
+/** A smaller difference between the two clocks does not count as a step. */
+const CLOCK_STEP_MS = 1_000;
 
 export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, never> {
   readonly claimMs: number;
   readonly watches: readonly ((signal: AbortSignal) => Promise<void>)[] = [
     (signal) => this.#watch(signal),
     (signal) => this.#declaration.keep(signal),
+    (signal) => this.#watchClock(signal),
   ];
   readonly #on: PrimitiveObject;
   readonly #events: kit.WorkerEvents;
@@ -238,6 +245,25 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     if (hadFailed || this.#seenAt - sentAt > OUTAGE_MS)
       this.#graceUntil = this.#seenAt + outageGraceMs(this.claimMs);
     return reply;
+  }
+
+  /** Timers miss a step of the wall clock, and the time in which the machine was suspended. */
+  #watchClock(signal: AbortSignal): Promise<void> {
+    const { clock } = this.#on.layer;
+    let knownMs = clock.wallMs() - clock.monotonicMs();
+    let cancel: Cancel | undefined;
+    const check = (): void => {
+      cancel?.();
+      if (signal.aborted) return;
+      const offsetMs = clock.wallMs() - clock.monotonicMs();
+      if (Math.abs(offsetMs - knownMs) > CLOCK_STEP_MS) {
+        knownMs = offsetMs;
+        this.#events.poll();
+      }
+      cancel = idle(clock).after(Math.max(CLOCK_CHECK_MS, clock.rest?.(check) ?? 0), check);
+    };
+    check();
+    return new Promise<void>((resolve) => onAbort(signal, resolve)).then(check);
   }
 
   async #watch(signal: AbortSignal): Promise<void> {

@@ -217,3 +217,19 @@ describe("schedules in virtual time", () => {
     assert.equal((await long.explain()).skipped?.why, "paused");
   });
 });
+
+test("[SCH-6] a waiting worker follows a step of the clock, and sends no requests without one", async (t) => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const ran: string[] = [];
+  q.schedule("s", { cron: "0 6 * * *", misfire: "skip" }).work(
+    () => void ran.push(clock.now().toISOString().slice(11, 16)),
+  );
+  await clock.advance(1_000);
+  const { mock } = t.mock.method(q.commitment.keyspace, "run");
+  await clock.advance(350 * MINUTE_MS);
+  assert.equal(mock.callCount(), 0);
+  clock.jump(5 * MINUTE_MS);
+  await clock.advance(15 * MINUTE_MS);
+  assert.deepEqual(ran, ["06:00"]);
+});
