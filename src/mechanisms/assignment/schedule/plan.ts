@@ -52,7 +52,7 @@ export type SchedulePolicy = ScheduleTimes & {
    * - `wait`: treat them as missed (see `misfire`).
    * - `allow` (only for `addTo`): add a job for each.
    *
-   * Default: `"skip"` for `work`, and `"allow"` for `addTo`.
+   * Default: `"allow"` for `addTo`. For `work`, `"skip"`, or `"wait"` with `at` or `delayMs`.
    */
   readonly overlap?: "skip" | "wait" | "allow" | undefined;
   /**
@@ -118,10 +118,12 @@ const NAMES = {
  */
 export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
   requireKnownOptions(on.object, options, NAMES);
-  const { overlap = "skip", misfire = "latest", retry, timeoutMs, claimMs, ...given } = options;
+  const { misfire = "latest", retry, timeoutMs, claimMs, ...given } = options;
   const { cron, timeZone, everyMs, at, delayMs } = given as When & {
     readonly [N in "cron" | "timeZone" | "everyMs"]?: unknown;
   };
+  // No later time makes up for a single run that is skipped.
+  const { overlap = (cron ?? everyMs) === undefined ? "wait" : "skip" } = options;
   if ([cron, everyMs, at, delayMs].filter((each) => each !== undefined).length !== 1)
     throw on.invalid(
       "needs exactly one timing option",

@@ -233,3 +233,16 @@ test("[SCH-6] a waiting worker follows a step of the clock, and sends no request
   await clock.advance(15 * MINUTE_MS);
   assert.deepEqual(ran, ["06:00"]);
 });
+
+test("[SCH-9] a single run that becomes due during the previous run waits for it by default", async () => {
+  await using world = await virtual({ strict: true });
+  const { q, clock } = world;
+  const chain = q.schedule("s", { delayMs: 1_000 });
+  let runs = 0;
+  chain.work(async () => {
+    if (++runs < 3) await chain.setPolicy({ at: new Date(clock.now().getTime() + 2_000) });
+    await clock.sleep(5_000);
+  });
+  await clock.advance(20_000);
+  assert.equal(runs, 3);
+});
