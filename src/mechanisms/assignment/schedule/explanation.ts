@@ -11,7 +11,14 @@ import { policyOf, type SchedulePolicy } from "./plan.ts";
 import type { ScheduleReply } from "./procedures.ts";
 import type { ScheduleState } from "./state.ts";
 import { type ScheduleStatus, statusOf } from "./status.ts";
-import { jobId, LATE_MS, loadOwedTimes, loadPlannedTimes, type NextTime } from "./times.ts";
+import {
+  jobId,
+  LATE_MS,
+  loadOwedTimes,
+  loadPlannedTimes,
+  type NextTime,
+  pausedUntil,
+} from "./times.ts";
 
 /** The holder is the worker that has claimed the current run. */
 export interface ScheduleExplanation extends Explanation<"schedule">, ScheduleStatus {
@@ -66,11 +73,10 @@ function formerJobTrouble(
 function dueSince(state: ScheduleState, nextTime: NextTime): number {
   const { paused, run, last, since, resumedAt = -Infinity, ended, added, backfill } = state;
   if (paused === true) return Infinity;
-  // With `all`, the times from before a pause are still owed.
-  let planned =
-    nextTime(state.plan.misfire === "all" ? last : Math.max(last, resumedAt)) ?? Infinity;
-  for (const { from, to } of state.pauses ?? [])
-    if (planned > from && planned <= to) planned = nextTime(to) ?? Infinity;
+  let planned = nextTime(last) ?? Infinity;
+  for (let left = state.pauses?.length ?? 0; left >= 0; left--)
+    if (planned <= pausedUntil(state, planned))
+      planned = nextTime(pausedUntil(state, planned)) ?? Infinity;
   const dueAt = run?.until ?? Math.min(planned, backfill?.requestedAt ?? Infinity);
   // A schedule that is catching up is making progress.
   return Math.max(dueAt, since, resumedAt, ended?.endedAt ?? 0, added?.addedAt ?? 0);

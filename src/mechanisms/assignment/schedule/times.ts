@@ -224,7 +224,7 @@ export type Decision =
  * has requested comes first, then the regular runs that are due, then a backfill.
  */
 export function decide(times: OwedTimes, state: ScheduleState, now: number): Decision {
-  const { last, busy = [], pauses = [], resumedAt = -Infinity, plan, backfill } = state;
+  const { last, busy = [], plan, backfill } = state;
   const next = times.regular;
   const first = next(last);
   if (first === undefined || first > now || isRunRequested(state)) {
@@ -239,9 +239,7 @@ export function decide(times: OwedTimes, state: ScheduleState, now: number): Dec
   const skip = (until: number, why: Skipped["why"]): Decision => {
     return { do: "skip", skipped: { from: first, to: latestTime(next, first, until), why } };
   };
-  const pause = pauses.find(({ from, to }) => first > from && first <= to);
-  const pausedUntil = plan.misfire === "all" ? (pause?.to ?? -Infinity) : resumedAt;
-  if (first <= pausedUntil) return skip(pausedUntil, "paused");
+  if (first <= pausedUntil(state, first)) return skip(pausedUntil(state, first), "paused");
   const isExtra = (each: Busy): boolean => countsAsExtra(each, first - last);
   const period = busy.find(
     (each) => first <= each.to && (isExtra(each) || plan.overlap === "skip"),
@@ -252,6 +250,16 @@ export function decide(times: OwedTimes, state: ScheduleState, now: number): Dec
   const newest = latestTime(next, first, Math.min(period?.from ?? now, now));
   if (plan.misfire === "skip" && now - newest > LATE_MS) return skip(newest, "missed");
   return newest > first ? skip(newest - 1, "missed") : run;
+}
+
+/** Returns the instant up to which a pause skips the planned times from `first` on. */
+export function pausedUntil(state: ScheduleState, first: number): number {
+  const { pauses = [], resumedAt = -Infinity, plan, since } = state;
+  const pause = pauses.find(({ from, to }) => first > from && first <= to);
+  const until = plan.misfire === "all" ? (pause?.to ?? -Infinity) : resumedAt;
+  const single = oneShotTime(plan.times, since) ?? Infinity;
+  // A pause does not apply to a single run that was stored after its end.
+  return since >= Math.floor(until) && single >= first ? Math.min(until, single - 1) : until;
 }
 
 /** Returns true if the schedule's backfill is a request of `runNow`. */

@@ -220,3 +220,19 @@ test("[SCH-18] a job gets the queue's policy in force, and not the one that addT
   await clock.advance(20_000);
   assert.equal(attempts, 3);
 });
+
+for (const misfire of ["latest", "all"] as const)
+  test(`[SCH-10] with misfire=${misfire}, a pause skips no single run that is stored after it`, async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const schedule = q.schedule("s", { at: second(5), misfire });
+    await schedule.addTo("jobs", null);
+    await schedule.pause();
+    await clock.advance(10_000);
+    await schedule.resume();
+    await clock.advance(1_000);
+    assert.equal((await schedule.explain()).skipped?.why, "paused");
+    await schedule.setPolicy({ at: second(7), misfire });
+    await clock.advance(1_000);
+    assert.deepEqual((await schedule.explain()).added?.plannedAt, second(7));
+  });
