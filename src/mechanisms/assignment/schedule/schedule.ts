@@ -7,6 +7,7 @@
  *
  * Source: "Distributed Periodic Scheduling with Cron" (Google, Site Reliability Engineering, 2016).
  */
+import { utf8 } from "../../../base/bytes.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
@@ -62,6 +63,8 @@ export interface AddToOptions extends CallOptions {
   readonly tenant?: string | undefined;
 }
 
+/** The id of a job has at most 512 bytes, and `jobId` adds 25 to the name. */
+const NAME_BYTES_MAX = 487;
 /** The maximum number of planned times in one backfill. */
 const BACKFILL_MAX = 10_000;
 /** One lookup of a cron expression can take a millisecond. */
@@ -87,7 +90,8 @@ export interface ScheduleHandle {
    * A new definition replaces the stored one. One that the schedule has had before is taken for that of
    * an old pod, and is `superseded` unless you give `replace`. It still applies if this process outlives
    * those with the later one. An identical call changes nothing, so it is safe to retry after any
-   * error. Throws INVALID (definite) if the times never occur or the payload is invalid.
+   * error. Throws INVALID (definite) if the times never occur or the payload is invalid. It also does
+   * if the schedule's name begins with `#` or has over 487 bytes, because job ids contain it.
    *
    * Cost: one round trip and flush.
    */
@@ -208,6 +212,11 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
         throw object.invalid(
           "cannot use retry, timeoutMs or claimMs with addTo",
           "Give them in the definition of the queue.",
+        );
+      if (object.name.startsWith("#") || utf8(object.name).length > NAME_BYTES_MAX)
+        throw object.invalid(
+          "has a name that cannot be part of the ids of its jobs",
+          `Give a name of at most ${NAME_BYTES_MAX} bytes that does not begin with #.`,
         );
       const definition = definitionOf(queue);
       const to = objectOf(on, QUEUE, definition.name);

@@ -236,3 +236,15 @@ for (const misfire of ["latest", "all"] as const)
     await clock.advance(1_000);
     assert.deepEqual((await schedule.explain()).added?.plannedAt, second(7));
   });
+
+test("[SCH-18] addTo refuses a name that makes ids which the queue cannot look up", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const longest = `${"ü".repeat(243)}x`;
+  for (const name of ["#general", `${longest}x`])
+    await assert.rejects(q.schedule(name, { cron }).addTo("jobs", null), /INVALID.*ids/s);
+  await q.schedule(longest, { cron }).addTo("jobs", null);
+  await clock.advance(11_000);
+  const { added } = await q.schedule(longest).explain();
+  assert.equal((await q.queue("jobs").get(added?.id ?? ""))?.state, "ready");
+});
