@@ -150,7 +150,8 @@ export interface ScheduleHandle {
    */
   resume(options?: CallOptions): Promise<Accepted | Refused<"not-found">>;
   /**
-   * Deletes the schedule and stops its workers. Jobs that were already added stay in their queue.
+   * Deletes the schedule and stops its workers. The signal of a run in progress aborts with LOST.
+   * Jobs that were already added stay in their queue.
    */
   delete(options?: CallOptions): Promise<Deleted>;
   /**

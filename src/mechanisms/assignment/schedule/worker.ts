@@ -269,7 +269,12 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   async #watch(signal: AbortSignal): Promise<void> {
     let before: string | undefined;
     let definedBefore: string | undefined;
+    let created: number | undefined;
     for await (const { kv } of follow(this.#on, this.#on.key("state"), { signal })) {
+      // A deletion ends the claim, even if the schedule is stored again. A busy worker ignores `poll`.
+      if (kv === undefined || kv.createRevision !== (created ?? kv.createRevision))
+        this.#events.flush();
+      created = kv?.createRevision;
       const state = kv && scheduleState.read(kv);
       const { run, busy: _, ...others } = state ?? {};
       const defined = state?.definitions && JSON.stringify([state.plan, state.definitions]);

@@ -246,3 +246,19 @@ test("[SCH-9] a single run that becomes due during the previous run waits for it
   await clock.advance(20_000);
   assert.equal(runs, 3);
 });
+
+test("[SCH-12] deleting a schedule aborts its run at once", async () => {
+  await using world = await virtual({ strict: true });
+  const { q, clock } = world;
+  const schedule = q.schedule("s", { everyMs: 2_000 });
+  let signal: AbortSignal | undefined;
+  const { done } = schedule.work(async (run) => {
+    ({ signal } = run);
+    await clock.sleep(5_000);
+  });
+  await clock.advance(3_000);
+  await schedule.delete();
+  await clock.advance(10);
+  assert.ok(QuorateError.is(signal?.reason, "LOST"));
+  await clock.runUntil(done);
+});
