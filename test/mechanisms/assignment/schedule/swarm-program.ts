@@ -5,6 +5,7 @@ export const FEATURES = [
   ...["addTo", "cron", "overlap", "misfire", "retry", "timeoutMs", "claimMs", "keepResultMs"],
   ...["slow", "throw", "ignoreSignal", "stop", "outage", "close", "kill", "freeze"],
   ...["pause", "runNow", "backfill", "change", "setPolicy", "key", "tenant", "policyAsData"],
+  "otherQueuePolicy",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
@@ -33,6 +34,8 @@ export interface Program {
   readonly job: { readonly key?: string | undefined; readonly tenant?: string | undefined };
   /** `setPolicy` gets an argument, on a handle that has only the name. */
   readonly setsData: boolean;
+  /** `addTo` gets a definition of the queue that no worker has. */
+  readonly hasOtherPolicy: boolean;
   readonly options: {
     readonly addTo?: boolean | undefined;
     readonly cron?: boolean | undefined;
@@ -100,5 +103,6 @@ export function generate(draw: Draw<Feature>): Program {
     tenant: draw.sometimes("tenant", () => "t"),
   };
   const setsData = draw.has("policyAsData");
-  return { everyMs, drainMs: draw.pick([0, ms()]), job, setsData, options, steps };
+  const hasOtherPolicy = draw.has("otherQueuePolicy");
+  return { everyMs, drainMs: draw.pick([0, ms()]), job, setsData, hasOtherPolicy, options, steps };
 }

@@ -95,7 +95,7 @@ class Deployment {
       program.setsData ? world.q.schedule("s").setPolicy(policy) : schedule.setPolicy();
     const call: Promise<{ readonly ok: boolean }> =
       step.do === "replace" && program.options.addTo
-        ? schedule.addTo(queueOf(program), null, { ...program.job, replace: true })
+        ? schedule.addTo(targetOf(program), null, { ...program.job, replace: true })
         : set();
     world.check("true-replies", (await world.wait(step.do, call)).ok, () => step.do);
     this.#releases.note(EXPLICIT);
@@ -132,7 +132,7 @@ class Deployment {
     if (program.options.addTo && this.#installers.length < PODS_MAX) {
       const process = await world.start();
       const schedule = process.q.schedule("s", optionsOf(program, release));
-      const reply = await world.wait("addTo", schedule.addTo(queueOf(program), null, program.job));
+      const reply = await world.wait("addTo", schedule.addTo(targetOf(program), null, program.job));
       this.#installers.push({ process, release });
       this.#releases.note(release);
       if (this.#checksReleases) await this.#releases.checkReply(release, reply);
@@ -160,6 +160,7 @@ class Deployment {
     const { key, tenant } = this.#program.job;
     const isTrue = job.key === key && job.tenant === tenant;
     this.#world.check("facts-are-true", isTrue, () => `key ${job.key}, tenant ${job.tenant}`);
+    this.#world.check("policy-in-force", job.maxAttempts === 1, () => "a job has a second attempt");
     await this.#handle(worker, job, undefined);
   }
 
@@ -228,21 +229,26 @@ function optionsOf({ everyMs, options }: Program, release: number) {
   };
 }
 
-function queueOf({ job, options: { keepResultMs } }: Program) {
+function queueOf({ job, options: { keepResultMs } }: Program, attempts = 1) {
   return define.queue<null>("jobs", {
     keepResultMs,
-    retry: { attempts: 1 },
+    retry: { attempts },
     // The history needs each job to start when it is added.
     ...(job.key && { key: () => "wrong", perKey: { concurrency: 1_000 } }),
     ...(job.tenant && { tenant: () => "wrong" }),
   });
 }
 
+function targetOf(program: Program) {
+  return queueOf(program, program.hasOtherPolicy ? 2 : 1);
+}
+
 /** Stores the schedule without running anything. */
 async function declare(world: World, program: Program): Promise<void> {
   const schedule = world.q.schedule("s", optionsOf(program, 0));
+  if (program.hasOtherPolicy) await world.q.queue(queueOf(program)).setPolicy();
   if (program.options.addTo)
-    return void (await schedule.addTo(queueOf(program), null, program.job));
+    return void (await schedule.addTo(targetOf(program), null, program.job));
   const stop = new AbortController();
   const { done } = schedule.work(() => {}, { signal: stop.signal });
   for await (const _ of schedule.watch())
