@@ -102,7 +102,7 @@ export class Declaration {
     }
   }
 
-  /** The oldest definition has no other to keep out, and one that is set is alive anyway. */
+  /** A held key blocks older definitions. The oldest definition needs none, nor does one that was set. */
   get #needsKey(): boolean {
     const { definitions = [] } = this.#reply?.state ?? {};
     return definitions.findIndex(({ id, isSet }) => id === this.id && !isSet) > 0;

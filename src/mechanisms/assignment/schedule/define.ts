@@ -27,14 +27,14 @@ export const defineFields = {
    * - `repeat`: the process has sent this definition before.
    */
   how: is.optional(is.oneOf("set", "unheld", "repeat")),
-  /** Names the connection. A change of what it has installed itself is no deployment, so it is explicit. */
+  /** The id of the connection. If a connection changes its own definition, that counts as an explicit call. */
   by: is.optional(is.shortText),
   /** Lets the request replace the definition `from`, unless it arrives after `until`. */
   takeover: is.optional(is.shape({ from: is.text, until: is.number })),
 };
 export type Define = is.Shape<typeof defineFields>;
 
-/** The state of the later definitions, if they keep the caller's out of force. */
+/** Why the caller's definition does not apply: a later one was set, has a live process, or has lost its last one. */
 export type Later = "set" | "alive" | "gone";
 
 /** Returns up to `limit` of the keys that are held for the definitions whose ids begin with `id`. */

@@ -194,7 +194,7 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
   },
 );
 
-/** No caller could be told when a job is added. So a missing key or tenant throws INVALID now. */
+/** Throws INVALID if the job lacks a required key or tenant. When the schedule fires, no caller could get that error. */
 function requireAddable(tx: Tx, { queue, job }: Target): void {
   const prefix = queuePrefix(queue);
   if (tx.may("read", prefix)) jobsOf(tx, prefix).requireParts(missingParts([job]));
@@ -282,7 +282,7 @@ function remove(tx: Tx, key: Bytes, kv: KeyValue | undefined): ScheduleReply {
   if (state?.dueAt !== undefined) tx.cancelDeadline(state.dueAt, key);
   tx.delete(key);
   dropRuns(tx, key);
-  // Further holders go with their sessions.
+  // Any remaining holder keys are deleted when their sessions end.
   if (state?.definitions) for (const holder of readHolders(tx, key, "", 64)) tx.delete(holder.key);
   return { now: tx.now, ok: kv !== undefined, revision: 0, tokenBase: 0 };
 }

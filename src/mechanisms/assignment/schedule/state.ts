@@ -13,7 +13,7 @@ import { newJobSchema } from "../queue/layout.ts";
 /** The defaults of the option `retry`. */
 export const RETRY = { attempts: 3, minMs: 1_000, maxMs: 60_000 } as const;
 
-/** Such failures add up only while each worker dies before it has told its listener. */
+/** The maximum number of final failures that wait for `onError`. They add up only if workers keep dying. */
 export const UNTOLD_MAX = 16;
 
 /** Each lookup of a planned time searches all former times, so there are few. */
@@ -97,7 +97,10 @@ export const scheduleState = record(
   "schedule",
   is.shape({
     plan: planSchema,
-    /** Absent until the first change. With its `since`, a rollback does not begin a delay or interval again. */
+    /**
+     * The known definitions, oldest first. Absent until the first change. Each keeps its `since`, so a
+     * rollback continues its delay or interval.
+     */
     definitions: is.optional(
       is.list(
         is.struct<
@@ -110,7 +113,7 @@ export const scheduleState = record(
         >({
           ...appearedFields,
           since: is.optional(is.count),
-          /** Only explicit calls have had it, so no pod will send it again. */
+          /** Only explicit calls have stored it. No pod declares it, so it is forgotten first. */
           isCall: is.optional(is.flag),
           /** `setPolicy` has taken its target from a release, which can be rolled back. */
           inherits: is.optional(is.flag),
@@ -197,7 +200,7 @@ export const scheduleState = record(
         backfill: is.flag,
       }),
     ),
-    /** When the deadline last found that the next job has to wait for that one. */
+    /** When the deadline last postponed a job because the job in `added` had not ended. */
     waitedAt: is.optional(is.number),
     /** When the schedule's deadline fires next. Undefined if no deadline is set. */
     dueAt: is.optional(is.instantMs),

@@ -153,7 +153,7 @@ export function intervalStart(
   return delayMs === undefined ? undefined : since;
 }
 
-/** Returns the `since` of times that return. If nothing has run in their place, their latest time is owed. */
+/** Returns `since` for times that a rollback restores. If no run has begun since the change, their latest time is due. */
 export function resumedSince(
   { begun = 0 }: ScheduleState,
   times: Plan["times"],
@@ -277,7 +277,7 @@ export function markBusy(
   const busy = (state.busy ?? []).filter(
     ({ to, backfill }) => to > state.last || (backfill && to === state.last),
   );
-  // A job stays delayed if times are skipped while it runs, which removes the extra run from `busy`.
+  // A skip can remove the extra run from `busy`. So `delayedRunMs` also marks a job as delayed.
   const isDelayed =
     !given.backfill && busy.some((each) => each.backfill || each.delayedRunMs !== undefined);
   // With `wait`, the times that become due during a regular run count as missed.

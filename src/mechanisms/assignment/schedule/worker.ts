@@ -58,6 +58,8 @@ const CLAIM_MS = 30_000;
 const CLOCK_CHECK_MS = 20_000;
 /** A smaller difference between the two clocks does not count as a step. */
 const CLOCK_STEP_MS = 1_000;
+/** After a step, a store's clock runs up to this much faster until it has caught up. */
+const CATCH_UP_SHARE = 0.1;
 
 export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, never> {
   readonly claimMs: number;
@@ -96,7 +98,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     [this.claimMs, this.#timeoutMs] = [claimMs, timeoutMs];
   }
 
-  /** A worker takes the failures that it has stored, and those that another has held for `claimMs`. */
+  /** Also returns final failures: this worker's own, and those that another has not confirmed within `claimMs`. */
   async turn(request: kit.TurnRequest<RunTask, never>): Promise<Reply> {
     for (const at of request.told) await this.#step({ do: "told", at: Number(at) });
     const reply = await this.#turn(request);
@@ -173,7 +175,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     if (state.plan.target !== undefined) return waitFor(Infinity);
     const next = await this.#decide(state, now);
     if (next.do === "wait") {
-      if (next.until !== undefined) return waitFor(next.until - now);
+      if (next.until !== undefined) return waitFor(this.#msUntil(next.until, now));
       // A rollback may bring the times of this worker back.
       const { plan, id } = this.#declaration;
       const mayReturn = idOfPlan(state.plan) !== id && !hasHadItsRun(state, plan);
@@ -187,6 +189,12 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     // Decide again at the same time. On a slow backend, each new time would bring another skip.
     this.#seen = reply.ok ? { ...reply, now } : reply;
     return waitFor(0);
+  }
+
+  /** Ends the wait early if the backend's clock is behind the wall clock, because it may catch up. */
+  #msUntil(at: number, now: number): number {
+    const gainMs = Math.min(this.#on.layer.clock.wallMs() - now, (at - now) * CATCH_UP_SHARE);
+    return at - now - (gainMs > CLOCK_STEP_MS ? gainMs : 0);
   }
 
   async #decide(state: ScheduleState, now: number): Promise<Decision> {

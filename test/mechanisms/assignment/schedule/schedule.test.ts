@@ -227,10 +227,11 @@ test("[SCH-6] a waiting worker follows a step of the clock, and sends no request
   );
   await clock.advance(1_000);
   const { mock } = t.mock.method(q.commitment.keyspace, "run");
-  await clock.advance(350 * MINUTE_MS);
+  await clock.advance(300 * MINUTE_MS);
   assert.equal(mock.callCount(), 0);
   clock.jump(5 * MINUTE_MS);
-  await clock.advance(15 * MINUTE_MS);
+  // The store needs 50 minutes to catch up with the wall clock.
+  await clock.advance(65 * MINUTE_MS);
   assert.deepEqual(ran, ["06:00"]);
 });
 
