@@ -208,17 +208,8 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
       const { replace = false, key: jobKey, tenant, ...call } = given;
       if (typeof replace !== "boolean")
         throw object.invalidValue("replace", replace, "Give true or false.");
-      const { overlap = "allow", retry, timeoutMs, claimMs } = options ?? {};
-      if ((retry ?? timeoutMs ?? claimMs) !== undefined)
-        throw object.invalid(
-          "cannot use retry, timeoutMs or claimMs with addTo",
-          "Give them in the definition of the queue.",
-        );
-      if (object.name.startsWith("#") || utf8(object.name).length > NAME_BYTES_MAX)
-        throw object.invalid(
-          "has a name that cannot be part of the ids of its jobs",
-          `Give a name of at most ${NAME_BYTES_MAX} bytes that does not begin with #.`,
-        );
+      requireCanAddJobs(object, options);
+      const { overlap = "allow" } = options ?? {};
       const definition = definitionOf(queue);
       const to = objectOf(on, QUEUE, definition.name);
       const { job } = await prepareJob(to, definition, payload, { key: jobKey, tenant });
@@ -259,6 +250,20 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
     watch: (call) =>
       watchKey(object, key, call, ({ kv }) => statusOf(kv && scheduleState.decode(kv))),
   };
+}
+
+function requireCanAddJobs(on: PrimitiveObject, options: ScheduleOptions | undefined): void {
+  const { retry, timeoutMs, claimMs } = options ?? {};
+  if ((retry ?? timeoutMs ?? claimMs) !== undefined)
+    throw on.invalid(
+      "cannot use retry, timeoutMs or claimMs with addTo",
+      "Give them in the definition of the queue.",
+    );
+  if (on.name.startsWith("#") || utf8(on.name).length > NAME_BYTES_MAX)
+    throw on.invalid(
+      "has a name that cannot be part of the ids of its jobs",
+      `Give a name of at most ${NAME_BYTES_MAX} bytes that does not begin with #.`,
+    );
 }
 
 async function setPolicy(
