@@ -47,6 +47,7 @@ type Data = Pick<StepContext, "input" | "results">;
 type Context = Omit<StepContext, "attempt" | "token" | "signal">;
 
 const NOTHING: Action = { code: () => {} };
+const NO_DATA: Data = { input: null, results: {} };
 const AS_IS = (value: unknown): Promise<JobData> => Promise.resolve({ value });
 
 /** Says why this worker cannot run an action. */
@@ -71,13 +72,16 @@ export class Actions {
     if (handOver !== undefined)
       return {
         ...NOTHING,
-        context: contextOf(assignment, { input: null, results: {} }),
+        context: contextOf(assignment, NO_DATA),
         ...handOver,
       };
     try {
       const action = needsCode ? await this.#actionOf(assignment) : NOTHING;
       const data = await (item === undefined
-        ? this.#validate(assignment, step.kind === "repeat")
+        ? this.#validate(assignment, step.kind === "repeat").catch((error: unknown) =>
+            // An operator may have skipped the step because of this data. The check does not read it.
+            needsCode && assignment.action === "skip" ? NO_DATA : Promise.reject(error),
+          )
         : this.#shared.get(`before ${nonce} ${step.name}`, () =>
             this.#dataBefore(id, nonce, step.name),
           ));

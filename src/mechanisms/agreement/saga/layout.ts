@@ -101,6 +101,8 @@ export interface Step extends PlannedStep {
   hasAllItems?: true | undefined;
   /** Set while a worker checks the result with which an operator skips the step. */
   skip?: { readonly result?: unknown } | undefined;
+  /** Set with `skip` if the operator has done the step. It stays, even if the result is refused. */
+  isDoneByHand?: true | undefined;
   error?: string | undefined;
   /** When a wait ends. `isOptional` is set if the run then continues without the signal. */
   until?: number | undefined;
@@ -313,6 +315,7 @@ const stepSchema = is.struct<Step>({
   state: is.oneOf(...STEP_STATES),
   job: is.optional(is.key),
   isFinal: isSet,
+  isDoneByHand: isSet,
   isPrepared: isSet,
   claims: is.optional(is.count),
   result: is.optional(is.json),

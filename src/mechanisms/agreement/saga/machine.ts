@@ -69,13 +69,14 @@ const NESTED_LOCK_MS = 60_000;
 /** Functions that tests replace to inject bugs. */
 export interface SagaRules {
   readonly mayHaveRun: (
-    work: Pick<Step, "kind" | "claims" | "rounds" | "result"> & { state: string },
+    work: Pick<Step, "kind" | "claims" | "rounds" | "result" | "isDoneByHand"> & { state: string },
   ) => boolean;
 }
 
 export const RULES: SagaRules = {
   // An operator who skips a step with a result has done it by hand.
-  mayHaveRun: ({ claims = 0, rounds = 0, result }) => claims + rounds > 0 || result !== undefined,
+  mayHaveRun: ({ claims = 0, rounds = 0, result, isDoneByHand }) =>
+    claims + rounds > 0 || result !== undefined || isDoneByHand === true,
 };
 
 export class Machine {
@@ -223,6 +224,7 @@ export class Machine {
     if (step.items !== undefined) step.hasAllItems = true;
     if (this.run.cause !== undefined) step.state = "compensation-skipped";
     else if (step.hasSchema) {
+      if (result !== undefined || isPivot(step)) step.isDoneByHand = true;
       step.skip = { result: step.kind === "repeat" ? (result ?? step.result) : result };
       // If the result is refused, a retry of a round still needs the previous one.
       if (step.kind !== "repeat") this.clearResult(step);
@@ -270,7 +272,9 @@ export class Machine {
     for (const step of run.steps) {
       if (step.state === "waiting" || (step.state === "running" && step.items && !step.job))
         this.#endWait(step, "cancelled");
-      const tries = step.state === "running" && this.#effects.cancelJob(step.job ?? "", reason);
+      // The check of an operator's result goes on, because the compensation needs that result.
+      const isAborted = step.state === "running" && step.skip === undefined;
+      const tries = isAborted && this.#effects.cancelJob(step.job ?? "", reason);
       if (tries) this.jobEnded(step, tries, { is: "cancelled" });
     }
     if (run.steps.some(({ state }) => state === "running")) return "compensating";
@@ -375,7 +379,8 @@ export class Machine {
    */
   #rejected(step: Step, error: string): void {
     if (step.isFinal) return this.countClaim(step, -1);
-    const isBlocked = this.run.steps.some((each) => each !== step && isPassedPivot(each));
+    const isBlocked =
+      step.isDoneByHand || this.run.steps.some((each) => each !== step && isPassedPivot(each));
     if (step.kind === "pivot" && step.claims === 1 && !isBlocked) this.turnBack(error, step);
   }
 
@@ -448,9 +453,12 @@ function needsCompensation(step: Step): boolean {
   return (kind !== "pivot" || step.hasCompensation === true) && RULES.mayHaveRun(step);
 }
 
+function isPivot({ kind, isFinal }: Step): boolean {
+  return kind === "pivot" || isFinal === true;
+}
+
 function isPassedPivot(step: Step): boolean {
-  const isPivot = step.kind === "pivot" || step.isFinal === true;
-  return isPivot && (step.state === "skipped" || RULES.mayHaveRun(step));
+  return isPivot(step) && (step.state === "skipped" || RULES.mayHaveRun(step));
 }
 
 /** Notes when a step or its compensation has begun or ended. The times decide nothing. */

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { define, JobError, steps } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
+import { virtualSagas } from "./virtual-sagas.ts";
 
 const Order = define.saga("order", { retry: { attempts: 1 } });
 const Typed = define.saga("order", { signals: { go: z.number() } });
@@ -161,3 +162,52 @@ test("[SAG-14] a valid signal stays if the run is stuck for another reason", asy
   await clock.runUntil(run.result());
   assert.equal((await orders.signal(run.id, "go", 2)).ok, false);
 });
+
+/** Returns a run whose step `pay` the workers refuse because of an invalid signal. No worker is left. */
+async function withRefusedStep(kind: "pivot" | "step") {
+  const world = await virtualSagas();
+  const options = { signals: { go: z.number() }, results: { pay: z.string() } };
+  const [saga, unchecked] = [world.make("s", options), world.q.saga("s")];
+  const first = saga.steps.step("a", world.logged).signal("go");
+  const compensate = ({ result }: { result?: unknown }) => world.log.push(`undo ${String(result)}`);
+  const list =
+    kind === "pivot" ? first.pivot("pay", nothing) : first.step("pay", { ...nothing, compensate });
+  const stop = saga.work(list);
+  await saga.start();
+  await unchecked.signal("1", "go", "one");
+  await saga.get();
+  await stop();
+  /** Starts a worker whose schema accepts the signal. */
+  const workUnchecked = () => {
+    const other = world.make("s", { retry: { attempts: 1 }, results: options.results });
+    other.work(other.steps.step("a", world.logged).step("pay", { ...nothing, compensate }));
+  };
+  return { ...world, saga, unchecked, list, workUnchecked };
+}
+
+for (const [result, state] of [
+  ["by hand", "done"],
+  [7, "needs-attention"],
+])
+  test(`[SAG-9] a pivot that was skipped with the result ${result} never lets the run turn back`, async () => {
+    await using world = await withRefusedStep("pivot");
+    const { saga, unchecked } = world;
+    await unchecked.skip("1", "pay", { result });
+    const cancelled = await unchecked.cancel("1");
+    assert.equal(cancelled.ok || cancelled.reason, "pivot");
+    saga.work(world.list);
+    assert.deepEqual([await saga.state(), world.log], [state, ["a"]]);
+  });
+
+for (const [result, undone] of [
+  ["by hand", "undo by hand"],
+  [7, "undo undefined"],
+])
+  test(`[SAG-9] a step is compensated if the run turns back before a worker checks its result ${result}`, async () => {
+    await using world = await withRefusedStep("step");
+    await world.unchecked.skip("1", "pay", { result });
+    await world.unchecked.cancel("1");
+    world.workUnchecked();
+    assert.equal(await world.saga.state(), "compensated");
+    assert.deepEqual(world.log, ["a", undone, "undo a"]);
+  });

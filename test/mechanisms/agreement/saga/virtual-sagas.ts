@@ -18,7 +18,7 @@ export async function virtualSagas() {
   /** Lets all work happen that needs no time. */
   const settle = () => clock.advance(500);
 
-  function make(name: string, options?: SagaOptions<unknown>) {
+  function make(name: string, options?: SagaOptions<unknown> & Record<string, unknown>) {
     const definition = define.saga(name, { retry: { attempts: 1 }, ...options });
     const runs = q.saga(definition);
     const get = async (id = "1") => (
