@@ -355,7 +355,7 @@ export interface Tries {
   readonly dueAt?: number | undefined;
   /** When the running attempt was claimed. */
   readonly startedAt?: number | undefined;
-  /** When a worker first refused the payload. Cleared when a handler has run. */
+  /** When a worker first refused the payload. Cleared when a handler may have run. */
   readonly refusedAt?: number | undefined;
   /** The most recent error. */
   readonly error?: string | undefined;

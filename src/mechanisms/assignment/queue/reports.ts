@@ -132,11 +132,11 @@ export function applyLateReport(jobs: Jobs, report: Report, receipt?: string): b
     return false;
   }
   // Take back what the expiry has recorded.
-  const { lost = 1, history = [], count, cleared, refusedAt, wasClaimed, tenant } = found.tries;
+  const { lost = 1, history = [], count, cleared, wasClaimed, tenant } = found.tries;
   const [earlier, { by = "", startedAt } = {}] = [history.slice(0, -1), history.at(-1)];
   const counts = { count, lost: lost - 1, cleared, tenant };
   const error = earlier.at(-1)?.error;
-  const tries = { ...counts, history: earlier, error, startedAt, refusedAt, receipt, wasClaimed };
+  const tries = { ...counts, history: earlier, error, startedAt, receipt, wasClaimed };
   jobs.removeEntry(found);
   applyOutcome(jobs, found.job, tries, report, by);
   return true;
@@ -168,8 +168,10 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
       is: "cancelled",
       result: report.value,
     });
-  if (outcome === "release")
-    return endAttempt(jobs, name, job, hasRun ? { ...uncounted, dueAt: now } : uncounted, false);
+  if (outcome === "release") {
+    const released = hasRun ? { ...withoutRefusal(jobs, name, uncounted), dueAt: now } : uncounted;
+    return endAttempt(jobs, name, job, released, false);
+  }
   if (outcome === "lost") return loseClaim(jobs, name, job, tries, by, jobs.reporter?.claims);
   const cleared = aloneMsOf(tries) === undefined ? tries.cleared : tries.lost;
   if (outcome === "refused") {
@@ -182,8 +184,10 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
     const delayMs = REFUSED_RETRY_MS * jitterOf(jobNumber(name) + now - refusedAt);
     return endAttempt(jobs, name, job, refused, isFinal, now + Math.ceil(delayMs));
   }
-  if (tries.refusedAt !== undefined) jobs.delete(keys.refused(name));
-  const ended = { ...withEnded(jobs, tries, by, error, stack), cleared, refusedAt: undefined };
+  const ended = {
+    ...withEnded(jobs, withoutRefusal(jobs, name, tries), by, error, stack),
+    cleared,
+  };
   if (outcome === "done") return succeed(jobs, job, ended, report);
   const failures = tries.count - (tries.lost ?? 0);
   const { retry = job.retry } = report;
@@ -230,6 +234,12 @@ function endAttempt(
     );
 }
 
+/** A handler may have run, so the next refusal starts a new wait for another worker. */
+function withoutRefusal(jobs: Jobs, name: string, { refusedAt, ...tries }: Tries): Tries {
+  if (refusedAt !== undefined) jobs.delete(keys.refused(name));
+  return tries;
+}
+
 /** Adds the running attempt to the history. */
 function withEnded(jobs: Jobs, tries: Tries, by: string, error?: string, stack?: string): Tries {
   const { now: endedAt } = jobs.tx;
@@ -248,7 +258,8 @@ export function loseClaim(
   claims = 0,
 ): void {
   const lost = (before.lost ?? 0) + 1;
-  const tries = { ...withEnded(jobs, before, by, LOST_ERROR), lost, dueAt: jobs.tx.now };
+  const ended = withEnded(jobs, withoutRefusal(jobs, name, before), by, LOST_ERROR);
+  const tries = { ...ended, lost, dueAt: jobs.tx.now };
   const pauseMs = pauseAfterLoss(jobs, before, claims);
   const retryAt = pauseMs && jobs.tx.now + pauseMs;
   endAttempt(jobs, name, job, tries, isCulprit(job, tries, claims), retryAt);

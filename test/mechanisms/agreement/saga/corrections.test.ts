@@ -211,3 +211,23 @@ for (const [result, undone] of [
     assert.equal(await world.saga.state(), "compensated");
     assert.deepEqual(world.log, ["a", undone, "undo a"]);
   });
+
+for (const end of ["stops", "is killed"])
+  test(`[WRK-8] the hour of refusals starts again if a worker runs the step and ${end}`, async () => {
+    await using world = await virtual();
+    const [{ clock }, orders, stop] = [world, world.q.saga("order"), new AbortController()];
+    const [strict, lax] = [await world.another("strict"), await world.another("lax")];
+    strict.q.saga(Typed).work(steps(Typed).signal("go").step("use", nothing), quiet);
+    const { id } = await orders.start(null);
+    await orders.signal(id, "go", "one");
+    await clock.advance(100);
+    strict.pause(3_700_000);
+    const use = { run: () => new Promise(() => {}), timeoutMs: 7_200_000 };
+    const options = { ...quiet, signal: stop.signal, drainMs: 10 };
+    lax.q.saga(Order).work(steps(Order).signal("go").step("use", use), options);
+    await clock.advance(6_000);
+    if (end === "stops") stop.abort();
+    else lax.kill();
+    await clock.advance(3_760_000);
+    assert.match((await orders.get(id))?.why ?? "", /step use waits for another worker/);
+  });
