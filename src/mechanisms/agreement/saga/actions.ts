@@ -67,6 +67,7 @@ export class Actions {
   async prepare(
     assignment: Assignment,
     needsCode: boolean,
+    signal: AbortSignal,
   ): Promise<(Action & { readonly context: Context }) | { readonly problem: string }> {
     const { id, nonce, step, item, handOver } = assignment;
     if (handOver !== undefined)
@@ -82,8 +83,10 @@ export class Actions {
             // An operator may have skipped the step because of this data. The check does not read it.
             needsCode && assignment.action === "skip" ? NO_DATA : Promise.reject(error),
           )
-        : this.#shared.get(`before ${nonce} ${step.name}`, () =>
-            this.#dataBefore(id, nonce, step.name),
+        : this.#shared.get(
+            `before ${nonce} ${step.name}`,
+            () => this.#dataBefore(id, nonce, step.name),
+            signal,
           ));
       return { ...action, context: contextOf(assignment, data) };
     } catch (error) {

@@ -89,8 +89,15 @@ export class SharedData {
     this.#on = on;
   }
 
-  /** `load` returns the data, and an estimate of its size. */
-  get<T>(name: string, load: () => Promise<readonly [T, number]>): Promise<T> {
+  /**
+   * `load` returns the data, and an estimate of its size. If `signal` aborts before that, the next
+   * caller loads the data again, because a user's schema may hang.
+   */
+  get<T>(
+    name: string,
+    load: () => Promise<readonly [T, number]>,
+    signal?: AbortSignal,
+  ): Promise<T> {
     // After lost writes, a step may have run again with another result.
     const [cache, key] = [this.#cache, `${epochOf(this.#on.layer)} ${name}`];
     const entry = cache.get(key) ?? { bytes: 0 };
@@ -100,13 +107,17 @@ export class SharedData {
       if (cache.size <= CACHED_MIN || this.#bytes <= CACHE_BYTES) break;
       this.#drop(oldest);
     }
+    const dropIfLoading = (): void => {
+      if (entry.bytes === 0 && cache.get(key) === entry) this.#drop(key);
+    };
+    if (entry.bytes === 0) signal?.addEventListener("abort", dropIfLoading);
     entry.data ??= load().then(
       ([data, bytes]) => {
         if (cache.get(key) === entry) this.#bytes += entry.bytes = ENTRY_BYTES + bytes;
-        return frozen(data);
+        return frozenCopy(data, new Map());
       },
       (error: unknown) => {
-        this.#drop(key);
+        dropIfLoading();
         throw error;
       },
     );
@@ -124,10 +135,14 @@ export function itemBytesOf({ items }: Earlier): number {
   return items ? items.resultBytes + 32 * items.count + 1_024 * (items.counts["failed"] ?? 0) : 0;
 }
 
-/** Leaves out instances of classes, which a schema may have created. */
-function frozen<T>(value: T): T {
+/** A schema may return objects of the application, which must not be frozen. Instances of classes are shared. */
+function frozenCopy(value: unknown, copies: Map<object, unknown>): unknown {
   if (typeof value !== "object" || value === null || Object.isFrozen(value)) return value;
-  if (Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype)
-    Object.values(Object.freeze(value)).forEach(frozen);
-  return value;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  if (prototype !== Array.prototype && prototype !== Object.prototype) return value;
+  if (copies.has(value)) return copies.get(value);
+  const copy = (Array.isArray(value) ? value.slice() : { ...value }) as Record<string, unknown>;
+  copies.set(value, copy);
+  for (const [key, each] of Object.entries(copy)) copy[key] = frozenCopy(each, copies);
+  return Object.freeze(copy);
 }

@@ -99,7 +99,7 @@ class SagaSource extends JobSource<Call> {
     if (assignment === undefined) return { problem: "its run is missing or unreadable" };
     if (assignment.lacksRoom) return { problem: "the store is full, so no further item begins" };
     // A stored failure has no claim. It goes to the listener, which needs no code of its step.
-    const found = await this.#actions.prepare(assignment, job.claim !== 0);
+    const found = await this.#actions.prepare(assignment, job.claim !== 0, signal());
     if ("problem" in found) return found;
     const context = {
       ...found.context,

@@ -133,3 +133,29 @@ test("[SAG-60] a long loop waits for the new runs once in 33 rounds", () => {
   }
   assert.deepEqual(waited, [32, 65]);
 });
+
+test("[SAG-51] a schema that hangs once fails only the attempts that wait for it", async () => {
+  await using world = await virtualSagas();
+  let hangs = false;
+  const validate = (value: unknown) =>
+    hangs ? ((hangs = false), new Promise<never>(() => {})) : { value };
+  const input = { "~standard": { version: 1, vendor: "test", validate } } as const;
+  const saga = world.make("s", { input, timeoutMs: 1_000, retry: { attempts: 2 } });
+  saga.work(saga.steps.each("i", { items: () => ((hangs = true), upTo(2)), ...world.logged }));
+  await saga.start();
+  await world.clock.advance(5_000);
+  assert.deepEqual([await saga.state(), world.log.toSorted()], ["done", ["i0", "i1"]]);
+});
+
+test("[SAG-51] items get a frozen copy of an object that a schema returns", async () => {
+  await using world = await virtualSagas();
+  const region = { calls: [0], self: {} };
+  region.self = region;
+  const saga = world.make("s", { input: z.unknown().transform(() => region) });
+  const seen: unknown[] = [];
+  saga.work(saga.steps.each("i", { items: () => [0], run: ({ input }) => seen.push(input) }));
+  await saga.start();
+  assert.deepEqual(seen, [region]);
+  const frozen = [seen[0], region, region.calls].map((each) => Object.isFrozen(each));
+  assert.deepEqual(frozen, [true, false, false]);
+});
