@@ -203,7 +203,7 @@ export class Actions {
   }
 
   #resultsOfItems(nonce: string, step: Earlier): Promise<unknown> {
-    return this.#shared.get(`of ${nonce} ${step.name}`, async () => {
+    return this.#shared.get(`of ${nonce} ${step.name} ${step.items?.corrections}`, async () => {
       const found = await readStepResult(this.#on, nonce, step);
       if (found === undefined) throw new Refusal(`items of step ${step.name} are missing`);
       return [found.value, itemBytesOf(step)];

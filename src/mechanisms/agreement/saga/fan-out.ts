@@ -112,7 +112,18 @@ export class FanOut {
   /** Skips one item. Returns why its result does not fit, if so. */
   skipItem(index: number, result: unknown): string | undefined {
     this.#startSweep("resume");
-    return this.items.change(index, (item) => this.#setResult(item, result) ?? this.#skip(item));
+    return this.items.change(index, (item) => this.#setGiven(item, result) ?? this.#skip(item));
+  }
+
+  /** Replaces the result of an item that has ended. Returns why it does not fit, if so. */
+  correct(index: number, result: unknown): string | undefined {
+    const { record } = this;
+    record.corrections = (record.corrections ?? 0) + 1;
+    return this.items.change(index, (item) => {
+      record.resultBytes = Math.max(0, record.resultBytes - jsonBytes(item.result));
+      [item.state, item.result] = ["skipped", undefined];
+      return this.#setGiven(item, result);
+    });
   }
 
   /** Takes the job from an item that no worker can run. Gives it a new one, or else fails it for a skip. */
@@ -157,7 +168,8 @@ export class FanOut {
       const child = this.#effects.startChild(item.index, end.result);
       if (typeof child === "string") this.#fail(item, child);
       else [item.state, item.child] = ["waiting", child];
-    } else if (problem === undefined) item.state = "done";
+    } else if (problem === undefined)
+      [item.state, item.isOk] = ["done", record.collects || undefined];
     else this.#fail(item, `the handler succeeded, but its result cannot be stored: ${problem}`);
   }
 
@@ -309,6 +321,12 @@ export class FanOut {
 
   #errorOf({ index, error = "" }: Item): string {
     return this.record.isSingle ? error : shortened(`item ${index}: ${error}`);
+  }
+
+  /** An operator who gives a result has done the item by hand. */
+  #setGiven(item: Item, result: unknown): string | undefined {
+    if (result !== undefined) item.isOk = this.record.collects || undefined;
+    return this.#setResult(item, result);
   }
 
   /** Stores an item's result, or returns why it does not fit. */

@@ -59,6 +59,8 @@ export const itemRecord = record(
     /** As in a step. */
     claims: count,
     result: is.optional(is.json),
+    /** Set if a step that collects has this item as a success. A compensation keeps it. */
+    isOk: flag,
     error: is.optional(is.text),
     stack: is.optional(is.text),
     child: is.optional(runRefSchema),

@@ -229,6 +229,8 @@ export const progressFields = {
   counts: is.numbersByName,
   hasFailures: is.optional(is.flag),
   resultBytes: is.count,
+  /** How often an operator has replaced a result after all items had ended. */
+  corrections: is.optional(is.count),
   /** The size of the largest record of an item. */
   largestBytes: is.count,
 };

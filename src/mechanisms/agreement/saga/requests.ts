@@ -17,6 +17,7 @@ import {
   jsonBytes,
   LACKS_CODE,
   mismatchText,
+  progressSchema,
   requireFits,
   type Run,
   RUN_STATES,
@@ -170,11 +171,7 @@ function signal(
       return { is: "exists", value: step.result };
     requireFits("saga", machine.setResult(step, value));
     // These steps start again, so that their refusal does not count against the new value.
-    for (const each of refused) {
-      if (each.job !== undefined) runs.cancelJob(each.job, "");
-      each.job = undefined;
-      machine.retry(each);
-    }
+    for (const each of refused) restart(runs, machine, each);
     return { is: "ok" };
   }
   if (run.endedAt !== undefined || run.cause !== undefined)
@@ -218,6 +215,8 @@ function cancelRun(machine: Machine, reason: string): RunReply {
 /** Applies an operator's decision to a run that is stuck. */
 function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): RunReply {
   const { run } = machine;
+  const corrected = request.do === "skip" ? correctItem(runs, machine, request) : undefined;
+  if (corrected !== undefined) return corrected;
   if (request.do === "skip" && isRepeated(runs, run, request)) return { is: "ok", duplicate: true };
   const refused = unrunnable(runs, run);
   const active = run.steps.find(isActive);
@@ -255,6 +254,33 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
 }
 
 type Skip = RunRequest & { readonly do: "skip" };
+
+/** Replaces an item's result if the step's schema has refused the list. No later step has seen it then. */
+function correctItem(runs: Runs, machine: Machine, request: RunRef & Skip): RunReply | undefined {
+  const [{ run }, { id, item: index, result }] = [machine, request];
+  const step = run.steps.find(({ name, hasAllItems }) => name === request.step && hasAllItems);
+  // The check that follows one correction must not keep out the next.
+  const isOpen = step?.state === "failed" || (step?.job && step.items?.corrections && !step.skip);
+  if (!isOpen || run.cause || index === undefined || result === undefined) return undefined;
+  const fanOut = runs.fanOutOf(id, run, step);
+  const item = fanOut?.items.get(index);
+  if (fanOut === undefined || item === undefined)
+    throw invalid(`step ${step.name} has no item ${index}`, "Look at its items with listItems.");
+  const isGiven = item.state === "skipped" && (item.isOk || !fanOut.record.collects);
+  if (isGiven && canonicalJson(result) === canonicalJson(item.result ?? null))
+    return { is: "ok", duplicate: true };
+  requireFits("saga", fanOut.correct(index, result));
+  step.items = progressSchema.read(fanOut.record);
+  restart(runs, machine, step);
+  return { is: "ok" };
+}
+
+/** Starts a step again whose job, if it has one, can have had no effect. */
+function restart(runs: Runs, machine: Machine, step: Step): void {
+  if (step.job !== undefined) runs.cancelJob(step.job, "");
+  step.job = undefined;
+  machine.retry(step);
+}
 
 function isRepeated(
   runs: Runs,

@@ -41,9 +41,9 @@ export async function readStepResult(
 ): Promise<{ readonly value: unknown } | undefined> {
   if (items === undefined) return { value: result };
   const { count, counts, collects, resultBytes } = items;
-  let all: Pick<Item, "state" | "result" | "error">[] = [];
+  let all: Pick<Item, "isOk" | "result" | "error">[] = [];
   if (resultBytes === 0 && (!collects || counts["done"] === count))
-    all = Array.from({ length: count }, () => ({ state: "done" }));
+    all = Array.from({ length: count }, () => ({ isOk: true }));
   else {
     const read = async (largestBytes: number): Promise<void> => {
       const { part, paging } = itemRange(nonce, name, { ...items, largestBytes });
@@ -59,8 +59,8 @@ export async function readStepResult(
   }
   if (all.length !== count) return undefined;
   if (kind === "child") return { value: all[0]?.result };
-  const outcomeOf = ({ state, result: value = null, error = state }: (typeof all)[number]) =>
-    !collects ? value : state === "done" ? { ok: true, result: value } : { ok: false, error };
+  const outcomeOf = ({ isOk, result: value = null, error = "skipped" }: (typeof all)[number]) =>
+    !collects ? value : isOk ? { ok: true, result: value } : { ok: false, error };
   return { value: all.map(outcomeOf) };
 }
 

@@ -159,3 +159,52 @@ test("[SAG-51] items get a frozen copy of an object that a schema returns", asyn
   const frozen = [seen[0], region, region.calls].map((each) => Object.isFrozen(each));
   assert.deepEqual(frozen, [true, false, false]);
 });
+
+test("[SAG-59] collect keeps the result with which an operator skips an item", async () => {
+  await using world = await virtualSagas();
+  const [saga, child] = [world.make("s"), world.make("child")];
+  child.work(child.steps.step("x", { run: () => "text" }));
+  const strict = world.make("child", { results: { x: z.number() } }).asChild;
+  saga.work(saga.steps.each("i", { items: () => [0], ...strict, onFailure: "collect" }));
+  await saga.start();
+  await saga.runs.skip("1", "i", { item: 0, result: { x: 2 } });
+  const results = { i: [{ ok: true, result: { x: 2 } }] };
+  assert.deepEqual(await world.clock.runUntil(saga.runs.result("1")), { ok: true, results });
+});
+
+test("[SAG-52] a collected outcome stays the same while its item is compensated", async () => {
+  await using world = await virtualSagas();
+  const [saga, seen] = [world.make("s"), new Array<unknown>()];
+  const list = saga.steps
+    .each("i", { items: () => [1], onFailure: "collect", run: () => 1, compensate: () => {} })
+    .signal("go", { timeoutMs: 5_000 });
+  const stop = saga.work(list);
+  await saga.start();
+  await stop();
+  saga.runs.work(list, { onError: (_, { results }) => seen.push(results) });
+  await world.clock.advance(6_000);
+  assert.deepEqual(seen, [{ i: [{ ok: true, result: 1 }] }]);
+});
+
+test("[SAG-59] an operator can give the results of items until the step's schema accepts the list", async () => {
+  await using world = await virtualSagas();
+  const options = { retry: { attempts: 1 }, results: { i: z.array(z.number()) } };
+  const saga = world.make("s", options);
+  saga.work(
+    saga.steps
+      .pivot("p", { run: () => {} })
+      .each("i", { items: () => upTo(3), run: ({ item }) => (item < 2 ? fails() : item) })
+      .step("next", { run: ({ results }) => world.log.push(results.i.join()) }),
+  );
+  const skip = (item: number, result: unknown) => saga.runs.skip("1", "i", { item, result });
+  await saga.start();
+  await saga.runs.skip("1", "i");
+  await saga.get();
+  assert.deepEqual(await skip(0, "seven"), { ok: true, duplicate: false });
+  assert.match((await saga.get()).why, /results.i does not match/);
+  assert.deepEqual(await skip(0, "seven"), { ok: true, duplicate: true });
+  await assert.rejects(skip(3, 9), /no item 3/);
+  await Promise.all([skip(0, 7), skip(1, 8)]);
+  assert.deepEqual([await saga.state(), world.log], ["done", ["7,8,2"]]);
+  await assert.rejects(skip(0, 6), /Later steps may have seen/);
+});
