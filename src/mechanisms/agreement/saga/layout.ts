@@ -109,7 +109,7 @@ export interface Step extends PlannedStep {
   isOptional?: boolean | undefined;
   /** The `timeoutMs` of a lock step. */
   lockMs?: number | undefined;
-  /** An operator's skip of a loop, which waits for the round in progress. */
+  /** An operator's skip of a loop or a sleep. It waits for the attempt in progress. */
   stop?: Step["skip"];
   /** When the run reached the step and when the step ended. A retry clears the end. */
   startedAt?: number | undefined;

@@ -154,9 +154,9 @@ export class Machine {
     } else if (end.is === "failed") {
       if (action === "run" && end.isRejected === true) this.#rejected(step, error);
       this.#fail(step, error);
-    } else if (end.is === "cancelled") {
+    } else if (end.is === "cancelled" && !(step.stop && round)) {
       if (action === "run") this.setResult(step, (round ?? end).result);
-      if (run.cause === undefined) this.#fail(step, error);
+      if (run.cause === undefined && step.stop === undefined) this.#fail(step, error);
       else step.state = "cancelled";
     } else if (action === "prepare") this.#prepared(step, end.result);
     else {
@@ -247,10 +247,8 @@ export class Machine {
       const stage = steps.slice(from, to);
       for (const step of stage)
         if (followsItems(step, this.run)) this.#followItems(step);
-        else if (step.stop !== undefined && step.job === undefined) {
-          this.#endWait(step, "pending");
-          this.skip(step, step.stop.result);
-        } else if (step.state === "waiting") this.#checkWait(step);
+        else if (step.stop !== undefined) this.#stop(step, step.stop.result);
+        else if (step.state === "waiting") this.#checkWait(step);
       if (this.run.cause !== undefined) return this.#backward(this.run.cause.error);
       const failed = stage.find(({ state }) => state === "failed");
       if (failed !== undefined && !isPastPivot(this.run) && !followsItems(failed, this.run)) {
@@ -290,6 +288,15 @@ export class Machine {
       if (step.state === "compensating") return "compensating";
     }
     return "compensated";
+  }
+
+  /** Skips a loop or a sleep, once no worker has its job. */
+  #stop(step: Step, result: unknown): void {
+    const tries = step.job && this.#effects.cancelJob(step.job, "skipped by an operator");
+    if (tries) this.jobEnded(step, tries, { is: "cancelled" });
+    if (step.job !== undefined) return;
+    this.#endWait(step, "pending");
+    this.skip(step, result);
   }
 
   #followItems(step: Step): void {
@@ -362,6 +369,8 @@ export class Machine {
   #endRound(step: Step, delayMs: number | undefined): void {
     [step.rounds, step.claims] = [(step.rounds ?? 0) + 1, undefined];
     step.state = delayMs === undefined ? "done" : delayMs > 0 ? "waiting" : "pending";
+    // A loop that has ended by itself keeps its own result.
+    if (delayMs === undefined) step.stop = undefined;
     if (delayMs) this.#waitUntil(step, this.#effects.now + delayMs);
   }
 

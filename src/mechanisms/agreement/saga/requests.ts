@@ -227,12 +227,11 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
   );
   const withItems = active && item ? [active] : [];
   const stuck = [...stuckSteps(run), ...refused.map(({ step }) => step), ...withItems];
-  // Nothing else can end a loop after the pivot.
-  const loop = run.steps.find((step) => step.kind === "repeat" && isActive(step));
+  // Nothing else can end a loop or a sleep after the pivot.
   const mayStop = stuck.length === 0 && run.cause === undefined && isPastPivot(run);
-  if (mayStop && request.do === "skip" && request.step === loop?.name) {
-    if (loop.stop !== undefined) return { is: "ok", duplicate: true };
-    skip(machine, [loop], request);
+  if (mayStop && request.do === "skip" && request.step === active?.name && isStoppable(active)) {
+    if (active.stop !== undefined) return { is: "ok", duplicate: true };
+    skip(machine, [active], request);
     return { is: "ok" };
   }
   if (stuck.length === 0 || run.steps.some((s) => s.job && !isSkipped(s) && !stuck.includes(s)))
@@ -324,6 +323,10 @@ function cannotRun(found: FoundJob | undefined): boolean {
   return !found || found.state === "failed" || found.tries.refusedAt !== undefined;
 }
 
+function isStoppable(step: Step): boolean {
+  return (step.kind === "repeat" || step.kind === "sleep") && isActive(step);
+}
+
 function isSkipped(step: Step): boolean {
   if (step.state === "running") return actionOf(step) === "skip";
   return step.state === "skipped" || step.state === "compensation-skipped";
@@ -363,7 +366,7 @@ function skip(
   if (item !== undefined || (fanOut && result !== undefined)) return skipItem(fanOut, request);
   const used = bytes - jsonBytes(step.result);
   requireFits("saga", sizeProblem(`the result of ${name}`, jsonBytes(result), used));
-  if (step.kind === "repeat" && isActive(step)) step.stop = { result };
+  if (isStoppable(step)) step.stop = { result };
   else machine.skip(step, result);
 }
 

@@ -231,3 +231,37 @@ for (const end of ["stops", "is killed"])
     await clock.advance(3_760_000);
     assert.match((await orders.get(id))?.why ?? "", /step use waits for another worker/);
   });
+
+test("[SAG-64] skip ends a sleep after the pivot", async () => {
+  await using world = await virtualSagas();
+  const saga = world.make("s");
+  const list = saga.steps.pivot("pay", nothing).sleep("wait", { delayMs: 1e11 });
+  saga.work(list.step("mail", world.logged));
+  await saga.start();
+  assert.deepEqual(await saga.runs.skip("1", "wait"), accepted);
+  assert.deepEqual([await saga.state(), world.log], ["done", ["mail"]]);
+});
+
+for (const attemptMs of [0, 1_000])
+  test(`[SAG-64] skip ends a loop whose round ${attemptMs ? "runs and then fails" : "waits for a retry"}`, async () => {
+    await using world = await virtualSagas();
+    const [{ clock, log }, saga] = [world, world.make("s")];
+    const run = () => clock.sleep(attemptMs).then(() => (log.push("poll"), assert.fail("404")));
+    const retry = { attempts: 10_000, minMs: 5_000 };
+    saga.work(saga.steps.pivot("pay", nothing).repeat("poll", { run, retry, until: () => false }));
+    await saga.start();
+    assert.deepEqual(await saga.runs.skip("1", "poll"), accepted);
+    await clock.advance(1_000);
+    assert.deepEqual([await saga.state(), log], ["done", ["poll"]]);
+  });
+
+test("[SAG-64] a last round that succeeds after a skip keeps its result", async () => {
+  await using world = await virtualSagas();
+  const [{ clock }, saga] = [world, world.make("s")];
+  const run = () => clock.sleep(1_000).then(() => "paid");
+  saga.work(saga.steps.pivot("pay", nothing).repeat("poll", { run, until: () => true }));
+  await saga.start();
+  await saga.runs.skip("1", "poll", { result: "unpaid" });
+  const results = { poll: "paid" };
+  assert.deepEqual(await clock.runUntil(saga.runs.result("1")), { ok: true, results });
+});
