@@ -1,5 +1,6 @@
 /** Tests of runs that are corrected on their way: by a second signal, an operator or a deployment. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import { z } from "zod";
 import { define, JobError, steps } from "../../../../src/sdk/index.ts";
@@ -222,7 +223,9 @@ for (const end of ["stops", "is killed"])
     await orders.signal(id, "go", "one");
     await clock.advance(100);
     strict.pause(3_700_000);
-    const use = { run: () => new Promise(() => {}), timeoutMs: 7_200_000 };
+    const run = ({ signal }: { signal: AbortSignal }) =>
+      once(signal, "abort").then(() => signal.throwIfAborted());
+    const use = { run, timeoutMs: 7_200_000 };
     const options = { ...quiet, signal: stop.signal, drainMs: 10 };
     lax.q.saga(Order).work(steps(Order).signal("go").step("use", use), options);
     await clock.advance(6_000);
