@@ -2,13 +2,13 @@
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { FoundJob } from "../../assignment/queue/jobs.ts";
-import { tenantFields } from "../../assignment/queue/layout.ts";
+import { keys, tenantFields } from "../../assignment/queue/layout.ts";
 import { type DefinedPolicy, policySchema } from "../../assignment/queue/policy.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
 import { canonicalJson } from "../../kit/fingerprint.ts";
 import * as is from "../../kit/schema.ts";
 import { type FanOut, hasFailedAgain } from "./fan-out.ts";
-import { OPEN_RANKS } from "./item-layout.ts";
+import { type Item, OPEN_RANKS } from "./item-layout.ts";
 import {
   actionOf,
   actionText,
@@ -97,10 +97,15 @@ export type RunReply =
     }
   | { readonly is: "none" }
   /** The run exists, or the signal exists with this value. */
-  | { readonly is: "exists"; readonly value?: unknown }
+  | ({ readonly is: "exists"; readonly value?: unknown } & Unsettled)
   | ({ readonly is: "found" } & FoundRun)
   /** `why` continues a sentence that starts with the run's name. */
-  | { readonly is: "refused"; readonly reason: string; readonly why: string };
+  | ({ readonly is: "refused"; readonly reason: string; readonly why: string } & Unsettled);
+
+interface Unsettled {
+  /** Set if a worker has claimed work that was refused before. It may refuse it again in a moment. */
+  readonly isInCheck?: boolean | undefined;
+}
 
 export function applyRequest(runs: Runs, request: RunRef & RunRequest): RunReply {
   const { id } = request;
@@ -168,7 +173,7 @@ function signal(
     const refused = steps.filter((each) => errorOf(runs, each)?.includes(mismatch));
     const goesOn = run.cause === undefined && run.endedAt === undefined;
     if (!isUnseen || !goesOn || !(refused.length > 0 || isReplaced(step.result)))
-      return { is: "exists", value: step.result };
+      return { is: "exists", value: step.result, isInCheck: goesOn && isInCheck(runs, run.steps) };
     requireFits("saga", machine.setResult(step, value));
     // These steps start again, so that their refusal does not count against the new value.
     for (const each of refused) restart(runs, machine, each);
@@ -192,6 +197,14 @@ function isUntouched({ claims = 0, rounds = 0, isPrepared }: Step): boolean {
 function mayReport({ jobs }: Runs, { job }: Step): boolean {
   const found = job === undefined ? undefined : jobs.find(job);
   return found?.state === "running" || found?.tries.lostClaim !== undefined;
+}
+
+function isInCheck({ jobs }: Runs, work: readonly (Pick<Step, "job"> | undefined)[]): boolean {
+  // `find` does not return the attempts of a running job.
+  return work.some(
+    (each) =>
+      each?.job && jobs.get(keys.refused(each.job)) && jobs.find(each.job)?.state === "running",
+  );
 }
 
 /** Returns the error that holds up a step now. */
@@ -220,11 +233,9 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
   if (request.do === "skip" && isRepeated(runs, run, request)) return { is: "ok", duplicate: true };
   const refused = unrunnable(runs, run);
   const active = run.steps.find(isActive);
-  const item = refusedItem(
-    runs,
-    active && machine.fanOutOf(active),
-    request.do === "skip" ? request.item : undefined,
-  );
+  const fanOut = active && machine.fanOutOf(active);
+  const index = request.do === "skip" ? request.item : undefined;
+  const item = refusedItem(runs, fanOut, index);
   const withItems = active && item ? [active] : [];
   const stuck = [...stuckSteps(run), ...refused.map(({ step }) => step), ...withItems];
   // Nothing else can end a loop or a sleep after the pivot.
@@ -235,7 +246,12 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
     return { is: "ok" };
   }
   if (stuck.length === 0 || run.steps.some((s) => s.job && !isSkipped(s) && !stuck.includes(s)))
-    return refuse("not-stuck", `does not need attention: it is ${run.state}`);
+    return {
+      is: "refused",
+      reason: "not-stuck",
+      why: `does not need attention: it is ${run.state}`,
+      isInCheck: isInCheck(runs, [...run.steps, openItem(fanOut, index)]),
+    };
   // An operator need not wait for these steps to fail by themselves. Those beside a skipped one
   // keep waiting, because their failure would turn the run back.
   for (const { step, job, found } of refused) {
@@ -310,13 +326,19 @@ function isRepeated(
   return isSkipped(step) || (hasSkipped && !isStuck);
 }
 
-/** Returns the item `index`, or else the first that is in progress, if no worker can run it. */
-function refusedItem({ jobs }: Runs, fanOut: FanOut | undefined, given?: number) {
+/** Returns the item `index`, or else the first that is in progress. */
+function openItem(fanOut: FanOut | undefined, index?: number): Item | undefined {
   if (fanOut === undefined || fanOut.record.sweep !== undefined) return undefined;
-  const index = given ?? fanOut.items.scan("o", 1, OPEN_RANKS.running)[0]?.index ?? 0;
-  const job = fanOut.items.get(index)?.job;
+  return fanOut.items.get(index ?? fanOut.items.scan("o", 1, OPEN_RANKS.running)[0]?.index ?? 0);
+}
+
+/** Returns the `openItem` if no worker can run it. */
+function refusedItem({ jobs }: Runs, fanOut: FanOut | undefined, given?: number) {
+  const { index = 0, job } = openItem(fanOut, given) ?? {};
   const found = job === undefined ? undefined : jobs.find(job);
-  return job && cannotRun(found) ? { fanOut, index, error: found?.tries.error } : undefined;
+  return fanOut && job && cannotRun(found)
+    ? { fanOut, index, error: found?.tries.error }
+    : undefined;
 }
 
 function cannotRun(found: FoundJob | undefined): boolean {

@@ -8,6 +8,7 @@
  */
 import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
+import { sleep } from "../../../base/ports/clock.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
@@ -93,6 +94,9 @@ import { fromName, policyOf } from "../../assignment/queue/policy.ts";
 import { PolicyCalls, type PolicyMethods } from "../../assignment/queue/policy-calls.ts";
 import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 import { type PeriodStats, readStats, type StatsOptions } from "../../kit/stats.ts";
+
+/** A call waits this long for a worker that checks a refused step again. */
+const [CHECK_WAIT_MS, CHECK_POLL_MS] = [2_000, 250];
 
 /**
  * With `tx`, the run starts about 50 ms after the commit. `duplicate` is always false. If the id has
@@ -396,11 +400,16 @@ class Saga extends PolicyCalls implements SagaHandle {
     const { stored: value } = await this.#storable("signal", given, schema);
     if (value === undefined)
       throw this.#on.invalid("the signal has no value", "Give one, such as true.");
-    let reply = await this.#send(id, { do: "signal", name, value }, call);
-    if (reply.is === "exists" && "problem" in (await validateWithSchema(schema, reply.value)))
-      reply = await this.#send(id, { do: "signal", name, value, replaces: reply.value }, call);
+    const isSame = (stored: unknown): boolean => canonicalJson(stored) === canonicalJson(value);
+    const reply = await this.#outwaitCheck(call, async () => {
+      const first = await this.#send(id, { do: "signal", name, value }, call);
+      if (first.is !== "exists") return first;
+      if (isSame(first.value)) return { is: "ok", duplicate: true };
+      if (!("problem" in (await validateWithSchema(schema, first.value)))) return first;
+      return await this.#send(id, { do: "signal", name, value, replaces: first.value }, call);
+    });
     if (reply.is !== "exists") return toResult(id, reply);
-    if (canonicalJson(reply.value) === canonicalJson(value)) return { ok: true, duplicate: true };
+    if (isSame(reply.value)) return { ok: true, duplicate: true };
     return {
       ok: false,
       reason: "conflict",
@@ -417,7 +426,7 @@ class Saga extends PolicyCalls implements SagaHandle {
   }
 
   async retry(id: string, options?: CallOptions): Promise<RunResolved> {
-    return toResult(id, await this.#send(id, { do: "retry" }, options));
+    return await this.#decide(id, { do: "retry" }, options);
   }
 
   async retryAll(given: BulkOptions & TenantOptions = {}): Promise<number> {
@@ -463,7 +472,7 @@ class Saga extends PolicyCalls implements SagaHandle {
         ? undefined
         : schemaOf({ ...signals, ...results }, step);
     const { stored: result } = await this.#storable(`result of ${step}`, given, schema);
-    return toResult(id, await this.#send(id, { do: "skip", step, item, result }, call));
+    return await this.#decide(id, { do: "skip", step, item, result }, call);
   }
 
   async delete(id: string, options?: CallOptions): ReturnType<SagaHandle["delete"]> {
@@ -575,7 +584,30 @@ class Saga extends PolicyCalls implements SagaHandle {
   ): Promise<Accepted | Refused<R>> {
     requireCallOptions(this.#on.object, options, { reason: true });
     const { reason = "no reason given", ...call } = options;
-    return toResult(id, await this.#send(id, { do: action, reason: errorText(reason) }, call));
+    return await this.#decide(id, { do: action, reason: errorText(reason) }, call);
+  }
+
+  async #decide<R extends string>(
+    id: string,
+    request: RunRequest,
+    call: CallOptions | undefined,
+  ): Promise<Accepted | Refused<R>> {
+    return toResult(id, await this.#outwaitCheck(call, () => this.#send(id, request, call)));
+  }
+
+  /** Repeats a request while it is open whether a worker runs a refused step, or refuses it again. */
+  async #outwaitCheck(
+    call: CallOptions | undefined,
+    send: () => Promise<RunReply>,
+  ): Promise<RunReply> {
+    const { clock } = this.#on.layer;
+    const endAt = clock.monotonicMs() + Math.min(CHECK_WAIT_MS, (call?.timeoutMs ?? Infinity) / 2);
+    for (;;) {
+      const reply = await send();
+      const isInCheck = "isInCheck" in reply && reply.isInCheck;
+      if (!isInCheck || clock.monotonicMs() + CHECK_POLL_MS > endAt) return reply;
+      await sleep(clock, CHECK_POLL_MS, call?.signal);
+    }
   }
 
   /** Returns the JSON form of a value, and its schema's output. */

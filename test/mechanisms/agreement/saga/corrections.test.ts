@@ -268,3 +268,26 @@ test("[SAG-64] a last round that succeeds after a skip keeps its result", async 
   const results = { poll: "paid" };
   assert.deepEqual(await clock.runUntil(saga.runs.result("1")), { ok: true, results });
 });
+
+for (const call of ["signal", "skip"])
+  test(`[SAG-14] ${call} waits for a worker that checks a refused signal again`, async () => {
+    await using world = await virtual();
+    const [{ q, clock }, unchecked] = [world, world.q.saga("order")];
+    let checks = 0;
+    const validate = async (value: unknown) => {
+      checks++;
+      await clock.sleep(300);
+      return value === 1 ? { value } : { issues: [{ message: "not 1" }] };
+    };
+    const go = { "~standard": { version: 1, vendor: "test", validate } } as const;
+    const Slow = define.saga("order", { signals: { go } });
+    q.saga(Slow).work(steps(Slow).signal("go").step("use", nothing), quiet);
+    const { id } = await unchecked.start(null);
+    await unchecked.signal(id, "go", "one");
+    await clock.advance(1_000);
+    const isChecked = (count: number): boolean => checks > count;
+    for (const before = checks; !isChecked(before);) await clock.advance(100);
+    const sent = call === "signal" ? unchecked.signal(id, "go", 1) : unchecked.skip(id, "use");
+    assert.deepEqual(await clock.runUntil<unknown>(sent), accepted);
+    assert.equal((await clock.runUntil(unchecked.result(id))).ok, true);
+  });
