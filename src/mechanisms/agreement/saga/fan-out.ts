@@ -218,7 +218,10 @@ export class FanOut {
       if (!hasRoom || this.#isHalted || begun >= record.count) return undefined;
       return () => items.begin((item) => this.#start(item));
     }
-    if (undone >= begun || !(record.hasCompensation || record.hasChildren)) return undefined;
+    // One item always gets a job, because a worker may have a compensation that is not recorded yet.
+    const hasAsked = Object.keys(record.counts).some((state) => state.startsWith("compensat"));
+    if (undone >= begun || (hasAsked && !record.hasCompensation && !record.hasChildren))
+      return undefined;
     const hasRoom = items.count("compensating", "compensation-failed") < concurrency;
     if (!hasRoom || items.count("running") > 0) return undefined;
     return () => {

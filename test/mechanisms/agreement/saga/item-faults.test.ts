@@ -208,3 +208,16 @@ test("[SAG-59] an operator can give the results of items until the step's schema
   assert.deepEqual([await saga.state(), world.log], ["done", ["7,8,2"]]);
   await assert.rejects(skip(0, 6), /Later steps may have seen/);
 });
+
+test("[SAG-14] a compensation that a deployment adds reaches the items that are done", async () => {
+  await using world = await virtualSagas();
+  const [{ log, note }, saga] = [world, world.make("s")];
+  const code = { items: () => upTo(3), run: () => {} };
+  const stop = saga.work(saga.steps.each("i", code).signal("never"));
+  await saga.start();
+  await stop();
+  saga.work(saga.steps.each("i", { ...code, compensate: note }).signal("never"));
+  await saga.runs.cancel("1");
+  assert.equal(await saga.state(), "compensated");
+  assert.deepEqual(log.toSorted(), ["undo i0", "undo i1", "undo i2"]);
+});
