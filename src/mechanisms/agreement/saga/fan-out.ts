@@ -68,6 +68,13 @@ export class FanOut {
     return items.count("compensation-skipped") > 0 ? "compensation-skipped" : "compensated";
   }
 
+  /** True if a child needs attention. Its siblings may wait for its locks, and so never end. */
+  get hasStuckChild(): boolean {
+    const { cause, hasChildren, sweep } = this.record;
+    const state = cause === undefined ? "needs-attention" : "compensation-failed";
+    return hasChildren === true && sweep === undefined && this.items.count(state) > 0;
+  }
+
   /** The error of the first item that needs attention. */
   get error(): string {
     const [first] = this.items.scan("o", 1);

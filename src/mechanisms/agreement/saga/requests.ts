@@ -236,7 +236,7 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
   const fanOut = active && machine.fanOutOf(active);
   const index = request.do === "skip" ? request.item : undefined;
   const item = refusedItem(runs, fanOut, index);
-  const withItems = active && item ? [active] : [];
+  const withItems = active && (item || fanOut?.hasStuckChild) ? [active] : [];
   const stuck = [...stuckSteps(run), ...refused.map(({ step }) => step), ...withItems];
   // Nothing else can end a loop or a sleep after the pivot.
   const mayStop = stuck.length === 0 && run.cause === undefined && isPastPivot(run);
@@ -322,7 +322,10 @@ function isRepeated(
   const { skips, isSingle } = fanOut.record;
   const hasSkipped =
     skips !== undefined || (isSingle === true && fanOut.items.count("skipped") > 0);
-  const isStuck = step.state.endsWith("failed") || refusedItem(runs, fanOut) !== undefined;
+  const isStuck =
+    step.state.endsWith("failed") ||
+    fanOut.hasStuckChild ||
+    refusedItem(runs, fanOut) !== undefined;
   return isSkipped(step) || (hasSkipped && !isStuck);
 }
 

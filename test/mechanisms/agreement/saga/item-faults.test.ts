@@ -221,3 +221,16 @@ test("[SAG-14] a compensation that a deployment adds reaches the items that are 
   assert.equal(await saga.state(), "compensated");
   assert.deepEqual(log.toSorted(), ["undo i0", "undo i1", "undo i2"]);
 });
+
+for (const decision of ["retry", "skip"] as const)
+  test(`[SAG-54] ${decision} of a parent reaches a stuck child whose sibling waits for its lock`, async () => {
+    await using world = await virtualSagas();
+    const [saga, child] = [world.make("s"), world.make("child")];
+    let calls = 0;
+    const pay = { run: () => calls++ > 0 || fails() };
+    child.work(child.steps.lock("l", { names: () => ["account"] }).pivot("pay", pay));
+    saga.work(saga.steps.each("i", { items: () => upTo(2), ...child.asChild }));
+    assert.match((await saga.start()).why, /1 needs-attention/);
+    await (decision === "retry" ? saga.runs.retry("1") : saga.runs.skip("1", "i"));
+    assert.equal(await saga.state(), "done");
+  });
