@@ -160,9 +160,12 @@ export class Actions {
     const problem = sizeProblem(`the result of ${runText(child)}`, jsonBytes(value));
     const code = (): unknown => {
       if (problem === undefined) return value;
-      throw new JobError(`${problem}. Let its steps return less, such as ids.`, {
-        retry: false,
-      });
+      throw new JobError(
+        `${problem}. Let its steps return less, such as ids, or give it fewer items. An item without a result takes 5 bytes, or 26 with "collect".`,
+        {
+          retry: false,
+        },
+      );
     };
     return { code, dataOf: AS_IS };
   }

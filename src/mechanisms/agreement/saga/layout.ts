@@ -19,6 +19,7 @@ import { encodeInstant, queueOf, tenantFields } from "../../assignment/queue/lay
 import { policySchema } from "../../assignment/queue/policy.ts";
 import { attemptFields } from "../../kit/attempt-history.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
+import { shorten } from "../../kit/error-text.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
@@ -488,7 +489,7 @@ export function jsonBytes(value: unknown): number {
 /** Shortens a text for a run's record. JSON needs up to six bytes for one character. */
 export function shortened(text: string): string {
   let kept = text;
-  while (jsonBytes(kept) > TEXT_BYTES_MAX) kept = kept.slice(0, Math.floor(kept.length * 0.75));
+  while (jsonBytes(kept) > TEXT_BYTES_MAX) kept = shorten(kept, Math.floor(kept.length * 0.75));
   return kept;
 }
 

@@ -234,3 +234,13 @@ for (const decision of ["retry", "skip"] as const)
     await (decision === "retry" ? saga.runs.retry("1") : saga.runs.skip("1", "i"));
     assert.equal(await saga.state(), "done");
   });
+
+test("[SAG-25] a long error is cut between characters", async () => {
+  await using world = await virtualSagas();
+  const saga = world.make("s");
+  saga.work(saga.steps.step("a", { run: ({ input }) => assert.fail(String(input)) }));
+  for (const id of ["", "x", "xx"]) {
+    const { cause } = await saga.start(`run${id}`, id + "😀".repeat(400));
+    assert.match(cause?.error ?? "", /😀$/u);
+  }
+});
