@@ -230,7 +230,8 @@ for (const end of ["stops", "is killed"])
     lax.q.saga(Order).work(steps(Order).signal("go").step("use", use), options);
     await clock.advance(6_000);
     if (end === "stops") stop.abort();
-    else lax.kill();
+    await clock.advance(100);
+    lax.kill();
     await clock.advance(3_760_000);
     assert.match((await orders.get(id))?.why ?? "", /step use waits for another worker/);
   });
