@@ -148,7 +148,8 @@ export class FanOut {
     const { record } = this;
     if (cause !== undefined) this.undo(cause);
     if (item.state !== "running") return;
-    // Such an item is pending again, until the sweep that follows an operator's decision.
+    // After another item has failed, an item that never began returns to "pending".
+    // The next retry or skip starts it.
     const isHeld = this.#isHalted && !item.claims && !item.child;
     if (isHeld || record.cause !== undefined)
       this.#effects.cancelJob(item.job ?? "", record.cause ?? "another item has failed");

@@ -108,7 +108,10 @@ export class FanOuts {
     );
   }
 
-  /** To a backend that discovers reads on an empty cache, items seem damaged. It must not fetch the run. */
+  /**
+   * Some backends first run a procedure on an empty cache to find its reads. All items then look
+   * damaged. The wake-up is deferred in that case, so that this pass does not read the run.
+   */
   #wakeRun(ref: FanOutRef): void {
     const fanOut = this.get(ref);
     this.#runs.sagas.wake({ prefix: ref.prefix, id: ref.id }, fanOut?.items.hasMetDamage ?? true);

@@ -5,7 +5,7 @@
  * - No further part: the counts and settings of the fan-out.
  * - `p<index>`: a page of the list. The index is that of its last item.
  * - `i<index>`: an item that has begun.
- * - `o<rank><index>`: an item that has not come to rest. The value is its state. Those that
+ * - `o<rank><index>`: an item that is open or stuck. The value is its state. Those that
  *   need attention sort first.
  * - `f<index>`: an item that has failed.
  * - `x<index>`: the unreadable record of an item.

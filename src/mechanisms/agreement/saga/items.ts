@@ -29,7 +29,10 @@ const pageSchema = is.list(is.json);
 
 export class Items {
   readonly record: FanOutRecord;
-  /** To a backend that discovers reads on an empty cache, every item seems damaged. It must read no more. */
+  /**
+   * Set once an item was missing. It stops further reads, because every item is missing when a
+   * backend runs the procedure on an empty cache.
+   */
   hasMetDamage = false;
   readonly #jobs: Jobs;
   readonly #part: string;

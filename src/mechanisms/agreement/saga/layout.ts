@@ -86,7 +86,7 @@ export interface Step extends PlannedStep {
   state: StepState;
   /** Also set when a worker with a compensation claims the step. */
   hasCompensation?: true | undefined;
-  /** Set if one of `claims` went to a worker whose own list has the step as the pivot. */
+  /** Set if a worker that treats this step as the pivot has claimed it. */
   isFinal?: true | undefined;
   /** The job that is working on the step. */
   job?: string | undefined;
@@ -96,7 +96,7 @@ export interface Step extends PlannedStep {
   result?: unknown;
   /** The rounds of a `repeat` step that are done. `claims` then counts for the next round. */
   rounds?: number | undefined;
-  /** The progress of the step's fan-out when the run last looked. */
+  /** A copy of the fan-out's progress. It may be stale. */
   items?: Progress | undefined;
   /** Set once no item is left to run. */
   hasAllItems?: true | undefined;
@@ -143,7 +143,7 @@ export interface Run {
   readonly tracedAt?: number | undefined;
   readonly startedAt: number;
   endedAt?: number | undefined;
-  /** It grows while the run is kept for an open ancestor. */
+  /** How long the finished run is kept. `purge` extends it while an ancestor is open. */
   keepMs: number;
   /** When the time limit of an open run ends. */
   dueAt?: number | undefined;
@@ -201,8 +201,8 @@ export const targetSchema = is.shape({
 export type Target = is.Read<typeof targetSchema>;
 
 /**
- * The payload of a job that leaves a wake-up to a worker, because its caller may not write the keys that
- * start with `needs`. A deadline would have only the permissions of that caller.
+ * The payload of a job that delegates a wake-up to a worker. The caller may not write the prefix
+ * `needs`, and a deadline would run with the caller's permissions.
  */
 export const handOverSchema = is.shape({ target: targetSchema, needs: is.bytes });
 export type HandOver = is.Read<typeof handOverSchema>;
@@ -429,7 +429,7 @@ export function followsItems({ items, hasAllItems }: Step, { cause }: Run): bool
   return items !== undefined && (cause !== undefined || !hasAllItems);
 }
 
-/** The result of a step. With `items`, it is stored in those. */
+/** The result of a step. If `items` is set, the item records hold the result. */
 export type Earlier = Pick<Step, "name" | "kind" | "result" | "items">;
 
 export function earlierOf(steps: readonly Step[]): readonly Earlier[] {

@@ -309,7 +309,7 @@ export class Machine {
     }
     const { cause } = fanOut.record;
     if (cause !== undefined) this.turnBack(cause, step);
-    // The run has the text now. A copy for each child would make a large family grow.
+    // The run now stores the cause. Shorten this copy, to save space in large families.
     if (status === "compensated") fanOut.record.cause = "undone";
     step.items = progressSchema.read(fanOut.record);
     step.error = status.endsWith("failed") ? fanOut.error : undefined;
@@ -350,7 +350,7 @@ export class Machine {
     if (timeoutMs !== undefined) this.#waitUntil(step, this.#effects.now + timeoutMs);
   }
 
-  /** Returns true if the run has all its locks. A lock that changes hands is in no deadlock. */
+  /** Returns true if the run has all its locks. A new holder restarts the default timeout. */
   #acquire(step: Step): boolean {
     const { locks = [] } = this.run;
     const before = JSON.stringify(locks);

@@ -90,7 +90,7 @@ function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {
     return taken;
   });
   const { lastNumber } = jobs;
-  // The reply has its failures already, so further ones wait for any worker.
+  // The reply's list of failures is complete. Store later failures for any worker to take.
   jobs.reporter = undefined;
   const result = withAssignments(runs, turn, (name, id) => {
     const claimed = runs.claim(name, id, step.plan);
@@ -190,7 +190,7 @@ function purgeRuns(runs: Runs): void {
         const keepMs = Math.min(1e13, Math.ceil(2 * (tx.now - run.endedAt)) + 1_000);
         if (runs.sagas.ancestryOf(run).isOpen) runs.change(id, run, () => (run.keepMs = keepMs));
         else runs.forget(id, run);
-        // Without access to the parent, this deadline and those that it sets would keep the run for ever.
+        // A deadline without access to the parent would never delete the run. Let a worker check instead.
         if (run.parent) runs.handsOver({ prefix, id }, [run.parent.prefix]);
       }
       if (--left === 0 || jobs.isPageFull)

@@ -395,7 +395,7 @@ function skip(
   else machine.skip(step, result);
 }
 
-/** Only missing code concerns all items. Any other refusal may concern one alone. */
+/** Skips all items only if the workers lack the step's code. Other refusals may affect a single item. */
 function skipRefused(
   { fanOut, index, error }: NonNullable<ReturnType<typeof refusedItem>>,
   { item, result }: Skip,

@@ -48,7 +48,7 @@ import { Versions } from "./versions.ts";
 
 /** Runs that have begun go before new ones, whose first job has no priority. */
 export const BEGUN_PRIORITY = 1;
-/** After this many rounds or items, a step waits for the new runs, which it would otherwise keep out. */
+/** After this many rounds or items, a step queues behind new runs, so that it cannot starve them. */
 const PREFERRED_MAX = 32;
 /** A step fails when it has lost this many claims. Its attempts are up to the worker's policy. */
 const LOST_CLAIMS_MAX = 5;
@@ -111,7 +111,10 @@ export class Runs implements JobOwner {
     return this.#known.set(id, kv && runRecord.read(kv)).get(id);
   }
 
-  /** Returns a finished run that has a parent and children, without its data. No request could parse 8 full runs. */
+  /**
+   * Returns a copy of a run without its data. It exists only for finished runs with a parent and
+   * children. Parsing 8 full runs would exceed a request's budget.
+   */
   outlineOf(nonce: string): Run | undefined {
     const kv = this.jobs.get(fanOutsPart(nonce));
     return kv && runRecord.read(kv);
@@ -205,7 +208,7 @@ export class Runs implements JobOwner {
   claim(name: string, payload: unknown, plan: readonly PlannedStep[]): Assignment | undefined {
     const plannedAs = (step: string, number = 0): PlannedStep | undefined => {
       const planned = plan.find((each) => each.name === step);
-      // Only older workers may accept the job, and they take none without this priority.
+      // The job may need an older worker. Those claim only jobs with this priority.
       if (planned === undefined || (number >= PREFERRED_MAX && !this.#takesTurns(number)))
         this.jobs.setPriority(name, BEGUN_PRIORITY);
       return planned;
@@ -226,7 +229,7 @@ export class Runs implements JobOwner {
       this.#followAncestors(machine);
       if (step.claims === 0) step.isFinal = undefined;
       machine.countClaim(step, 1);
-      // This worker's code may have an effect that the code of the run's first worker had not.
+      // This worker may run a newer version of the step, so record its compensation too.
       const planned = plannedAs(step.name, step.rounds);
       step.hasCompensation ??= planned?.hasCompensation;
       if (
@@ -304,7 +307,7 @@ export class Runs implements JobOwner {
     const [{ id, step, item }, addedAt] = [payload, this.jobs.tx.now];
     const name = `${step.name}${item ? `.${item.index}` : ""}/${id}`;
     addNotice(this.jobs, name, { payload, addedAt, retry: [1], keep: [] }, { count: 1, error });
-    // The worker whose turn this is has no attempt from which it could know the payload.
+    // The reporting worker ran no attempt for this failure, so send it the payload.
     const { failures = [] } = this.jobs.reporter ?? {};
     const own = failures.pop();
     if (own) failures.push({ ...own, job: { ...own.job, payload }, hasPayload: true });

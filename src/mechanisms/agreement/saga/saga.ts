@@ -183,7 +183,8 @@ export interface SagaHandle<
   /**
    * Sends a signal. It is stored until the run reaches the step with its name. Throws INVALID or
    * TOO_LARGE (both definite) for a value that cannot be stored. A second value replaces one that no
-   * step has seen, if the schema of this handle or of a worker refuses that one.
+   * step has seen, if the schema of this handle or of a worker refuses that one. While a worker
+   * checks the refused value again, the call waits for up to 2 s.
    */
   signal<N extends keyof S & string>(
     id: string,
@@ -195,7 +196,8 @@ export interface SagaHandle<
   cancel(id: string, options?: ReasonOptions): Promise<RunCancelled>;
   /**
    * Repeats the step or compensation that has made a run need attention, with the same key. Like
-   * `skip` and `compensate`, it also applies to a run whose step the workers refuse.
+   * `skip` and `compensate`, it also applies to a run whose step the workers refuse, or whose
+   * child needs attention. While a worker checks a refused step again, these calls wait for up to 2 s.
    */
   retry(id: string, options?: CallOptions): Promise<RunResolved>;
   /**
