@@ -188,6 +188,11 @@ class Operator {
     const pivots = this.#workers.all.flatMap(({ version }) => this.#workers.pivotOf(version) ?? []);
     const isPastPivot = (info = before): boolean =>
       info.steps.some((each) => pivots.includes(each.name) && each.state !== "pending");
+    // A skipped pivot counts at once, also while a worker checks its result.
+    if (reply.ok && action.do === "skip" && step?.kind === "pivot" && after?.cause === undefined) {
+      const cancelled = await saga.cancel(id);
+      world.check("the-pivot-is-final", !cancelled.ok, () => `cancel after ${decision}`);
+    }
     // A run goes on by itself, so a refusal may be right for the state after the call.
     const isTrue = reply.ok
       ? (action.do !== "repeat" || reply.duplicate) && (action.do !== "delete" || !after)
