@@ -356,11 +356,12 @@ for (const count of [0, 1])
   test(`[SAG-25] 64 fan-outs of length ${count} are shown, compensated and purged`, () => {
     const store = new SagaStore(upTo(STEPS_MAX).map((at) => ({ name: `e${at}`, kind: "each" })));
     store.start("run");
-    workOff(store, ({ step, item }) =>
-      item || step.name === `e${STEPS_MAX - 1}`
+    workOff(store, ({ action, step, item }) => {
+      if (action === "compensate") return DONE;
+      return item || step.name === `e${STEPS_MAX - 1}`
         ? { is: "failed", final: true }
-        : listing(upTo(count), { collects: true }),
-    );
+        : listing(upTo(count), { collects: true });
+    });
     assertState(store, "compensated");
     assert.equal(store.runOf("run")?.steps.filter(({ items }) => items).length, STEPS_MAX - 1);
     assertPurged(store);
