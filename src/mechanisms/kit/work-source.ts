@@ -55,7 +55,10 @@ export interface TurnRequest<T, D> {
   readonly wantsFailures: boolean;
   /** The number of tasks that the worker can start. */
   readonly want: number;
-  /** The number of items that fit into one request, by the worker's estimate. */
+  /**
+   * The number of items that fit into one request, by the worker's estimate. If it is 1, a source
+   * must send nothing about other tasks beside an outcome, because a refusal counts against that.
+   */
   readonly limit: number;
   /** The age of the youngest attempt outside `reports`, if there is one and the worker goes on. */
   readonly busyMs: number | undefined;

@@ -279,14 +279,15 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const reports = sent.map(({ task, outcome }) => ({ task, outcome: outcome as Outcome<D> }));
     const held = (): T[] => [...this.#attempts.values()].flatMap((a) => (a.isHeld ? a.task : []));
     const sentAt = this.#clock.monotonicMs();
-    const want = sentAt < this.#claimsFrom ? 0 : Math.min(this.#capacity, limit, this.#startLimit);
+    // The smallest turn carries only its outcome, so that nothing else can cause its refusal.
+    const room = limit === 1 && sent.length > 0 ? 0 : limit;
+    const want = sentAt < this.#claimsFrom ? 0 : Math.min(this.#capacity, room, this.#startLimit);
     const timeoutMs = Math.max(REQUEST_MS_MIN, source.claimMs * RENEW_SHARE);
     this.#pollAt = this.#renewAt = Infinity;
     this.#wakeUps.turnBegins();
-    const [told, isWorking] = [this.#failures.told(limit), !this.#stopping.signal.aborted];
+    const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
     const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
-    const hasRoom = limit > 1 || sent.length === 0;
-    const wantsFailures = isWorking && hasRoom && told.length === this.#failures.size;
+    const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
     const request = { reports, held, told, wantsFailures, want, limit, busyMs, leaves, timeoutMs };
     const reply = await source.turn(request);
     this.#hasWorked = true;

@@ -8,7 +8,6 @@ import {
   keys,
   priorityText,
   ranges,
-  readJob,
   RESERVED,
   STATE_LETTERS,
   type Tries,
@@ -42,11 +41,11 @@ export interface ClaimedJob extends Pick<
   readonly salt?: string | undefined;
 }
 
-/** A turn stops claiming jobs once their payloads total this many bytes. */
+/** A turn stops claiming jobs once the records that it has examined total this many bytes. */
 const PAYLOAD_BYTES = 1_048_576;
 /** A turn skips jobs whose ordering key is rate-limited. It examines this many extra jobs instead. */
 const SKIPPED_MAX = 4;
-/** A worker that takes only one priority looks past this many tenants whose next job has another. */
+/** A worker that takes only one priority skips up to this many tenants whose next job has a different one. */
 const PASSED_MAX = 8;
 
 export function claimedJob(
@@ -139,7 +138,7 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
       // A reply has room for one job of the largest size, but for little else.
       if (taken.length > 0 && (kv?.value.length ?? 0) > PAYLOAD_BYTES) bytes = Infinity;
       if (isTurnFull()) break;
-      const job = kv === undefined ? undefined : readJob(kv);
+      const job = kv && jobs.parse(name, kv);
       hasMetId = wanted.stopsAtId === true && job?.id !== undefined;
       if (hasMetId) break;
       const tries = triesOf(value);
@@ -169,12 +168,12 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
       served++;
       if (job === undefined) tenants.track(tenant, name, "");
       if (kv === undefined || job === undefined) continue;
+      bytes += kv.value.length;
       if (startsAt !== undefined) {
         jobs.delay(name, { ...tries, slot: true }, startsAt, dueAtOf(job, tries));
         continue;
       }
       taken.push(storeClaim(jobs, wanted, name, job, tries));
-      bytes += kv.value.length;
       noteStart(jobs, name, job, next.ticketAfter(served));
       // The next job of its key may now be ready, and come before the rest of this scan.
       if ((job.slots ?? 1) > 1) break;

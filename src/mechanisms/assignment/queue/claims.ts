@@ -13,6 +13,7 @@ import { formatValue, requireCallOptions } from "../../../contract/call-options.
 import { type CallOptions, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import { isDuration } from "../../../contract/retry-options.ts";
 import { processName } from "../../kit/attempt-history.ts";
+import { exceedsLimit } from "../../kit/batch.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText, shortStack } from "../../kit/error-text.ts";
@@ -148,7 +149,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     }
   }
 
-  /** A claim that is left open would expire, and another worker would repeat the work. */
+  /** Fails a job whose result cannot be stored. Otherwise its claim would expire, and it would run again. */
   async #failForResult(claimId: string, problem: string, call: CallOptions): Promise<Settled> {
     const settled = await this.#report(claimId, failureOf(unstorableResult(problem)), call);
     if (!settled.ok) return settled;
@@ -196,7 +197,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     try {
       return await this.#send<Taken>(step, { timeoutMs });
     } catch (error) {
-      if (step.want === 1 || !QuorateError.is(error, "TOO_MANY_OPERATIONS")) throw error;
+      if (step.want === 1 || !exceedsLimit(error)) throw error;
       return await this.#take({ ...step, want: Math.ceil(step.want / 2) }, timeoutMs);
     }
   }

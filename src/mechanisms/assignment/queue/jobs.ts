@@ -185,6 +185,7 @@ export class Jobs {
   #mayCountClaims = true;
   /** The number of claims, if they were counted and no counter is stored yet. */
   #claims: number | undefined;
+  readonly #parsed = new Map<string, { readonly value: Bytes; readonly job: Job }>();
   #salt: string | undefined;
   #stored: StoredPolicy<DefinedPolicy> | undefined;
 
@@ -284,7 +285,23 @@ export class Jobs {
 
   job(name: string): Job | undefined {
     const kv = this.get(keys.job(name));
-    return kv === undefined ? undefined : readJob(kv);
+    return kv && this.parse(name, kv);
+  }
+
+  /** Decodes a job's record, at most once in a step. A request can parse only three large ones. */
+  parse(name: string, { value }: KeyValue): Job {
+    const known = this.#parsed.get(name);
+    if (known?.value === value) return known.job;
+    const job = readJob({ value });
+    this.#parsed.set(name, { value, job });
+    return job;
+  }
+
+  /** Stores a changed record that the step may read again. */
+  putJob(name: string, job: Job): void {
+    const value = jobRecord.encode(job);
+    this.put(keys.job(name), value);
+    this.#parsed.set(name, { value, job });
   }
 
   /** Reports whether the job was cancelled while it was running. */
@@ -371,7 +388,7 @@ export class Jobs {
     const job = this.job(name);
     if (job === undefined || job.isUnreadable === true) return;
     if (job.demotedAt !== undefined) this.delete(keys.demoted(job.demotedAt, name));
-    this.put(keys.job(name), jobRecord.encode({ ...job, priority, demotedAt }));
+    this.putJob(name, { ...job, priority, demotedAt });
   }
 
   /** Returns the name of the latest job with this id. It may have ended or been deleted. */

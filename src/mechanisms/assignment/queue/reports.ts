@@ -25,7 +25,6 @@ import {
   jitterOf,
   type Job,
   jobNumber,
-  jobRecord,
   jsonBytes,
   keys,
   linesSchema,
@@ -301,6 +300,5 @@ export function storeNotes(jobs: Jobs, job: Job, report: Report, appends = false
   const kept = latest.slice(latest.findLastIndex((line) => !fits(line)) + 1);
   const earlier = kept.splice(0, kept.length - lines.length);
   jobs.putJson(keys.notes(name), { claim, progress, earlier, lines: kept });
-  if (old === undefined && job.isUnreadable !== true)
-    jobs.put(keys.job(name), jobRecord.encode({ ...job, hasNotes: true }));
+  if (old === undefined && job.isUnreadable !== true) jobs.putJob(name, { ...job, hasNotes: true });
 }

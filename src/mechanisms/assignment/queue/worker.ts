@@ -162,7 +162,10 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const urgent = (this.#progress.size === 0 ? [] : request.reports).flatMap(
       ({ task: { job } }) => this.#progress.get(job.claim + job.name) ?? [],
     );
-    const progress = [...new Set([...urgent, ...this.#progress.values()])].slice(0, limit);
+    const others = limit === 1 && request.reports.length > 0 ? [] : this.#progress.values();
+    const progress = [...new Set([...urgent, ...others])].slice(0, limit);
+    // The smallest turn takes neither jobs nor failures beside progress, which can rewrite a record.
+    const takes = !isFull && (limit > 1 || progress.length === 0);
     const outcomes = request.reports.map(({ task, outcome }): Report => {
       const { name: job, claim } = task.job;
       const old = task.worker === worker ? undefined : task.worker;
@@ -176,11 +179,11 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       return { job, claim, worker: old, retry: task.retry, ...outcome };
     });
     // The unanswered turn may already have claimed as many jobs as the worker can run.
-    const want = this.#isReplyLost || isFull ? 0 : request.want;
+    const want = this.#isReplyLost || !takes ? 0 : request.want;
     const [by, turn, reports] = [processName(on), ++this.#turn, [...progress, ...outcomes]];
     const [policy, restMs] = [this.#ownPolicy, this.#restMs];
     const step = { worker, by, turn, policy, restMs, reports, want, busyMs, leaves };
-    const notices = { told: request.told, wantsFailures: request.wantsFailures && !isFull };
+    const notices = { told: request.told, wantsFailures: request.wantsFailures && takes };
     const reply = await this.call({ do: "turn", ...step, ...notices }, { timeoutMs }).catch(
       (error: unknown) => {
         this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";

@@ -1,10 +1,14 @@
-/** Tests the largest jobs that each backend accepts. */
+/** Tests the largest jobs that each backend accepts, and jobs that use up the budget of a request. */
 import assert from "node:assert/strict";
+import { test as plainTest } from "node:test";
 import { QuorateError } from "../../../../src/base/errors.ts";
+import type { RunningJob } from "../../../../src/sdk/index.ts";
+import { virtual } from "../../../../src/testing/index.ts";
 import { postgresVariant, variants } from "../../../conformance/variants.ts";
 import { upTo } from "../../../support/shorthands.ts";
 import { until } from "../../../support/until.ts";
 import { onVariant, type Test } from "../../fixture.ts";
+import { gate } from "./fixture.ts";
 
 const KIB = 1_024;
 const HOUR_MS = 3_600_000;
@@ -78,3 +82,76 @@ for (const variant of variants)
     variant.name.startsWith("postgres://") ? postgresVariant : variant,
     cases,
   );
+
+/** Parsing this takes almost a third of a request's budget. */
+const manyItems = (): unknown[] => upTo(210_000).map(() => []);
+
+for (const how of ["work", "claim"])
+  plainTest(
+    `[QUE-72] a job with many items ends although its parent and the next jobs have as many (${how})`,
+    async () => {
+      await using world = await virtual();
+      const [jobs, payload] = [world.q.queue("jobs", { keepResultMs: 60_000 }), manyItems()];
+      await jobs.add(payload);
+      await jobs.add(payload, { children: [{ payload, key: "k", priority: 1 }] });
+      await jobs.add(payload, { key: "k" });
+      if (how === "work") {
+        jobs.work((job) => (job.progress(1), "ok"), { onError: () => {} });
+        await world.clock.advance(1_000);
+      } else {
+        const [{ claimId } = assert.fail()] = (await jobs.claim()).jobs;
+        await jobs.complete(claimId, { result: "ok" });
+      }
+      assert.deepEqual(await jobs.result("#3", { waitMs: 0 }), { ok: true, value: "ok" });
+    },
+  );
+
+plainTest(
+  "[QUE-72] jobs with many items that wait for the rates of their keys stop no other job",
+  async () => {
+    await using world = await virtual();
+    const [jobs, payload] = [
+      world.q.queue("jobs", { perKey: { rate: "1/h" }, key: String }),
+      manyItems(),
+    ];
+    const keys = [..."abcd"];
+    for (const key of keys) await jobs.add(key);
+    for (const { claimId } of (await jobs.claim({ waitMs: 0, limit: 10 })).jobs)
+      await jobs.complete(claimId);
+    for (const key of keys) await jobs.add(payload, { key });
+    await jobs.add("free");
+    assert.equal((await jobs.claim({ waitMs: 100 })).jobs[0]?.payload, "free");
+  },
+);
+
+plainTest("[QUE-72] a call claims fewer jobs if it cannot parse as many as it wants", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("jobs", { perKey: { concurrency: 2 }, key: () => "" });
+  const payload = manyItems();
+  for (const key of "abab") await jobs.add(payload, { key });
+  assert.equal((await jobs.claim({ waitMs: 0, limit: 10 })).jobs[0]?.id, "#1");
+});
+
+plainTest(
+  "[QUE-72] the first log line of a large job does not fail another large job",
+  async () => {
+    await using world = await virtual();
+    const [jobs, { clock }] = [world.q.queue("jobs", { keepResultMs: 60_000 }), world];
+    for (const id of ["ends", "logs"]) await jobs.add("x".repeat(2_200_000), { id });
+    await jobs.add("", { id: "starts a turn" });
+    const { opened, open } = gate();
+    const handle = async (job: RunningJob<unknown>): Promise<string> => {
+      await opened;
+      if (job.id !== "starts a turn") for (const _ of upTo(5)) await Promise.resolve();
+      if (job.id === "ends") return "ok";
+      job.log("line");
+      return await clock.sleep(500).then(() => "ok");
+    };
+    jobs.work(handle, { concurrency: 3, onError: () => {} });
+    await clock.advance(100);
+    open();
+    await clock.advance(1_000);
+    assert.deepEqual(await jobs.result("ends"), { ok: true, value: "ok" });
+    assert.deepEqual((await jobs.get("logs"))?.logs, ["line"]);
+  },
+);

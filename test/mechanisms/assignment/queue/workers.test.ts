@@ -6,7 +6,9 @@ import { losingReplies, wrapped } from "../../../support/wrapped.ts";
 import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
 import type { Handler } from "../../../../src/mechanisms/assignment/queue/running-job.ts";
 import type { QueueOptions } from "../../../../src/mechanisms/assignment/queue/definition.ts";
+import type { Turn } from "../../../../src/mechanisms/assignment/queue/turn.ts";
 import { define } from "../../../../src/sdk/define.ts";
+import { JobError } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { checkQueue } from "./invariants.ts";
 
@@ -31,6 +33,31 @@ describe("queue workers", () => {
       await world.clock.advance(60_000);
       assert.deepEqual([(await jobs.get(id))?.state, runs], [state, 1]);
     }
+  });
+
+  test("[QUE-72] every job ends as it should if a turn has room for only one operation", async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue("jobs", { keepResultMs: 60_000 });
+    const isCrowded = ({ reports = [], want = 0, told = [] }: Partial<Turn>): boolean => {
+      const { size } = new Set(reports.map(({ job }) => job));
+      return size > 0 && size + want + told.length > 1;
+    };
+    const tooLarge = fail("TOO_LARGE", { object: "test", what: "has no room", remedy: "" });
+    const on = wrapped(world.q, (inner) => ({
+      run: (...all) =>
+        (all[1] as Turn[]).some(isCrowded) ? Promise.reject(tooLarge) : inner.run(...all),
+    }));
+    for (const payload of [0, 1, 2, 3]) await jobs.add(payload);
+    const handle: Handler<unknown> = async ({ payload, progress }) => {
+      await world.clock.sleep(100);
+      progress(1);
+      if (payload === 0) throw new JobError("no", { retry: false });
+      return "ok";
+    };
+    queue(on, "jobs").work(handle, { concurrency: 3, onError: () => {} });
+    await world.clock.advance(2_000);
+    const states = ["#1", "#2", "#3", "#4"].map(async (id) => (await jobs.get(id))?.state);
+    assert.deepEqual(await Promise.all(states), ["failed", "done", "done", "done"]);
   });
 
   test("[WRK-8] two workers that each refuse the other's job do not swap them for ever", async () => {
