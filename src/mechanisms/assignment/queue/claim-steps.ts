@@ -101,6 +101,8 @@ export interface Taken {
   readonly policy?: Turn["policy"];
   /** Set if the caller is idle: when it must ask again even if nothing wakes it, in ms. */
   readonly pauseMs?: number | undefined;
+  /** Set if the step stopped early, although more jobs may be ready. */
+  readonly isCutShort?: true | undefined;
 }
 
 /** Why a step on a claim was refused. `why` is the reason of a cancellation. */
@@ -152,6 +154,7 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
     at: tx.now,
     claimMs,
     policy: jobs.stored.otherThan(step.policy),
+    isCutShort: result.isCutShort || undefined,
   } as const;
   if (waits && result.taken.length === 0 && !result.isCutShort) {
     keepRegistered(jobs, waiter, by);
@@ -164,7 +167,7 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
   return taken;
 }
 
-/** Reports whether a worker loop has a definition. A caller of `claim` may be only a script. */
+/** Reports whether a worker loop has a definition. Its policy wins, because a caller of `claim` may be a one-off script. */
 function hasDefinedLoop(jobs: Jobs): boolean {
   return jobs.scan(ranges.workers, LOOPS_MAX, CALLER_SIGN).some((kv) => workerOf(kv)?.definition);
 }

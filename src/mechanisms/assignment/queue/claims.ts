@@ -87,6 +87,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const step = this.#claimStep(options);
     const [{ signal }, time] = [options, new CallTime(clock, options, Infinity)];
     const isStopped = (): boolean => signal?.aborted === true || closing.aborted;
+    const refused = new Set<string>();
     let mayBeIdle = false;
     try {
       while (!isStopped()) {
@@ -104,7 +105,8 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
         warnOfOtherPolicy(on, step.policy, taken.policy);
         const jobs = await this.#accept(taken);
         if (isStopped()) await this.#releaseAll(jobs);
-        else if (jobs.length > 0 || !waits) return { ok: true, jobs };
+        else if (jobs.length > 0 || (!waits && !mayHideMore(taken, refused)))
+          return { ok: true, jobs };
         else if (taken.pauseMs !== undefined)
           await this.#sleep(step.waiter, Math.min(taken.pauseMs, time.waitMs), signal);
       }
@@ -296,4 +298,13 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
   #send<R>(step: CallerStep, options?: CallOptions): Promise<R> {
     return this.#on.step(queueTurns, { ...step, prefix: this.#on.prefix }, options) as Promise<R>;
   }
+}
+
+/**
+ * Reports whether a ready job may be behind a step that gave the caller nothing. Adds the step's
+ * jobs to `refused`. The search ends once one of them comes back, because they all would.
+ */
+function mayHideMore({ jobs, isCutShort }: Taken, refused: Set<string>): boolean {
+  if (jobs.length === 0) return isCutShort === true;
+  return jobs.every(({ name }) => !refused.has(name) && refused.add(name));
 }

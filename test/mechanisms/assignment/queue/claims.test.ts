@@ -178,6 +178,34 @@ test("[WRK-8] claim leaves a payload that its schema refuses to another worker",
   assert.deepEqual([(await jobs.explain()).refused, (await jobs.get("#1"))?.attempts], [1, 0]);
 });
 
+test("[QUE-53] a claim that does not wait gets the job behind refused payloads", async () => {
+  await using world = await virtual({ strict: true });
+  for (const payload of ["old", "older", 1]) await world.q.queue("jobs").add(payload);
+  const jobs = world.q.queue("jobs", { payload: z.number() });
+  assert.equal((await jobs.claim({ waitMs: 0 })).jobs[0]?.payload, 1);
+});
+
+test("[QUE-53] a claim that does not wait ends although refused payloads keep coming back", async () => {
+  await using world = await virtual();
+  for (const payload of [1, 2, 3]) await world.q.queue("jobs").add(payload);
+  const validate = () => world.clock.sleep(3_000).then(() => ({ issues: [{ message: "no" }] }));
+  const payload = { "~standard": { version: 1, vendor: "test", validate } } as const;
+  let claimed: unknown;
+  const claiming = world.q.queue("jobs", { payload }).claim({ waitMs: 0 });
+  void claiming.then(({ jobs }) => (claimed = jobs));
+  await world.clock.advance(20_000);
+  assert.deepEqual(claimed, []);
+});
+
+test("[QUE-53] a claim that does not wait gets the job behind keys that are at their rate", async () => {
+  await using world = await virtual({ strict: true });
+  const jobs = world.q.queue("jobs", { key: String, perKey: { rate: "1/h" } });
+  for (const key of "abcdefabcdef") await jobs.add(key);
+  for (const each of await claimNow(jobs)) await jobs.complete(each.claimId);
+  await jobs.add("free");
+  assert.equal((await jobs.claim({ waitMs: 0 })).jobs[0]?.payload, "free");
+});
+
 test("[QUE-57] the fields of add replace the policy of the definition for one job", async () => {
   await using world = await virtual({ strict: true });
   const jobs = world.q.queue("jobs", {
