@@ -18,6 +18,7 @@ import {
   type RetryOptions,
 } from "../../../contract/retry-options.ts";
 import { type DeferredCall, type JoinOptions, scopeOf } from "../../../contract/sql.ts";
+import { exceedsLimit } from "../../kit/batch.ts";
 import { currentTraceparent } from "../../kit/diagnostics.ts";
 import { keyPart, type Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
@@ -259,15 +260,17 @@ export async function addFlow(
   let open: readonly JobRef[] = [];
   for (let [sent, pageSize] = [0, PARTS_MAX]; ;) {
     const parts = all.slice(sent, sent + pageSize);
-    const step = sent === 0 ? { do: "add" as const, ...root } : { do: "extend" as const, open };
+    const isFirst = open.length === 0;
+    const step = isFirst ? { do: "add" as const, ...root } : { do: "extend" as const, open };
     try {
       const reply = await on.step(queueSteps, { ...step, prefix, parts }, call);
       if (reply.is !== "open") return reply;
-      [open, sent] = [reply.open, sent + parts.length];
+      [open, sent, pageSize] = [reply.open, sent + parts.length, pageSize || PARTS_MAX];
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
       pageSize = Math.floor(parts.length / 2);
-      if (pageSize > 0 && ["TOO_MANY_OPERATIONS", "TOO_LARGE"].includes(error.code)) continue;
+      // The smallest page has one job. In the first page, that is the root.
+      if (parts.length > (isFirst ? 0 : 1) && exceedsLimit(error)) continue;
       if (open[0] === undefined) throw error;
       // Cancel the root job so that a retry can reuse its id. If the cancellation fails too, the
       // incomplete job tree times out.

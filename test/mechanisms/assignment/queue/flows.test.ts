@@ -60,6 +60,14 @@ test("[QUE-44] if add() fails after sending part of a job tree, the error is ind
   assert.equal((await q.queue("flow").list().next()).done, true);
 });
 
+test("[QUE-44] a flow is added although its root and its first child fit into no transaction together", async () => {
+  await using world = await virtual();
+  const [jobs, payload] = [world.q.queue("flow"), "x".repeat(2_200_000)];
+  await jobs.add(payload, { children: [{ payload }, {}] });
+  const { blocked, ready } = await jobs.explain();
+  assert.deepEqual([blocked, ready], [1, 2]);
+});
+
 test("[QUE-41] a failure propagates up through 100 levels of parents", async () => {
   await using world = await virtual();
   const jobs = world.q.queue("deep");
