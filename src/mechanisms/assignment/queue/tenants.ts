@@ -23,7 +23,11 @@ import { keys, ranges, RESERVED, STATE_LETTERS, WAITING_LETTERS } from "./layout
  * `TICKETS_PER_JOB / weight` to the tenant's ticket number.
  */
 const TICKETS_PER_JOB = 1_000_000;
-const TICKET_DIGITS = 10;
+/**
+ * Tickets start again only when the tenant queue is empty. At the lowest weight, these digits last
+ * for 17 trillion jobs of one tenant. Tickets above 2 ** 53 are rounded, which keeps their order.
+ */
+const TICKET_DIGITS = 13;
 const TICKET_KEPT_MAX = 36 ** (TICKET_DIGITS - 1);
 /** A tenant moves in the index of sizes this often while its size doubles. */
 const SIZES_PER_DOUBLING = 4;
@@ -40,7 +44,8 @@ export type Tenant = Record<(typeof STORED)[number], number> & { rate: readonly 
 
 /** Decodes a tenant's record. A damaged number counts as 0. */
 export function tenantOf(value = ""): Tenant {
-  const all = value.split(" ", 256).map((each) => (+each > 0 && +each < 2 ** 53 ? +each : 0));
+  const endAt = (at: number): number => (STORED[at] === "ticket" ? 36 ** TICKET_DIGITS : 2 ** 53);
+  const all = value.split(" ", 256).map((each, at) => (+each > 0 && +each < endAt(at) ? +each : 0));
   const tenant = { rate: all.slice(STORED.length) as Tenant["rate"] } as Tenant;
   STORED.forEach((field, at) => (tenant[field] = all[at] ?? 0));
   return tenant;
@@ -188,7 +193,7 @@ export class Tenants {
     const asIdle = (first?.ticket ?? 0) + ticketsFor(1, tenant.weight);
     tenant.ticket = kept > 0 && kept < TICKET_KEPT_MAX ? kept : asIdle;
     if (first === undefined) return true;
-    // The others have moved on meanwhile. The first is at most one job ahead of the last one served.
+    // The other tickets have grown meanwhile. Raise an old one, so that it gains no extra turns.
     const earliest = first.ticket - ticketsFor(1, first.weight);
     tenant.ticket = Math.min(asIdle, Math.max(earliest, tenant.ticket));
     return false;

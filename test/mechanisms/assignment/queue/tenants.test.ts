@@ -257,3 +257,24 @@ test("[QUE-125] a queue, a saga or a tenant at maxWaiting has trouble", async ()
     for (const each of [jobs, saga]) assert.match((await each.explain()).trouble ?? "", expected);
   }
 });
+
+for (const digits of [10, 11])
+  test(`[QUE-20] tenants still take turns when their tickets outgrow ${digits} digits`, async () => {
+    await using world = await virtual();
+    const [{ q }, jobs] = [world, world.q.queue<string>("j", { tenant })];
+    await fill(jobs, [..."ababababab"]);
+    const put = (part: string, value: string) =>
+      q.commitment.keyspace.call({ kind: "put", key: utf8(`q/j/${part}`), value: utf8(value) });
+    // Raise the tickets to where billions of jobs without an idle moment would take them.
+    const ticket = 36 ** digits - 1_500_000;
+    const all = new Map((await readQueue(q, "j")).map(({ key, value }) => [key.slice(4), value]));
+    for (const [key, weight] of [...all].filter(([each]) => each.startsWith("t"))) {
+      const [old = "", name] = key.slice(1).split("/");
+      const record = all.get(`g${name}`)?.replace(/ \d+/, ` ${ticket}`) ?? assert.fail();
+      await q.commitment.keyspace.call({ kind: "deleteRange", key: utf8(`q/j/${key}`) });
+      await put(`t${ticket.toString(36).padStart(old.length, "0")}/${name}`, weight);
+      await put(`g${name}`, record);
+    }
+    assert.match(await claimed(jobs), /^(ab|ba){5}$/);
+    await checkQueue(q, "j");
+  });
