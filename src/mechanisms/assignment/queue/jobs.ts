@@ -474,7 +474,8 @@ export class Jobs {
     if (own === undefined && mayRefuse && this.stored.policy)
       this.requireParts(missingParts([job]));
     if (mayRefuse) this.backlog.requireRoom(job.tenant, replaced);
-    const { retry, keep, timeoutMs, slots, keyRate: rate } = this.policyFor(own);
+    const { retry, keep, timeoutMs, slots, keyRate } = this.policyFor(own);
+    const rate = String(keyRate) === String(this.policy.keyRate) ? undefined : keyRate;
     const applied = {
       retry: withRetry(retry, ownRetry),
       keep,

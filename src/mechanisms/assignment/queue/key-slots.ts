@@ -117,7 +117,8 @@ function unpark(jobs: Jobs, key: string, usage: KeyUsage): void {
  * Counts a job start against the rate of its key and returns undefined. If the rate is exhausted,
  * returns the earliest start time instead.
  */
-export function chargeKeyRate(jobs: Jobs, { key, rate }: Job): number | undefined {
+export function chargeKeyRate(jobs: Jobs, job: Job): number | undefined {
+  const { key, rate = jobs.policy.keyRate } = job;
   if (key === undefined || rate === undefined) return undefined;
   const usage = keyUsage(jobs, key);
   const counted = chargeRate(usage.rate, jobs.tx.now, rate);
@@ -190,7 +191,8 @@ function withCount(stored: State, now: number, policy: Policy, by: number, atMs:
 }
 
 /** Takes back what a claim at `claimedAt` has counted against the rates of its key, tenant and queue. */
-export function refundRates(jobs: Jobs, { key, rate, tenant }: Job, claimedAt: number): void {
+export function refundRates(jobs: Jobs, job: Job, claimedAt: number): void {
+  const { key, rate = jobs.policy.keyRate, tenant } = job;
   const queueRate = jobs.policy.rate;
   const { now } = jobs.tx;
   jobs.tenants.charge(tenant, claimedAt);

@@ -186,8 +186,8 @@ export interface Job {
   readonly tenant?: string | undefined;
   readonly weight?: number | undefined;
   /**
-   * The ordering key. `slots` limits how many jobs with this key run at once. `rate` limits how
-   * often they start, as `[count, periodMs]`.
+   * The ordering key. `slots` limits how many jobs with this key run at once. `rate` replaces
+   * the policy's rate for each key. Only a producer that is ahead of the workers sets it.
    */
   readonly key?: string | undefined;
   readonly slots?: number | undefined;

@@ -131,7 +131,7 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   const before = workerOf(jobs.get(keys.worker(worker)));
   if (before === undefined ? turn !== 1 : before.turn >= turn) return { is: "lost" };
   const definition = leaves === true ? before?.definition : arrive(jobs, step.policy);
-  const { claimMs, rate, tenantRate } = jobs.policy;
+  const { claimMs, rate, tenantRate, keyRate } = jobs.policy;
   jobs.isInTurn = true;
   jobs.idle.arrive(worker);
   confirmNotices(jobs, step.told ?? []);
@@ -167,7 +167,7 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
     tokenBase: tx.tokenBase,
     jobs: taken,
     policy: jobs.stored.otherThan(step.policy),
-    hasRate: (rate ?? tenantRate) && true,
+    hasRate: (rate ?? tenantRate ?? keyRate) && true,
     ...(result.hasMetId === true && { hasMetId: true as const }),
     ...(failures.length > 0 && { failures }),
     paused: claims > taken.length ? pausedIn(jobs) : undefined,

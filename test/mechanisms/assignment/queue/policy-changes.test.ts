@@ -84,6 +84,35 @@ for (const of of ["queue", "perTenant", "perKey"])
     for (const at of upTo(6)) assert.equal(await addAndWait(), 22 + at);
   });
 
+for (const [before, after, expected] of [
+  ["1/10s", "100/10s", 10],
+  ["1/10s", undefined, 10],
+  [undefined, "1/10s", 3],
+] as const)
+  test(`[POL-9] waiting jobs get the new rate of their key (${before} to ${after})`, async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue("x");
+    await jobs.setPolicy({ key: true, perKey: { rate: before } });
+    await jobs.addMany(upTo(10).map((payload) => ({ payload, key: "a" })));
+    let started = 0;
+    jobs.work(() => (started++, world.clock.sleep(200)));
+    await world.clock.advance(100);
+    await jobs.setPolicy({ key: true, perKey: { rate: after } });
+    await world.clock.advance(15_000);
+    assert.equal(started, expected);
+  });
+
+test("[POL-10] the jobs of a producer that is deployed before its workers get its rate for each key", async () => {
+  await using world = await virtual();
+  let started = 0;
+  world.q.queue("x", { key: String }).work(() => void started++);
+  await world.clock.advance(100);
+  for (const _ of upTo(3))
+    await world.q.queue("x", { key: String, perKey: { rate: "1/h" } }).add(0);
+  await world.clock.advance(1_000);
+  assert.equal(started, 1);
+});
+
 test("[POL-8] a claim by id keeps its length when the policy gets a shorter one", async () => {
   await using world = await virtual();
   const jobs = world.q.queue("x", { claimMs: 60_000 });
