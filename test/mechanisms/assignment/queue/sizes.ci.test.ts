@@ -114,7 +114,7 @@ plainTest(
       world.q.queue("jobs", { perKey: { rate: "1/h" }, key: String }),
       manyItems(),
     ];
-    const keys = [..."abcd"];
+    const keys = ["a", "b", "c", "d"];
     for (const key of keys) await jobs.add(key);
     for (const { claimId } of (await jobs.claim({ waitMs: 0, limit: 10 })).jobs)
       await jobs.complete(claimId);

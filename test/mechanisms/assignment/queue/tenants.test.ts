@@ -262,7 +262,7 @@ for (const digits of [10, 11])
   test(`[QUE-20] tenants still take turns when their tickets outgrow ${digits} digits`, async () => {
     await using world = await virtual();
     const [{ q }, jobs] = [world, world.q.queue<string>("j", { tenant })];
-    await fill(jobs, [..."ababababab"]);
+    await fill(jobs, [...times(5, "a"), ...times(5, "b")]);
     const put = (part: string, value: string) =>
       q.commitment.keyspace.call({ kind: "put", key: utf8(`q/j/${part}`), value: utf8(value) });
     // Raise the tickets to where billions of jobs without an idle moment would take them.
