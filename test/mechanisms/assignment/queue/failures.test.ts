@@ -22,9 +22,9 @@ for (const way of ["work", "claim"])
 test("[QUE-21] a refused payload uses none of its key's rate", async () => {
   await using world = await virtual();
   const [jobs, ran] = [world.q.queue("j"), [] as unknown[]];
-  await jobs.setPolicy({ key: true, perKey: { rate: "1/d" } });
-  for (const n of [-1, 1]) await jobs.add(n, { key: "k" });
-  await world.q.queue("j", { payload: positive }).claim({ waitMs: 0 });
+  const policy = { key: () => "k", perKey: { rate: "1/d" } } as const;
+  for (const n of [-1, 1]) await world.q.queue("j", policy).add(n);
+  await world.q.queue("j", { ...policy, payload: positive }).claim({ waitMs: 0 });
   jobs.work(({ payload }) => void ran.push(payload));
   await world.clock.advance(60_000);
   assert.deepEqual(ran, [-1]);
