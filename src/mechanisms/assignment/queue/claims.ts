@@ -88,6 +88,10 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const [{ signal }, time] = [options, new CallTime(clock, options, Infinity)];
     const isStopped = (): boolean => signal?.aborted === true || closing.aborted;
     const refused = new Set<string>();
+    // A further request must have time for its reply. Otherwise it could claim a job for nobody.
+    const searchEndsAt = clock.monotonicMs() + (options.timeoutMs ?? TIMEOUT_MS) / 2;
+    const searchesOn = (taken: Taken): boolean =>
+      clock.monotonicMs() < searchEndsAt && mayHideMore(taken, refused);
     let mayBeIdle = false;
     try {
       while (!isStopped()) {
@@ -105,8 +109,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
         warnOfOtherPolicy(on, step.policy, taken.policy);
         const jobs = await this.#accept(taken);
         if (isStopped()) await this.#releaseAll(jobs);
-        else if (jobs.length > 0 || (!waits && !mayHideMore(taken, refused)))
-          return { ok: true, jobs };
+        else if (jobs.length > 0 || (!waits && !searchesOn(taken))) return { ok: true, jobs };
         else if (taken.pauseMs !== undefined)
           await this.#sleep(step.waiter, Math.min(taken.pauseMs, time.waitMs), signal);
       }

@@ -595,9 +595,11 @@ function retry(jobs: Jobs, name: string, edit?: JobRequest, childrenFirst = fals
   if (childrenFirst && hasLeftovers(family)) return { is: "children", why: "they go first" };
   const { history, wasClaimed } = found.tries;
   jobs.removeEntry(found);
-  if (edit === undefined)
-    keepNotice(jobs, name, found.job, () => jobs.put(keys.job(name), jobRecord.encode(job)));
-  else Object.assign(job, editJob(jobs, found, edit).job);
+  const store = (): void => jobs.put(keys.job(name), jobRecord.encode(job));
+  if (edit !== undefined) Object.assign(job, editJob(jobs, found, edit).job);
+  // A copy of the payload must not take the room that a full store needs to drain.
+  else if (jobs.tx.room === "ample") keepNotice(jobs, name, found.job, store);
+  else store();
   const tries = { count: 0, history, wasClaimed, tenant: job.tenant, dueAt: jobs.tx.now };
   if (end !== undefined) {
     countFailed(jobs, job, -1);

@@ -117,7 +117,7 @@ export const scheduleState = record(
           isCall: is.optional(is.flag),
           /** `setPolicy` has taken its target from a release, which can be rolled back. */
           inherits: is.optional(is.flag),
-          /** The single run of a later definition has begun since this one was in force. */
+          /** The single run of another definition has begun since this one was in force. */
           isOvertaken: is.optional(is.flag),
         }),
         DEFINITIONS_MAX,

@@ -164,7 +164,7 @@ export function resumedSince(
   return intervalStart(times, since, begun > since ? now : now - (times.everyMs ?? 0));
 }
 
-/** Returns true if `own` is a single run that was moved, and has begun at its new time. */
+/** Returns true if `own` is a single run that has begun, at its own time or at one to which it was moved. */
 export function hasHadItsRun(
   { plan, since, begun = -Infinity, definitions }: ScheduleState,
   own: Plan,
@@ -174,16 +174,16 @@ export function hasHadItsRun(
   const ownId = idOfPlan(own);
   const known = definitions?.find(({ id }) => id === ownId);
   // An unknown definition counts as the oldest.
-  return known === undefined || known.isOvertaken === true;
+  if (known === undefined || known.isOvertaken === true) return true;
+  return (oneShotTime(own.times, known.since ?? Infinity) ?? Infinity) <= begun;
 }
 
-/** When a single run begins, marks the earlier definitions. It may be their run at a new time. */
+/** When a single run begins, marks the other definitions. It may be their run at a new time. */
 function overtake(state: ScheduleState, at: number): ScheduleState["definitions"] {
   const { plan, since, definitions } = state;
   if (definitions === undefined || at !== oneShotTime(plan.times, since)) return definitions;
   const inForce = idOfPlan(plan);
-  const rank = definitions.findIndex(({ id }) => id === inForce);
-  return definitions.map((each, index) => (index < rank ? { ...each, isOvertaken: true } : each));
+  return definitions.map((each) => (each.id === inForce ? each : { ...each, isOvertaken: true }));
 }
 
 /** Returns the planned time of a one-shot schedule, or undefined if the schedule repeats. */

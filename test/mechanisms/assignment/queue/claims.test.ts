@@ -197,6 +197,18 @@ test("[QUE-53] a claim that does not wait ends although refused payloads keep co
   assert.deepEqual(claimed, []);
 });
 
+test("[QUE-53] a claim that does not wait stops its search well before its timeout", async () => {
+  await using world = await virtual();
+  for (let n = 0; n < 30; n++) await world.q.queue("jobs").add(n);
+  const validate = () => world.clock.sleep(30).then(() => ({ issues: [{ message: "no" }] }));
+  const payload = { "~standard": { version: 1, vendor: "test", validate } } as const;
+  let claimed: unknown;
+  const claiming = world.q.queue("jobs", { payload }).claim({ waitMs: 0, timeoutMs: 100 });
+  void claiming.then(({ jobs }) => (claimed = jobs));
+  await world.clock.advance(99);
+  assert.deepEqual(claimed, []);
+});
+
 test("[QUE-53] a claim that does not wait gets the job behind keys that are at their rate", async () => {
   await using world = await virtual({ strict: true });
   const jobs = world.q.queue("jobs", { key: String, perKey: { rate: "1/h" } });

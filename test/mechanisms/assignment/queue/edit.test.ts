@@ -77,6 +77,15 @@ test("[HIS-63] a full store takes a correction, but no payload that is much larg
     assert.deepEqual(await jobs.retry("#1", { payload: "y".repeat(3_000) }), { ok: true });
   }));
 
+test("[WRK-14] a full store retries all its failed jobs, although no listener has had them", () =>
+  withSmallStore(200_000, async ({ connect }) => {
+    const jobs = (await connect()).q.queue("jobs");
+    const { length } = await fill(() => jobs.add("x".repeat(10_000)), 1);
+    for (const { claimId } of (await jobs.claim({ limit: length })).jobs)
+      await jobs.fail(claimId, "no", { final: true });
+    assert.equal(await jobs.retryAll(), length);
+  }));
+
 test("[HIS-64] a mask gets its stored value back, unless its place may have changed", () => {
   const stored = [
     { to: "a", card: 1 },

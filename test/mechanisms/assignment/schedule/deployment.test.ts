@@ -149,6 +149,20 @@ for (const how of ["work", "addTo"] as const) {
       assert.deepEqual(ran.map(Math.round), [1, 200]);
     });
 
+  test(`[SCH-12] ${how}: a postponed run that has run after a rollback does not run again`, async () => {
+    await using world = await virtual();
+    const { ran, start } = deploymentOf(world, how);
+    let before: Awaited<ReturnType<typeof start>> | undefined;
+    for (const times of [at(100), at(300), at(100), at(300)]) {
+      const pod = await start(times);
+      await before?.close();
+      await world.clock.advance(40_000);
+      before = pod;
+    }
+    await world.clock.advance(200_000);
+    assert.deepEqual(ran, [100]);
+  });
+
   test(`[SCH-28] ${how}: a rollback that overtakes another ends with its own definition`, async () => {
     await using world = await virtual();
     const { start, expectAfter } = deploymentOf(world, how);
@@ -304,4 +318,16 @@ test("[SCH-30] a delay that is over begins again only for an explicit call with 
   await world.q.schedule("s").setPolicy({ delayMs: 1_000, misfire: "all" });
   await store("release", false);
   assert.deepEqual(ran, ["first", "second"]);
+});
+
+test("[SCH-27] the worker of a single run ends, although its policy has changed during the run", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  let hasEnded = false;
+  const worker = q.schedule("s", at(1)).work(() => clock.sleep(10_000));
+  void worker.done.then(() => (hasEnded = true));
+  await clock.advance(2_000);
+  await q.schedule("s").setPolicy({ ...at(1), retry: { attempts: 10 } });
+  await clock.advance(60_000);
+  assert.ok(hasEnded);
 });
