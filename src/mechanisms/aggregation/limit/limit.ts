@@ -30,15 +30,13 @@ import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
 import { requireSweepable, take, type TakeStep } from "./procedures.ts";
 import { Results, type Admitted, type NotAdmitted } from "./result.ts";
 import { shareOf } from "./share.ts";
+import { takeTurn } from "./turns.ts";
 
 export const LIMIT: Kind = {
   name: "limit",
   keyPrefix: "l",
   requires: { consistency: "linearizable" },
 };
-
-/** A wait that wakes later than this after its turn would run too close to the next turns. */
-const LATE_MS_MAX = 250;
 
 export interface CostOptions {
   /** The amount of capacity that this call uses. Default: 1. */
@@ -82,8 +80,8 @@ export interface LimitHandle {
   /**
    * Waits until the rate allows the call. A later call never delays a waiter. Returns `limited`
    * immediately if the wait would exceed `waitMs` (default: no limit). `timeoutMs` means the same as
-   * in `allow`, and does not end the wait. If a paused process misses the turn by more than 250 ms,
-   * the call asks for a new turn within the rest of `waitMs`.
+   * in `allow`, and does not end the wait. If a paused process misses the turn by more than 250 ms
+   * and 5 % of the period, the call asks for a new turn within the rest of `waitMs`.
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /**
@@ -214,7 +212,7 @@ class Limit implements LimitHandle {
           );
         if (following.signal.aborted) throw interruptionError(this.#object, signal);
         if (!isFinal || slot === undefined) continue;
-        isUsed = layer.clock.monotonicMs() - turnAt <= LATE_MS_MAX;
+        isUsed = (result.ok && delayMs === 0) || takeTurn(layer.clock, turnAt, this.#policies);
         if (isUsed) return slot;
         void slot.cancel();
         [slot, turnAt, hasMissed] = [undefined, Infinity, true];

@@ -39,8 +39,11 @@ interface Rule {
 
 /** Delays are rounded up to whole milliseconds. */
 const ROUNDING_MS = 2;
-/** A wait that "wakes more than 250 ms after its turn" gets a new turn. */
-const LATE_MS = 250;
+
+/** A wait gets a new turn "if it is late by more than 250 ms and by more than 5 % of the period". */
+function lateMsOf(options: Options): number {
+  return Math.max(250, Math.min(...rulesOf(options, []).map(({ periodMs }) => periodMs)) / 20);
+}
 
 function rulesOf(options: Options, calls: readonly Call[]): Rule[] {
   const { algorithm = "token-bucket", within } = options;
@@ -182,7 +185,8 @@ function checkRate(world: World, options: Options, rule: Rule, calls: readonly C
     scopes.set(rule.scopeOf(call), uses);
     uses.push({
       from:
-        Math.max(askedAt, to - world.slackMs - (call.wasPaused ? LATE_MS : 0)) - world.clockErrorMs,
+        Math.max(askedAt, to - world.slackMs - (call.wasPaused ? lateMsOf(options) : 0)) -
+        world.clockErrorMs,
       to,
       cost,
     });

@@ -156,3 +156,57 @@ test("[LIM-6] a wait that is longer than the longest timer does not poll", async
   await world.clock.runUntil(Promise.all(times(2, () => api.wait("ann"))));
   assert.ok(timers < 20, `${timers} timers`);
 });
+
+for (const workMs of [20, 300])
+  test(`[LIM-6] waits keep their turns while earlier ones of their clump work for ${workMs} ms`, async () => {
+    await using world = await virtual();
+    const pod = await world.another("pod");
+    const count = 1_800 / workMs;
+    const l = pod.q.limit("l", { rate: `${count}/2s`, algorithm: "sliding-log", onOutage });
+    // The turns of a clump are a few milliseconds apart.
+    for (const cost of [1, count - 1])
+      await l.allow("k", { cost }).then(() => world.clock.advance(3));
+    const periods = [0, 0, 0];
+    const waits = times(3 * count, async () => {
+      await l.wait("k");
+      const period = Math.floor(world.clock.elapsedMs / 2_000) - 1;
+      periods[period] = (periods[period] ?? 0) + 1;
+      pod.pause(workMs);
+    });
+    await world.clock.runUntil(Promise.all(waits));
+    assert.deepEqual(periods, [count, count, count]);
+  });
+
+test("[LIM-6] waits miss their turns if a waiter of an earlier clump blocks the process", async () => {
+  await using world = await virtual();
+  const pod = await world.another("pod");
+  const l = pod.q.limit("l", { rate: "1/s", onOutage });
+  const turns: number[] = [];
+  const waits = times(6, async () => {
+    await l.wait("k");
+    if (turns.push(world.clock.elapsedMs) === 2) pod.pause(3_000);
+  });
+  await world.clock.runUntil(Promise.all(waits));
+  assert.ok(
+    turns.every((at, i) => at - (turns[i - 1] ?? -Infinity) >= 999),
+    turns.join(),
+  );
+});
+
+for (const [lateMs, isKept] of [
+  [2_900, true],
+  [3_100, false],
+] as const)
+  test(`[LIM-6] with 1/min, a wait that is ${lateMs} ms late ${isKept ? "keeps" : "loses"} its turn`, async () => {
+    await using world = await virtual();
+    const pod = await world.another("pod");
+    const [ours, theirs] = [pod.q, world.q].map((q) => q.limit("l", { rate: "1/min", onOutage }));
+    assert.ok(ours !== undefined && theirs !== undefined);
+    await ours.allow("k");
+    const first = ours.wait("k");
+    await world.clock.advance(59_990);
+    for (let i = 0; i < 3; i++) await theirs.reserve("k", { waitMs: Infinity });
+    pod.pause(10 + lateMs);
+    await world.clock.runUntil(first);
+    assert.equal(world.clock.elapsedMs < 70_000, isKept);
+  });
