@@ -99,7 +99,8 @@ function admissionOf(at: Target, result: Admitted | NotAdmitted): z.output<typeo
 async function reset(at: Target, target: LimitHandle, key: Name): Promise<Deleted> {
   const result = await target.reset(key, at.options);
   if (result.ok) return result;
-  const { rates } = await target.explain(at.options);
+  const rates = (await target.explain(at.options).catch(() => undefined))?.rates;
+  if (rates === undefined) return result;
   const used = rates.filter(({ isGroup }) => !isGroup).map((r) => `${r.rate} (${r.algorithm})`);
   return { ...result, why: `${result.why}; rates in use: ${used.join(", ") || "none"}` };
 }

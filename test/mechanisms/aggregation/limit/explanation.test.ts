@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { limitApi } from "../../../../src/mechanisms/aggregation/limit/methods.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { take, times } from "../../../support/shorthands.ts";
+import { lostReply, wrapped } from "../../../support/wrapped.ts";
 
 test("[HIS-66] explain says that it has read only some keys, and list finds the others", async () => {
   await using world = await virtual();
@@ -32,5 +33,19 @@ test("[LIM-4] a reset with the wrong rate names the rates in use", async () => {
     ok: false,
     reason: "not-found",
     why: "there is no key ann for the rate 5/min (token-bucket); rates in use: 5/15min (sliding-log)",
+  });
+});
+
+test("[LIM-4] a reset returns not-found although the rates in use cannot be read", async () => {
+  await using world = await virtual();
+  const { commitment } = wrapped(world.q, (inner) => ({
+    call: (request, options) =>
+      request.kind === "range" ? Promise.reject(lostReply()) : inner.call(request, options),
+  }));
+  const at = { commitment, name: "api", options: {} };
+  assert.deepEqual(await limitApi.methods["reset"]?.call(at, { key: "ann", rate: "5/min" }), {
+    ok: false,
+    reason: "not-found",
+    why: "there is no key ann for the rate 5/min (token-bucket)",
   });
 });
