@@ -10,6 +10,7 @@
  * - I2 A waiter that aborts leaves the queue at once. One that dies leaves when its session ends.
  * - I3 A lease whose id the caller does not get is released.
  * - I4 Closing the connection waits up to `GRACE_MS` for each grant or release that is under way.
+ * - I5 Closing does not stop a call that begins later, because `close()` waits for running handlers.
  */
 import { utf8 } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
@@ -146,7 +147,8 @@ async function leaseIfFree(
 ): Promise<LockLease | NotHeld> {
   const id = newId(on);
   const ticket = new Ticket(on, id);
-  const result = await requestGrant(ticket, { ttlMs, signal }, time, (call) =>
+  const closing = on.layer.closing.aborted ? undefined : on.layer.closing; // I5
+  const result = await requestGrant(ticket, { ttlMs, signal, closing }, time, (call) =>
     ticket.join(claim, { lease: "0", queue: false, ttlMs }, call),
   );
   if (result.state !== "owns") return notHeld("held", ticket.whyBlocked(result), result.holder);
@@ -159,7 +161,8 @@ function waitingLease(on: Queues, ttlMs: number): Contest<LockLease> {
     on,
     newId: () => newId(on),
     newHold: async ({ created, token }, { ticket, signal, time }) => {
-      const { expiresAt } = await requestGrant(ticket, { ttlMs, signal }, time, (call) =>
+      const { closing } = on.layer;
+      const { expiresAt } = await requestGrant(ticket, { ttlMs, signal, closing }, time, (call) =>
         ticket.detach(created, ttlMs, call()),
       );
       if (expiresAt === undefined) throw removedFromQueue(on.object);
@@ -209,14 +212,14 @@ async function releaseLease(
  */
 function requestGrant<R extends { readonly expiresAt?: number | undefined }>(
   { on, id }: Ticket,
-  { ttlMs, signal }: LeaseOptions,
+  { ttlMs, signal, closing }: LeaseOptions & { readonly closing: AbortSignal | undefined },
   time: CallTime,
   send: (call: () => CallOptions) => Promise<R>,
 ): Promise<R> {
-  const isStopped = (): boolean => signal?.aborted === true || on.layer.closing.aborted;
+  const isStopped = (): boolean => signal?.aborted === true || closing?.aborted === true;
   return new Promise((resolve, reject) => {
     if (isStopped()) return reject(attachObjectName(on, interruptionError(on, signal)));
-    const grace = startGrace(on, signal, () =>
+    const grace = startGrace(on, [signal, closing], () =>
       reject(asIndefinite(attachObjectName(on, interruptionError(on, signal)))),
     );
     const onReply = (reply: R): void => {
@@ -249,19 +252,19 @@ async function releaseUntilConfirmed(on: Queues, id: string, forMs: number): Pro
   const endsAt = clock.monotonicMs() + forMs;
   const canRetry = (error: unknown): boolean =>
     isTemporaryForMember(error) && clock.monotonicMs() < endsAt;
-  const { signal, end } = startGrace(on);
+  const { signal, end } = startGrace(on, [on.layer.closing]);
   const release = (): Promise<unknown> => releaseLease(on, id, { signal });
   await retry({ clock, entropy: on.layer.entropy }, release, { canRetry, signal }).catch(() => {});
   end();
 }
 
 /**
- * Makes `close()` wait until `end` is called (I4). When `given` aborts or the connection begins to
- * close, calls `onStop`. The returned signal aborts `GRACE_MS` later.
+ * Makes `close()` wait until `end` is called (I4). When one of `stops` aborts, calls `onStop`.
+ * The returned signal aborts `GRACE_MS` later.
  */
 function startGrace(
   { layer, object }: Queues,
-  given?: AbortSignal,
+  stops: readonly (AbortSignal | undefined)[],
   onStop?: () => void,
 ): { readonly signal: AbortSignal; readonly end: () => void } {
   const over = new AbortController();
@@ -274,8 +277,8 @@ function startGrace(
       untrack();
     });
   };
-  const listeners = [given, layer.closing].map((each) => onAbort(each, stop));
-  if (layer.closing.aborted) stop();
+  const listeners = stops.map((each) => onAbort(each, stop));
+  if (stops.some((each) => each?.aborted)) stop();
   const end = (): void => {
     for (const stopListening of listeners) stopListening();
     cancel?.();

@@ -107,3 +107,30 @@ test("[SEL-12] if waitMs equals timeoutMs, a waiter returns a refusal although t
   const call = slow.tryAcquire({ waitMs: 100, timeoutMs: 100 });
   assert.equal(reasonOf(await world.clock.runUntil(call)), "timeout");
 });
+
+test("[SEL-12] if waitMs equals timeoutMs, handover returns a refusal although the backend is slow", async () => {
+  await using world = await virtual();
+  const held = await lock(delaying(world.q, "list", 5), "x").acquire();
+  const call = held.handover({ waitMs: 100, timeoutMs: 100 });
+  assert.equal(reasonOf(await world.clock.runUntil(call)), "nobody");
+  const shorter = held.handover({ waitMs: 200, timeoutMs: 100 });
+  await assert.rejects(world.clock.runUntil(shorter), { code: "TIMEOUT", outcome: "definite" });
+});
+
+for (const delayMs of [1, 2_000])
+  test(`[LEA-4] a handler that close() waits for gets a lease whose reply takes ${2 * delayMs} ms`, async () => {
+    await using world = await virtual();
+    const { q } = await world.another("leaving");
+    let outcome: unknown;
+    q.queue("jobs").work(async () => {
+      await world.clock.sleep(500);
+      const call = lock(delaying(q, "enter", delayMs), "x").lease(LONG);
+      outcome = await call.then(({ ok }) => ok, String);
+    });
+    await q.queue("jobs").add(1);
+    await world.clock.advance(100);
+    await world.clock.runUntil(q.close());
+    assert.equal(outcome, true);
+    assert.equal(reasonOf(await world.q.lock("x").tryAcquire()), "held");
+    await assert.rejects(q.lock("y").lease(LONG), { code: "CLOSED" });
+  });
