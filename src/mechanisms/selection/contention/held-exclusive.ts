@@ -73,16 +73,18 @@ export class HeldExclusive extends Held {
         await this.end(`was handed over to ${to}`);
         return { ok: true, to };
       }
-      if (time.waitMs <= 0) {
-        const why = "nobody waits for it";
-        if (time.hasTimedOut) throw time.timeoutError(object, why, layer.keyspace);
-        return { ok: false, reason: "nobody", why: `${object}: ${why}` };
+      if (time.waitMs > 0) {
+        const stopping = layer.anySignal([this.ending, this.session.signal, signal]);
+        const wait = limitWait(layer, stopping.signal, time.waitMs);
+        await waitForEvents(layer, { ...joins, startRevision: revision + 1 }, wait.signal, backoff);
+        wait.stop();
+        stopping.stop();
+        if (!time.isOver) continue;
+        this.assertHeld();
       }
-      const stopping = layer.anySignal([this.ending, this.session.signal, signal]);
-      const wait = limitWait(layer, stopping.signal, time.waitMs);
-      await waitForEvents(layer, { ...joins, startRevision: revision + 1 }, wait.signal, backoff);
-      wait.stop();
-      stopping.stop();
+      const why = "nobody waits for it";
+      if (time.hasTimedOut) throw time.timeoutError(object, why, layer.keyspace);
+      return { ok: false, reason: "nobody", why: `${object}: ${why}` };
     }
   }
 

@@ -127,6 +127,7 @@ export async function holdOrWait(
       hasWaited = true;
       await retryWhileWaiting(on, time, signal, () => waitForStock(on, step, reply, time, signal));
       if (time.hasTimedOut) throw time.timeoutError(on.object, reply.why, keyspace);
+      if (time.isOver) return reply;
     }
   } finally {
     // If the delete fails, the waiter's entry expires by itself.

@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../../src/base/bytes.ts";
 import { fail } from "../../../../src/base/errors.ts";
+import { inventory } from "../../../../src/mechanisms/selection/inventory/inventory.ts";
 import { reasonOf, take } from "../../../support/shorthands.ts";
+import { wrapped } from "../../../support/wrapped.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { audit, ok, seats } from "./audit.ts";
@@ -291,4 +293,19 @@ test("[INV-8] [INV-14] a retake with tx gets the seat that a committed sale has 
   ok(
     await world.transaction((tx) => concert.confirm(ann.id, { key: "a", onExpired: "retake", tx })),
   );
+});
+
+test("[SEL-12] if waitMs equals timeoutMs, hold returns a refusal although the backend is slow", async () => {
+  await using world = await virtual();
+  const slow = wrapped(world.q, (inner) => ({
+    run: (procedure, args, options) => {
+      if ((options?.timeoutMs ?? Infinity) >= 10) return inner.run(procedure, args, options);
+      return Promise.reject(fail("TIMEOUT", { object: "network", what: "is slow", remedy: "" }));
+    },
+  }));
+  const concert = inventory(slow, "concert");
+  await concert.stock(["A"]);
+  ok(await concert.hold(["A"], { for: "ann" }));
+  const call = concert.hold(["A"], { for: "bob", waitMs: 500, timeoutMs: 500 });
+  assert.equal(reasonOf(await world.clock.runUntil(call)), "taken");
 });
