@@ -33,7 +33,14 @@ import {
 import type { Assignment } from "./runs.ts";
 import type { StepContext } from "./step-types.ts";
 import type { StepCode, StepList } from "./steps.ts";
-import { itemBytesOf, readResults, readRun, readStepResult, SharedData } from "./stored-results.ts";
+import {
+  itemBytesOf,
+  objectsIn,
+  readResults,
+  readRun,
+  readStepResult,
+  SharedData,
+} from "./stored-results.ts";
 
 export type WorkerSteps = Pick<StepList, "list" | "definition">;
 
@@ -78,6 +85,9 @@ export class Actions {
       };
     try {
       const action = needsCode ? await this.#actionOf(assignment) : NOTHING;
+      // A step without a compensation needs no data, so a schema cannot hold it up.
+      if (needsCode && assignment.action === "compensate" && action === NOTHING)
+        return { ...action, context: contextOf(assignment, NO_DATA) };
       const data = await (item === undefined
         ? this.#validate(assignment, step.kind === "repeat").catch((error: unknown) =>
             // An operator may have skipped the step because of this data. The check does not read it.
@@ -184,7 +194,11 @@ export class Actions {
       ),
     );
     const bytes = earlier.reduce((sum, each) => sum + itemBytesOf(each), run.bytes);
-    return [await this.#validate({ ...run, earlier }, true), bytes];
+    // A schema may return objects of the application, or put them into the stored ones. They stay as they are.
+    const stored = objectsIn([run.input, earlier]);
+    const data = await this.#validate({ ...run, earlier }, true);
+    for (const each of [...stored, data.results]) Object.freeze(each);
+    return [data, bytes];
   }
 
   /** Only items and rounds share data. Any other step gets a copy, which it may change. */
@@ -209,6 +223,7 @@ export class Actions {
     return this.#shared.get(`of ${nonce} ${step.name} ${step.items?.corrections}`, async () => {
       const found = await readStepResult(this.#on, nonce, step);
       if (found === undefined) throw new Refusal(`items of step ${step.name} are missing`);
+      for (const each of objectsIn([found.value])) Object.freeze(each);
       return [found.value, itemBytesOf(step)];
     });
   }

@@ -103,7 +103,10 @@ export type RunReply =
   | ({ readonly is: "refused"; readonly reason: string; readonly why: string } & Unsettled);
 
 interface Unsettled {
-  /** Set if a worker has claimed work that was refused before. It may refuse it again in a moment. */
+  /**
+   * Set if the answer may change in a moment. A worker has claimed work that was refused before, or
+   * a decision has not reached all items yet.
+   */
   readonly isInCheck?: boolean | undefined;
 }
 
@@ -250,7 +253,9 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
       is: "refused",
       reason: "not-stuck",
       why: `does not need attention: it is ${run.state}`,
-      isInCheck: isInCheck(runs, [...run.steps, openItem(fanOut, index)]),
+      isInCheck:
+        fanOut?.record.sweep !== undefined ||
+        isInCheck(runs, [...run.steps, openItem(fanOut, index)]),
     };
   // An operator need not wait for these steps to fail by themselves. Those beside a skipped one
   // keep waiting, because their failure would turn the run back.

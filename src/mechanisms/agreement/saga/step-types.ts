@@ -37,7 +37,10 @@ export interface StepContext<I = unknown, R = Readonly<Record<string, unknown>>>
   readonly signal: AbortSignal;
 }
 
-/** All items in a worker share `input` and `results`, so these are frozen. */
+/**
+ * All items in a worker share `input` and `results`, so do not change them. The stored data is
+ * frozen. An object that a schema supplies is passed as it is.
+ */
 export interface ItemContext<I, R, Item> extends StepContext<I, R> {
   readonly item: Item;
   readonly index: number;

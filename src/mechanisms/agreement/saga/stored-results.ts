@@ -79,7 +79,7 @@ export async function readResults(
   return results;
 }
 
-/** Lets the items and rounds in one worker share data that no longer changes. It is frozen for that. */
+/** Lets the items and rounds in one worker share data that no longer changes. */
 export class SharedData {
   readonly #on: PrimitiveObject;
   readonly #cache = new Map<string, { data?: Promise<unknown>; bytes: number }>();
@@ -114,7 +114,7 @@ export class SharedData {
     entry.data ??= load().then(
       ([data, bytes]) => {
         if (cache.get(key) === entry) this.#bytes += entry.bytes = ENTRY_BYTES + bytes;
-        return frozenCopy(data, new Map());
+        return data;
       },
       (error: unknown) => {
         dropIfLoading();
@@ -135,14 +135,11 @@ export function itemBytesOf({ items }: Earlier): number {
   return items ? items.resultBytes + 32 * items.count + 1_024 * (items.counts["failed"] ?? 0) : 0;
 }
 
-/** A schema may return objects of the application, which must not be frozen. Instances of classes are shared. */
-function frozenCopy(value: unknown, copies: Map<object, unknown>): unknown {
-  if (typeof value !== "object" || value === null || Object.isFrozen(value)) return value;
-  const prototype: unknown = Object.getPrototypeOf(value);
-  if (prototype !== Array.prototype && prototype !== Object.prototype) return value;
-  if (copies.has(value)) return copies.get(value);
-  const copy = (Array.isArray(value) ? value.slice() : { ...value }) as Record<string, unknown>;
-  copies.set(value, copy);
-  for (const [key, each] of Object.entries(copy)) copy[key] = frozenCopy(each, copies);
-  return Object.freeze(copy);
+/** Returns `stored`, and all objects and arrays in it. */
+export function objectsIn(stored: readonly unknown[]): readonly object[] {
+  const found: object[] = [stored];
+  for (const each of found)
+    for (const value of Object.values(each) as unknown[])
+      if (typeof value === "object" && value !== null) found.push(value);
+  return found;
 }

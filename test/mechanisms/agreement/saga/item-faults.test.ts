@@ -147,7 +147,7 @@ test("[SAG-51] a schema that hangs once fails only the attempts that wait for it
   assert.deepEqual([await saga.state(), world.log.toSorted()], ["done", ["i0", "i1"]]);
 });
 
-test("[SAG-51] items get a frozen copy of an object that a schema returns", async () => {
+test("[SAG-51] items get the same object that a schema returns, and it is not frozen", async () => {
   await using world = await virtualSagas();
   const region = { calls: [0], self: {} };
   region.self = region;
@@ -155,9 +155,36 @@ test("[SAG-51] items get a frozen copy of an object that a schema returns", asyn
   const seen: unknown[] = [];
   saga.work(saga.steps.each("i", { items: () => [0], run: ({ input }) => seen.push(input) }));
   await saga.start();
-  assert.deepEqual(seen, [region]);
-  const frozen = [seen[0], region, region.calls].map((each) => Object.isFrozen(each));
-  assert.deepEqual(frozen, [true, false, false]);
+  assert.equal(seen[0], region);
+  assert.ok(!Object.isFrozen(region) && !Object.isFrozen(region.calls));
+});
+
+test("[SAG-51] items get frozen stored data, also if a schema adds its own object to it", async () => {
+  await using world = await virtualSagas();
+  const region = {};
+  const input = z.unknown().transform((stored) => Object.assign(stored as object, { region }));
+  const saga = world.make("s", { input });
+  let frozen: boolean[] = [];
+  saga.work(
+    saga.steps
+      .step("a", { run: () => [1] })
+      .each("b", { items: () => [0], run: () => [1] })
+      .each("i", {
+        items: () => [0],
+        run: ({ input: given, results }) => {
+          const parts = [
+            given,
+            (given as { list: unknown }).list,
+            results,
+            results.a,
+            results.b[0],
+          ];
+          frozen = [...parts, region].map((each) => Object.isFrozen(each));
+        },
+      }),
+  );
+  await saga.start("1", { list: [] });
+  assert.deepEqual(frozen, [true, true, true, true, true, false]);
 });
 
 test("[SAG-59] collect keeps the result with which an operator skips an item", async () => {
@@ -242,5 +269,43 @@ test("[SAG-25] a long error is cut between characters", async () => {
   for (const id of ["", "x", "xx"]) {
     const { cause } = await saga.start(`run${id}`, id + "😀".repeat(400));
     assert.match(cause?.error ?? "", /😀$/u);
+  }
+});
+
+for (const kind of ["step", "each"])
+  test(`[SAG-14] ${kind} without a compensation is undone although the schema refuses the input`, async () => {
+    await using world = await virtualSagas();
+    let isStrict = false;
+    const saga = world.make("s", { input: z.unknown().refine(() => !isStrict) });
+    const run = (): void => {};
+    const list =
+      kind === "step"
+        ? saga.steps.step("a", { run }).signal("go")
+        : saga.steps.each("a", { items: () => upTo(2), run }).signal("go");
+    const stop = saga.work(list);
+    await saga.start();
+    await stop();
+    isStrict = true;
+    saga.work(list);
+    await saga.runs.cancel("1");
+    assert.equal(await saga.state(), "compensated");
+  });
+
+test("[SAG-54] stuck children can be skipped in a row among many open ones", async () => {
+  await using world = await virtualSagas();
+  const [saga, child] = [world.make("s"), world.make("child")];
+  const code = { run: ({ input }: { input: unknown }) => Number(input) >= 3 || fails() };
+  child.work(
+    child.steps
+      .pivot("p", { run: () => {} })
+      .step("x", code)
+      .signal("go"),
+  );
+  saga.work(saga.steps.each("i", { items: () => upTo(40), concurrency: 40, ...child.asChild }));
+  await saga.start();
+  await world.clock.advance(2_000);
+  for (const item of upTo(3)) {
+    const result = await world.clock.runUntil(saga.runs.skip("1", "i", { item }));
+    assert.deepEqual(result, { ok: true, duplicate: false });
   }
 });
