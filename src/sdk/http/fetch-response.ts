@@ -4,6 +4,7 @@ import {
   BODY_BYTES_MAX,
   handleIdempotent,
   concatBytes,
+  forgetRequest,
   isUnknown,
   UNKNOWN_HEADER,
   type HandlerRun,
@@ -50,12 +51,10 @@ export function handleFetch(
   return new Promise((resolve, reject) => {
     let sent: Response | undefined;
     const runAndRecord = async (run: HandlerRun): Promise<HttpResponse> => {
-      let response = await work(run);
-      if (isUnknown(run, response.status)) {
-        // The headers of a response from `fetch` are immutable.
-        response = new Response(response.body, response);
-        response.headers.set(...UNKNOWN_HEADER);
-      }
+      const given = await work(run);
+      const refusedKey = given.body && refusedKeys.get(given.body);
+      if (refusedKey === request.header("idempotency-key")) run.once.forget();
+      const response = withOutcome(run, given);
       const { status, headers, body } = response;
       const [kept, live] = body?.tee() ?? [];
       sent = live === undefined ? response : new Response(live, response);
@@ -66,11 +65,36 @@ export function handleFetch(
       const isKnown = !headers.has("x-hono-already-sent");
       return { status, headers: [...headers], body: isKnown ? await fullBody : undefined };
     };
-    handleIdempotent(once, storage, request, runAndRecord).then((replacement) => {
-      if (replacement !== undefined) resolve(fetchResponse(replacement));
-      else if (sent !== undefined) resolve(sent);
-    }, reject);
+    handleIdempotent(once, storage, request, runAndRecord)
+      .then((replacement) => {
+        if (replacement !== undefined) resolve(fetchResponse(replacement));
+        else if (sent !== undefined) resolve(sent);
+      })
+      .catch(reject);
   });
+}
+
+/** Returns `response`, or a copy with `Idempotent-Outcome` if it leaves the outcome unknown. */
+export function withOutcome(run: HandlerRun, response: Response): Response {
+  if (!isUnknown(run, response.status)) return response;
+  // The headers of a response from `fetch` are immutable.
+  const copy = new Response(response.body, response);
+  copy.headers.set(...UNKNOWN_HEADER);
+  return copy;
+}
+
+/**
+ * Maps the body of a refusal to the key of the refused request. Middleware may clone the request and
+ * copy the response, but that changes neither the key nor the body.
+ */
+const refusedKeys = new WeakMap<object, string | null>();
+
+/** Returns the response that refuses `request` before its handler, and frees its idempotency key. */
+export function refuseFetch(request: Request, refusal: HttpResponse): Response {
+  forgetRequest(request);
+  const response = fetchResponse(refusal);
+  if (response.body) refusedKeys.set(response.body, request.headers.get("idempotency-key"));
+  return response;
 }
 
 /** Reports whether the body is still incomplete after one event-loop turn. */
@@ -100,7 +124,7 @@ async function readBody(stream: ReadableStream<Uint8Array>): Promise<Uint8Array 
 }
 
 export function fetchResponse({ status, headers, body }: HttpResponse): Response {
-  const isEmpty = body === undefined || body.length === 0;
+  const isEmpty = body === undefined || body.length === 0 || [204, 205, 304].includes(status);
   const fields = headers.map(([name, value]): [string, string] => [name, value]);
   return new Response(isEmpty ? null : (body as Uint8Array<ArrayBuffer>), {
     status,

@@ -6,14 +6,8 @@
 import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 import type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
-import { fetchRequest, fetchResponse, handleFetch } from "./fetch-response.ts";
-import {
-  forgetRequest,
-  isSafe,
-  type HttpResponse,
-  attemptWithoutKey,
-  type IdempotentOptions,
-} from "./idempotency.ts";
+import { fetchRequest, handleFetch, refuseFetch } from "./fetch-response.ts";
+import { isSafe, attemptWithoutKey, type IdempotentOptions } from "./idempotency.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
 import { checkLimit, type Limit, type RateLimitOptions } from "./rate-limit.ts";
 import { waitingResponse, type WaitInLineOptions } from "./wait-in-line.ts";
@@ -69,7 +63,7 @@ export function rateLimit<More extends readonly unknown[]>(
 ): (request: Request, ...more: More) => Promise<Response> {
   return async (request, ...more) => {
     const { headers, refusal } = await checkLimit(limit, options, request);
-    if (refusal !== undefined) return refuse(request, refusal);
+    if (refusal !== undefined) return refuseFetch(request, refusal);
     const response = await handler(request, ...more);
     // Copy the response, because the headers of a response from `fetch` are immutable.
     const sent = new Response(response.body, response);
@@ -91,7 +85,7 @@ export function waitInLine<More extends readonly unknown[]>(
     const replacement = await waitingResponse(room, options, request);
     return replacement === undefined
       ? await handler(request, ...more)
-      : refuse(request, replacement);
+      : refuseFetch(request, replacement);
   };
 }
 
@@ -108,11 +102,6 @@ export function fenced<More extends readonly unknown[]>(
 ): (request: Request, ...more: More) => Promise<Response> {
   return async (request, ...more) => {
     const fence = await checkFence(await guard(request), request.headers.get(FENCING_TOKEN));
-    return "status" in fence ? refuse(request, fence) : await handler(request, fence, ...more);
+    return "status" in fence ? refuseFetch(request, fence) : await handler(request, fence, ...more);
   };
-}
-
-function refuse(request: Request, refusal: HttpResponse): Response {
-  forgetRequest(request);
-  return fetchResponse(refusal);
 }

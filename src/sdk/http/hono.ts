@@ -6,10 +6,12 @@ import type {} from "hono";
 import type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
-import { fetchRequest, fetchResponse, handleFetch } from "./fetch-response.ts";
+import { fetchRequest, fetchResponse, handleFetch, withOutcome } from "./fetch-response.ts";
 import {
   forgetRequest,
   isSafe,
+  isUnknown,
+  UNKNOWN_HEADER,
   type HandlerRun,
   type HttpResponse,
   attemptWithoutKey,
@@ -81,9 +83,16 @@ export function idempotent<C = ScopeContext>(
     const body = await (raw.bodyUsed ? c.req : raw.clone()).arrayBuffer();
     let hasBegun = false;
     const run = async (own: HandlerRun): Promise<Response> => {
+      // A timeout may have responded while this request waited for its key.
+      if ((c as { finalized?: boolean }).finalized === true) {
+        own.once.forget();
+        return new Response();
+      }
       hasBegun = true;
+      const unmark = markResponses(c, own);
       await begin(own.once);
       own.hasThrown = c.error !== undefined;
+      unmark();
       return c.res;
     };
     const storage = { scope: await scope(c as C), replayHeaders };
@@ -145,8 +154,33 @@ export function fenced<C = ScopeContext>({ guard }: FencedOptions<C>): Middlewar
   };
 }
 
+/**
+ * Adds `Idempotent-Outcome` to each response that `c` gets from now on, if the outcome is unknown. The
+ * response of an outer timeout never passes through `idempotent`. Returns a function that removes the
+ * header from the current response, because later middleware can still make the outcome known.
+ */
+function markResponses(c: HonoContext, run: HandlerRun): () => void {
+  const original = Object.getPrototypeOf(c) as object;
+  let hasMarked = false;
+  Object.defineProperty(c, "res", {
+    configurable: true,
+    get: (): unknown => Reflect.get(original, "res", c),
+    set: (given: Response | undefined) => {
+      const response = given && withOutcome(run, given);
+      hasMarked ||= response !== given;
+      Reflect.set(original, "res", response, c);
+    },
+  });
+  return () => {
+    if (hasMarked && !isUnknown(run, c.res.status))
+      c.header(UNKNOWN_HEADER[0], undefined as never, { append: true });
+  };
+}
+
 function refuse(c: HonoContext, refusal: HttpResponse): Response {
   forgetRequest(c.req.raw);
+  // Middleware such as `bodyLimit` replaces the request.
+  (c as ScopeContext).get<OnceAttempt | undefined>("once")?.forget();
   return withPresetHeaders(c, fetchResponse(refusal));
 }
 

@@ -11,7 +11,7 @@
  * Source: the IETF draft "The Idempotency-Key HTTP Header Field"; RFC 9457 for problem details.
  */
 import { fromArray, toArray, type Bytes } from "../../base/bytes.ts";
-import { QuorateError } from "../../base/errors.ts";
+import { fail, QuorateError } from "../../base/errors.ts";
 import { formatSeconds } from "../../mechanisms/aggregation/limit/result.ts";
 import { nameText } from "../../mechanisms/kit/name.ts";
 import { isTemporary } from "../../mechanisms/kit/retry-waiting.ts";
@@ -324,6 +324,12 @@ function replayResponse(result: unknown, presetHeaders: HttpResponse["headers"])
   if (isBodyMissing) {
     const detail = `The first request was answered with status ${status}. That response was not stored, because it was larger than ${BODY_BYTES_MAX} bytes or the handler bypassed its framework.`;
     return problem(409, "response-not-stored", "The request has already been processed", detail);
+  }
+  for (const [name, value] of headers) {
+    if (/^[\w!#$%&'*+.^`|~-]+$/.test(name) && /^[\t\x20-\x7e\x80-\xff]*$/.test(value)) continue;
+    const what = `the stored header ${JSON.stringify(name)} has a character that HTTP does not allow`;
+    const remedy = "Percent-encode such characters in the result that you pass to resolve.";
+    throw fail("INVALID", { object: "idempotent", what, remedy });
   }
   const body =
     text === undefined

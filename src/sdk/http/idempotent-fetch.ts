@@ -24,6 +24,8 @@ export interface IdempotentFetchOptions {
 const RETRY = { attempts: 10, minMs: 250, maxMs: 10_000 };
 /** A response with a longer `Retry-After` is returned to the caller instead of being retried. */
 const RETRY_AFTER_MS_MAX = 300_000;
+/** Keeps requests alive while a body is read. In Node, a collected request's signal never aborts. */
+const signalOwners = new WeakMap<object, readonly unknown[]>();
 
 /**
  * Like `fetch`, but retries with the same `Idempotency-Key` on every attempt.
@@ -52,8 +54,7 @@ export async function idempotentFetch(
     request.headers.set("idempotency-key", crypto.randomUUID());
   const { signal, headers, referrer, referrerPolicy } = request;
   // `request.clone()` would lose options such as `dispatcher`, and Node can collect a clone's signal.
-  const stream = request.body?.pipeThrough(new TransformStream(), { signal });
-  const body = stream === undefined ? null : await new Response(stream).blob();
+  const body = await readBody(request);
   const each = { ...init, signal, headers, referrer, referrerPolicy, body };
   const backoff = new Backoff({ clock: hostClock, entropy: hostEntropy }, { minMs, maxMs });
   let mayHaveRun = false;
@@ -65,6 +66,7 @@ export async function idempotentFetch(
     let pauseMs = backoff.nextMs();
     if (response === undefined) mayHaveRun = true;
     else {
+      if (response.body) signalOwners.set(response.body, [input, request]);
       const { status } = response;
       const after = response.headers.get("retry-after");
       mayHaveRun ||= response.headers.get(UNKNOWN_HEADER[0]) === UNKNOWN_HEADER[1];
@@ -81,6 +83,14 @@ export async function idempotentFetch(
     await sleep(hostClock, pauseMs, signal);
     signal.throwIfAborted();
   }
+}
+
+async function readBody(request: Request): Promise<Blob | null> {
+  const { method, body, signal } = request;
+  if (body === null || method === "GET" || method === "HEAD") return null;
+  // Firefox has no `Request.body`.
+  if (body === undefined) return await request.blob();
+  return await new Response(body.pipeThrough(new TransformStream(), { signal })).blob();
 }
 
 function unknownOutcome({ headers }: Request, status: number): Error {

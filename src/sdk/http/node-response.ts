@@ -4,7 +4,8 @@
  *
  * Invariants:
  * - I1 The record is completed however the response ends: by `end`, by `destroy`, by a piped
- *   stream that finishes or fails, or by an application that destroys the request's socket.
+ *   stream that finishes or fails, or by an application that destroys the request's socket in
+ *   the middle of the response.
  * - I2 Chunks written before the end are sent immediately.
  * - I3 A client disconnect does not stop the handler. The request, the response and their socket
  *   appear open until the handler ends the response.
@@ -245,7 +246,8 @@ class ResponseRecorder {
    * response. Node destroys the same socket when the client leaves, but not through the request.
    */
   #destroySocket(socket: Socket, args: readonly unknown[]): unknown {
-    this.#onInterrupted();
+    // Before the response has begun, this is a disconnect. The handler may still run and respond.
+    if (this.#res.headersSent) this.#onInterrupted();
     // Without the recorder, a complete response would have been sent by now.
     if (this.#hasEnded) this.#res.once("finish", () => socket.destroy(...args));
     else socket.destroy(...args);

@@ -17,6 +17,7 @@ import type {
 } from "../../../src/mechanisms/suppression/once/once.ts";
 import { idempotent } from "../../../src/sdk/http/express.ts";
 import * as forFastify from "../../../src/sdk/http/fastify.ts";
+import * as forFetch from "../../../src/sdk/http/fetch.ts";
 import * as forHono from "../../../src/sdk/http/hono.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
@@ -373,6 +374,18 @@ for (const [name, serve] of Object.entries(servers))
       }
     });
 
+    test("[HTT-19] a resolved header that HTTP does not allow makes the replay fail", async () => {
+      await using q = await connect("memory:");
+      const once = q.once("o", hold);
+      await using server = await serve(once, () => ({ status: 503 }));
+      for (const [key, header] of Object.entries({ a: ["location", "/платёж"], b: ["a b", ""] })) {
+        await post(server, { key });
+        await once.resolve(`ann/${key}`, { result: { status: 201, headers: [header] } });
+        const signal = AbortSignal.timeout(10_000);
+        assert.equal((await post(server, { key, signal })).status, 500);
+      }
+    });
+
     testWith(
       "[HTT-8] a client that disconnects does not stop the handler, and its retry gets the response",
       hold,
@@ -503,6 +516,43 @@ test("[HTT-10] if a Hono handler sends its response directly, a retry gets 409 r
     app.request("/", { method: "POST", headers: { "idempotency-key": "k" } });
   assert.equal((await send()).headers.get("x-hono-already-sent"), "true");
   assert.deepEqual(await problemOf(await send()), [409, "response-not-stored"]);
+});
+
+test("[HTT-7] a refusal frees the key although middleware has replaced the request", async () => {
+  await using q = await connect("memory:");
+  const [once, ann, all] = [q.once("o", hold), { scope: () => "ann" }, { key: () => "all" }];
+  const full = q.limit("full", { rate: "1/h", onOutage: "closed" });
+  const roomy = q.limit("roomy", { rate: "9/h", onOutage: "closed" });
+  await full.allow("all");
+  const app = new Hono().use(forHono.idempotent(once, ann));
+  app.use((c, next) => ((c.req.raw = c.req.raw.clone()), next()), forHono.rateLimit(full, all));
+  const inner = forFetch.rateLimit(full, all, () => assert.fail());
+  const limited = forFetch.rateLimit(roomy, all, inner);
+  const cases = [
+    [app.fetch, undefined],
+    [forFetch.idempotent(once, ann, (request) => limited(request.clone())), undefined],
+    // The handler has run, and passes on the refusal of another request.
+    [forFetch.idempotent(once, ann, ({ url }) => limited(new Request(url))), "unknown"],
+  ] as const;
+  for (const [at, [serve, state]] of cases.entries()) {
+    const init = { method: "POST", headers: { "idempotency-key": `k${at}` } };
+    const { status } = await serve(new Request("http://shop/", init));
+    assert.deepEqual([at, status, (await once.get(`ann/k${at}`))?.state], [at, 429, state]);
+  }
+});
+
+test("[HTT-19] a Fetch replay drops the text of a status that allows no body", async () => {
+  await using q = await connect("memory:");
+  const once = q.once("o", hold);
+  const fail = (): Response => new Response(null, { status: 500 });
+  const serve = forFetch.idempotent(once, { scope: () => "ann" }, fail);
+  for (const status of [204, 205, 304]) {
+    const init = { method: "POST", headers: { "idempotency-key": `k${status}` } };
+    await serve(new Request("http://shop/", init));
+    await once.resolve(`ann/k${status}`, { result: { status, text: "paid" } });
+    const replay = await serve(new Request("http://shop/", init));
+    assert.deepEqual([replay.status, replay.body], [status, null]);
+  }
 });
 
 describe("idempotency keys with express and multer", () => {

@@ -4,6 +4,7 @@ import { once as event } from "node:events";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { describe, test } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { idempotentFetch } from "../../../src/sdk/http/fetch.ts";
@@ -118,6 +119,42 @@ describe("idempotentFetch", () => {
       await assert.rejects(idempotentFetch(url, { ...post, signal: leaving.signal }), /enough/);
       const stalled = { ...post, body: new ReadableStream(), duplex: "half" } as const;
       await assert.rejects(idempotentFetch(url, { ...stalled, signal: leaving.signal }), /enough/);
+    });
+  });
+
+  test("[HTT-13] the signal ends the reading of a body, also after a garbage collection", async () => {
+    setFlagsFromString("--expose-gc");
+    let finish = (): unknown => undefined;
+    const stalls: Responder = (response) => {
+      response.write("a");
+      finish = () => response.end();
+    };
+    await withServer([stalls, stalls], async (url) => {
+      for (const send of [
+        (signal: AbortSignal) => idempotentFetch(url, { ...post, signal }),
+        (signal: AbortSignal) => idempotentFetch(new Request(url, { ...post, signal })),
+      ]) {
+        const leaving = new AbortController();
+        const { text } = await send(leaving.signal).then((each) => ({ text: each.text() }));
+        await turn();
+        (runInNewContext("gc") as () => void)();
+        leaving.abort();
+        finish();
+        await assert.rejects(text, { name: "AbortError" });
+      }
+    });
+  });
+
+  test("[HTT-13] repeats the body where requests have no `body` property, as in Firefox", async (t) => {
+    t.mock.getter(Request.prototype, "body", () => undefined);
+    await withServer([status(503), status(201), status(200)], async (url, seen) => {
+      const options = { retry: { attempts: 2, minMs: 1, maxMs: 1 } };
+      assert.equal((await idempotentFetch(url, post, options)).status, 201);
+      assert.equal((await idempotentFetch(url)).status, 200);
+      assert.deepEqual(
+        seen.map(([, body]) => body),
+        ["a=1", "a=1", ""],
+      );
     });
   });
 

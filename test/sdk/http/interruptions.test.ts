@@ -14,6 +14,7 @@ import { idempotent } from "../../../src/sdk/http/express.ts";
 import * as forFastify from "../../../src/sdk/http/fastify.ts";
 import * as forHono from "../../../src/sdk/http/hono.ts";
 import { connect } from "../../../src/sdk/index.ts";
+import { gate } from "../../mechanisms/assignment/queue/fixture.ts";
 import { until } from "../../support/until.ts";
 import { listen, post, type TestServer } from "./servers.ts";
 
@@ -77,7 +78,10 @@ test("[HTT-6] Fastify's handlerTimeout leaves the outcome unknown", async () => 
   await using server = await listen(await onFastify(once, hang, 30));
   // On a busy machine, the timeout can come before the handler.
   await until(
-    async () => (await fetch(server.url, WITHOUT_BODY)).status === 503 && runs > 0,
+    async () => {
+      const { status, headers } = await fetch(server.url, WITHOUT_BODY);
+      return status === 503 && headers.get("idempotent-outcome") === "unknown";
+    },
     () => "the handler has not begun",
   );
   assert.deepEqual([await endedState(once), runs], ["unknown", 1]);
@@ -100,6 +104,79 @@ test("[HTT-9] a request that is answered while it waits for its key does not run
     () => "the request still waits",
   );
   assert.deepEqual([runs, await once.get("ann/k")], [0, undefined]);
+});
+
+for (const moment of ["waits for its key", "runs", "is stored"] as const)
+  test(`[HTT-6] in Hono, an outer timeout tells the truth while the request ${moment}`, async () => {
+    for (const hasOwnErrorHandler of [false, true]) {
+      await using q = await connect("memory:");
+      const once = q.once("o", hold);
+      const [timeout, resumed, ended] = [gate(), gate(), gate()];
+      const pauseIf = async (now: typeof moment): Promise<void> => {
+        if (now === moment) await (timeout.open(), resumed.opened);
+      };
+      const run = (async (...all) => {
+        await pauseIf("waits for its key");
+        return await once.run(...all).finally(() => pauseIf("is stored"));
+      }) as OnceHandle["run"];
+      const app = new Hono().use(async (_c, next) => {
+        void next().finally(ended.open);
+        await timeout.opened;
+        throw new HTTPException(503);
+      });
+      if (hasOwnErrorHandler) app.onError(() => new Response(null, { status: 503 }));
+      let runs = 0;
+      app.post("/", forHono.idempotent({ ...once, run }, ann), async (c) => {
+        runs++;
+        await pauseIf("runs");
+        return c.text("paid");
+      });
+      const { status, headers } = await app.request("/", WITHOUT_BODY);
+      const outcome = headers.get("idempotent-outcome");
+      resumed.open();
+      await ended.opened;
+      const expected = moment === "waits for its key" ? [503, null, 0] : [503, "unknown", 1];
+      assert.deepEqual([status, outcome, runs], expected);
+      assert.equal((await once.get("ann/k")) === undefined, runs === 0);
+    }
+  });
+
+test("[HTT-7] in Hono, middleware that calls forget after a 503 makes the outcome known", async () => {
+  await using q = await connect("memory:");
+  const app = new Hono().use(forHono.idempotent(q.once("o", hold), ann));
+  app.use((c, next) => next().then(() => c.get("once").forget()));
+  const { status, headers } = await app
+    .post("/", (c) => c.text("", 503))
+    .request("/", WITHOUT_BODY);
+  assert.deepEqual([status, headers.get("idempotent-outcome")], [503, null]);
+});
+
+test("[HTT-6] in Express, the 503 of an outer timeout says that the outcome is unknown", async () => {
+  await using q = await connect("memory:");
+  const begun = gate();
+  const app = express().use((_req, res, next) => {
+    void begun.opened.then(() => res.sendStatus(503));
+    next();
+  });
+  app.use(idempotent(q.once("o", hold), ann), () => begun.open());
+  await using server = await listen(createServer(app));
+  const { status, headers } = await fetch(server.url, WITHOUT_BODY);
+  assert.deepEqual([status, headers.get("idempotent-outcome")], [503, "unknown"]);
+});
+
+test("[HTT-8] a timeout that destroys the socket before the response counts as a disconnect", async () => {
+  await using q = await connect("memory:");
+  const [once, failed] = [q.once("o", hold), gate()];
+  const handler = async (res: express.Response): Promise<void> => {
+    res.req.socket.destroy();
+    await failed.opened;
+    res.sendStatus(201);
+  };
+  await using server = await listen(onExpress(once, handler));
+  await assert.rejects(fetch(server.url, WITHOUT_BODY));
+  failed.open();
+  assert.equal(await endedState(once), "done");
+  assert.equal((await fetch(server.url, WITHOUT_BODY)).status, 201);
 });
 
 type Leave = () => Promise<void>;
