@@ -52,11 +52,11 @@ export function handleFetch(
     let sent: Response | undefined;
     const runAndRecord = async (run: HandlerRun): Promise<HttpResponse> => {
       const given = await work(run);
-      const refusedKey = given.body && refusedKeys.get(given.body);
-      if (refusedKey === request.header("idempotency-key")) run.once.forget();
+      // Read the headers before the body. Otherwise Hono's Node server adds no default `Content-Type`.
+      const { status, headers, body } = given;
+      if (body && refusedKeys.get(body) === request.header("idempotency-key")) run.once.forget();
       const response = withOutcome(run, given);
-      const { status, headers, body } = response;
-      const [kept, live] = body?.tee() ?? [];
+      const [kept, live] = response.body?.tee() ?? [];
       sent = live === undefined ? response : new Response(live, response);
       const fullBody = kept === undefined ? Promise.resolve(new Uint8Array()) : readBody(kept);
       // Send a streaming response immediately. Send any other response after it has been stored.
