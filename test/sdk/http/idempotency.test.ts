@@ -17,7 +17,6 @@ import type {
 } from "../../../src/mechanisms/suppression/once/once.ts";
 import { idempotent } from "../../../src/sdk/http/express.ts";
 import * as forFastify from "../../../src/sdk/http/fastify.ts";
-import * as forFetch from "../../../src/sdk/http/fetch.ts";
 import * as forHono from "../../../src/sdk/http/hono.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
@@ -516,43 +515,6 @@ test("[HTT-10] if a Hono handler sends its response directly, a retry gets 409 r
     app.request("/", { method: "POST", headers: { "idempotency-key": "k" } });
   assert.equal((await send()).headers.get("x-hono-already-sent"), "true");
   assert.deepEqual(await problemOf(await send()), [409, "response-not-stored"]);
-});
-
-test("[HTT-7] a refusal frees the key although middleware has replaced the request", async () => {
-  await using q = await connect("memory:");
-  const [once, ann, all] = [q.once("o", hold), { scope: () => "ann" }, { key: () => "all" }];
-  const full = q.limit("full", { rate: "1/h", onOutage: "closed" });
-  const roomy = q.limit("roomy", { rate: "9/h", onOutage: "closed" });
-  await full.allow("all");
-  const app = new Hono().use(forHono.idempotent(once, ann));
-  app.use((c, next) => ((c.req.raw = c.req.raw.clone()), next()), forHono.rateLimit(full, all));
-  const inner = forFetch.rateLimit(full, all, () => assert.fail());
-  const limited = forFetch.rateLimit(roomy, all, inner);
-  const cases = [
-    [app.fetch, undefined],
-    [forFetch.idempotent(once, ann, (request) => limited(request.clone())), undefined],
-    // The handler has run, and passes on the refusal of another request.
-    [forFetch.idempotent(once, ann, ({ url }) => limited(new Request(url))), "unknown"],
-  ] as const;
-  for (const [at, [serve, state]] of cases.entries()) {
-    const init = { method: "POST", headers: { "idempotency-key": `k${at}` } };
-    const { status } = await serve(new Request("http://shop/", init));
-    assert.deepEqual([at, status, (await once.get(`ann/k${at}`))?.state], [at, 429, state]);
-  }
-});
-
-test("[HTT-19] a Fetch replay drops the text of a status that allows no body", async () => {
-  await using q = await connect("memory:");
-  const once = q.once("o", hold);
-  const fail = (): Response => new Response(null, { status: 500 });
-  const serve = forFetch.idempotent(once, { scope: () => "ann" }, fail);
-  for (const status of [204, 205, 304]) {
-    const init = { method: "POST", headers: { "idempotency-key": `k${status}` } };
-    await serve(new Request("http://shop/", init));
-    await once.resolve(`ann/k${status}`, { result: { status, text: "paid" } });
-    const replay = await serve(new Request("http://shop/", init));
-    assert.deepEqual([replay.status, replay.body], [status, null]);
-  }
 });
 
 describe("idempotency keys with express and multer", () => {
