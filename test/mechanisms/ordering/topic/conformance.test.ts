@@ -78,8 +78,10 @@ function publishing(test: Test): void {
     a,
   }) => {
     const orders = a.topic("wrong", { partitions: 2 });
-    const calls = [0, 2, 0].map((partition) => orders.publish(partition, { partition }));
-    calls.push(a.topic("wrong", { partitions: 3 }).publish(9));
+    // The last call waits for five requests before its own, while the other tests run beside it.
+    const timeoutMs = 120_000;
+    const calls = [0, 2, 0].map((partition) => orders.publish(partition, { partition, timeoutMs }));
+    calls.push(a.topic("wrong", { partitions: 3 }).publish(9, { timeoutMs }));
     const refused = { code: "INVALID", outcome: "definite" };
     await Promise.all([
       assert.rejects(must(calls[1], "a call"), {
