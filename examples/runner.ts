@@ -309,8 +309,9 @@ async function runWithFaults(
     console.log(`${after}: ${parts.join(", ")}`);
   }
   stop.abort();
-  // A run with `--unsafe` only needs to show one violation, so do not wait for the load to finish.
-  if (unsafe) return { violations: outside.violations(false), unfinished: [] };
+  // A run with `--unsafe` needs to show only one violation. If it has none, its load must finish too.
+  if (unsafe && countViolations() > 0)
+    return { violations: outside.violations(false), unfinished: [] };
   await faults.end();
   const noEnd = await waitFor(() => isLoadOver, finishSeconds * 1_000);
   if (noEnd !== undefined) return giveUp(`${noEnd} after the last fault`);
