@@ -289,6 +289,8 @@ export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
       children === "cancel" ? PAGE : 3 * PAGE,
     );
     for (const [at, { key, value }] of kvs.entries()) {
+      // A large entry begins a page, because parsing it can take most of a deadline's budget.
+      if (children === "cancel") jobs.used.bytes += value.length;
       if (at > 0 && jobs.isPageFull) return jobs.settleAt(tx.now, name, children);
       tx.delete(key);
       if (children === "forget") continue;

@@ -155,3 +155,15 @@ plainTest(
     assert.deepEqual((await jobs.get("logs"))?.logs, ["line"]);
   },
 );
+
+plainTest("[QUE-43] a cancellation passes children whose results have many items", async () => {
+  await using world = await virtual();
+  const [jobs, result] = [world.q.queue("jobs"), upTo(270_000).map(() => [])];
+  const children = [0, 0, 0, HOUR_MS].map((delayMs) => ({ payload: 0, delayMs }));
+  await jobs.add("root", { children });
+  for (const { claimId } of (await jobs.claim({ limit: 3 })).jobs)
+    assert.ok((await jobs.complete(claimId, { result })).ok);
+  await jobs.cancel("#1");
+  await world.clock.advance(1_000);
+  assert.equal(await jobs.get("#5"), undefined);
+});
