@@ -167,3 +167,18 @@ plainTest("[QUE-43] a cancellation passes children whose results have many items
   await world.clock.advance(1_000);
   assert.equal(await jobs.get("#5"), undefined);
 });
+
+plainTest("[QUE-31] a dead worker's claims on jobs with many items expire", async () => {
+  await using world = await virtual();
+  const [jobs, dying, payload] = [world.q.queue("jobs"), await world.another("dying"), manyItems()];
+  await jobs.add(payload, { id: "replaced", key: "k" });
+  await jobs.add(payload, { id: "second" });
+  await jobs.add(payload, { id: "parked", key: "k" });
+  dying.q.queue("jobs").work(() => new Promise<void>(() => {}), { concurrency: 2 });
+  await world.clock.advance(500);
+  await jobs.add(payload, { id: "replaced", key: "k", replace: true });
+  assert.equal((await jobs.get("second"))?.state, "running");
+  dying.kill();
+  await world.clock.advance(15_000);
+  assert.equal((await jobs.get("second"))?.state, "ready");
+});
