@@ -244,12 +244,14 @@ export const tenantFields = {
 export const PRIORITY_MAX = 500;
 /** The transaction that ends a job stores it again, with its progress, log and 128 KiB of history. */
 const JOB_MARGIN_BYTES: number = 512 << 10;
+/** What parsing a new job may cost. The rest of a record's budget is for its end. */
+export const JOB_STEPS_MAX: number = 0.9 * RECORD_STEPS_MAX;
 export const PROGRESS_BYTES_MAX: number = 64 << 10;
 export const LOG_BYTES_MAX: number = 256 << 10;
 
 /** Throws TOO_LARGE unless one transaction has room for `copies` of a job's record, and its end. */
 export function requireRoom(tx: Tx, stored: Bytes, copies = 1): void {
-  requireParsable("queue", stored, (0.9 * RECORD_STEPS_MAX) / copies);
+  requireParsable("queue", stored, JOB_STEPS_MAX / copies);
   const most = (tx.writeBytesMax - JOB_MARGIN_BYTES) / copies;
   if (stored.length <= most) return;
   const what = `the limit is ${most / 2 ** 20} MiB for a job`;

@@ -5,6 +5,7 @@
 import { utf8 } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
+import { requireParsable } from "../../../contract/budget.ts";
 import {
   type OptionNames,
   requireKnownOptions,
@@ -32,6 +33,7 @@ import {
   CHILD_POLICIES,
   type ChildPolicy,
   formatJobId,
+  JOB_STEPS_MAX,
   type JobRef,
   jsonBytes,
   PRIORITY_MAX,
@@ -92,6 +94,8 @@ export const JOB_OPTIONS: OptionNames<Omit<JobOptions, "children">> = {
 const CHILD_NAMES = { queue: 0, payload: 0, onFailure: 0, ...JOB_OPTIONS, children: 0 };
 const DEPTH_MAX = 100;
 export const PARTS_MAX = 128;
+/** More than it costs to parse the fields that the backend adds to a job. */
+const ADDED_STEPS = 1_000;
 
 /** Builds the job for an `add` step. Throws INVALID for an invalid payload or option. */
 export async function prepareJob<Out>(
@@ -170,7 +174,7 @@ export function addedOf(reply: QueueReply, id: string | undefined): Added {
 
 /** Returns the call that adds a job after an SQL commit. The job has no number yet, so it gets an id. */
 export function deferAdd(
-  { prefix, layer }: PrimitiveObject,
+  { prefix, layer, object }: PrimitiveObject,
   addition: Addition,
 ): { readonly call: DeferredCall; readonly added: Added } {
   const job = {
@@ -178,6 +182,8 @@ export function deferAdd(
     id: addition.job.id ?? randomId(layer.entropy),
     mayRefuse: undefined,
   };
+  // After the commit, a refusal could not reach the caller.
+  requireParsable(object, utf8(JSON.stringify(job)), JOB_STEPS_MAX - ADDED_STEPS);
   const call = queueSteps.defer({ do: "add", prefix, ...addition, job });
   return {
     call: { ...call, isUrgent: addition.replace === true, scope: scopeOf([job]) },

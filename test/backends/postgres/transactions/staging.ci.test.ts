@@ -222,6 +222,19 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
       assert.ok((await queue.get(id))?.payload === payloads[at], `${at}`);
   });
 
+  test("[UTX-4] a payload with too many items fails before the commit", async () => {
+    const [queue, outbox] = [fixture.q.queue("many items"), fixture.q.outbox("many items")];
+    const payload = Array.from({ length: 230_000 }, () => []);
+    await using tx = await fixture.begin();
+    await assert.rejects(queue.add(payload, { tx }), { code: "TOO_LARGE" });
+    await assert.rejects(queue.addMany([{ payload }], { tx }), { code: "TOO_LARGE" });
+    await assert.rejects(outbox.publish(payload, { tx }), { code: "TOO_LARGE" });
+    await queue.add(payload.slice(0, 210_000), { tx });
+    await tx.query("commit");
+    await fixture.untilMoved();
+    assert.equal((await queue.explain()).ready, 1);
+  });
+
   test("[UTX-5] a call that throws after its transaction commits is kept for a retry and does not block later calls", async () => {
     const { q, admin } = fixture;
     await q.queue("spoilt").add(0, { id: "x" });
