@@ -51,7 +51,7 @@ export class AttemptBatches<T extends Task, J, D> {
     const { size, waitMs } = this.#batching;
     if (this.dueAt(waiting) > now || (hasMore && waiting.size < size)) return false;
     const all = [...waiting].slice(0, size);
-    if (all.length < size && all.some(cannotWait)) this.restsUntil = now + waitMs;
+    if (all.length < size && all.some(fillsInBackend)) this.restsUntil = now + waitMs;
     for (const attempt of all) waiting.delete(attempt);
     this.#running.push(all);
     void this.#run(all, claim);
@@ -91,4 +91,9 @@ export class AttemptBatches<T extends Task, J, D> {
 
 function cannotWait({ task }: { readonly task: Task }): boolean {
   return task.claimIsStart === true || task.aloneMs !== undefined;
+}
+
+/** A task that runs alone says nothing about how much work is ready. */
+function fillsInBackend({ task }: { readonly task: Task }): boolean {
+  return task.claimIsStart === true && task.aloneMs === undefined;
 }

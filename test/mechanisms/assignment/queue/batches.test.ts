@@ -4,6 +4,8 @@ import { test } from "node:test";
 import { virtual } from "../../../../src/testing/index.ts";
 import { take } from "../../../support/shorthands.ts";
 
+type World = Awaited<ReturnType<typeof virtual>>;
+
 test("[QUE-25] a job's timeout starts when its batch does", async () => {
   await using world = await virtual();
   const retry = { attempts: 3, minMs: 10 };
@@ -154,4 +156,22 @@ test("[QUE-25] the result of a job is the value that Promise.allSettled has wrap
   await jobs.add(1);
   jobs.workBatches((all) => Promise.allSettled(all.map(() => Promise.resolve(42))), { size: 1 });
   assert.deepEqual(await world.clock.runUntil(jobs.result("#1")), { ok: true, value: 42 });
+});
+
+/** Adds jobs that have lost two claims, and so must run alone. */
+async function addSuspects({ q, clock }: World, count: number): Promise<void> {
+  for (let n = 0; n < count; n++) await q.queue("j").add(n);
+  for (let lost = 0; lost < 2; lost++) {
+    await q.queue("j").claim({ limit: count, claimMs: 100 });
+    await clock.advance(2_000);
+  }
+}
+
+test("[QUE-25] a worker does not wait after a job that has run alone", async () => {
+  await using world = await virtual();
+  const [jobs, sizes] = [world.q.queue("j"), [] as number[]];
+  await addSuspects(world, 3);
+  jobs.workBatches((all) => void sizes.push(all.length), { size: 10, waitMs: 60_000 });
+  await world.clock.advance(500);
+  assert.deepEqual(sizes, [1, 1, 1]);
 });
