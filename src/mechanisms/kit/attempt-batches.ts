@@ -40,16 +40,22 @@ export class AttemptBatches<T extends Task, J, D> {
   }
 
   /** Returns the monotonic time from which the next batch waits for no more work. */
-  dueAt(waiting: ReadonlySet<Attempt<T, J, D>>): number {
+  dueAt(waiting: ReadonlySet<Attempt<T, J, D>>, mustDrain = false): number {
     const [[first], { size, waitMs }] = [waiting, this.#batching];
     if (first === undefined || !this.#isFree) return Infinity;
-    return waiting.size >= size || [...waiting].some(cannotWait) ? 0 : first.claimedAt + waitMs;
+    const isDue = mustDrain || waiting.size >= size || [...waiting].some(cannotWait);
+    return isDue ? 0 : first.claimedAt + waitMs;
   }
 
   /** Takes a batch out of `waiting` and starts it, if it is due. `hasMore`: more work may be ready. */
-  startIfDue(waiting: Set<Attempt<T, J, D>>, claim: Claim, now: number, hasMore: boolean): boolean {
+  startIfDue(
+    waiting: Set<Attempt<T, J, D>>,
+    claim: Claim,
+    now: number,
+    { hasMore, mustDrain }: { readonly hasMore: boolean; readonly mustDrain: boolean },
+  ): boolean {
     const { size, waitMs } = this.#batching;
-    if (this.dueAt(waiting) > now || (hasMore && waiting.size < size)) return false;
+    if (this.dueAt(waiting, mustDrain) > now || (hasMore && waiting.size < size)) return false;
     const all = [...waiting].slice(0, size);
     if (all.length < size && all.some(fillsInBackend)) this.restsUntil = now + waitMs;
     for (const attempt of all) waiting.delete(attempt);

@@ -80,6 +80,8 @@ export type TurnReply<T> =
       readonly idleSince?: number | undefined;
       /** Selects the tasks that must be given back unless they have started. */
       readonly isPaused?: ((task: T) => boolean) | undefined;
+      /** True if the worker gets no more tasks until its own have ended. A batch cannot fill then. */
+      readonly mustDrain?: boolean | undefined;
       /** True if there will never be more work. */
       readonly isFinished?: boolean | undefined;
     }

@@ -63,6 +63,8 @@ export type TurnResult =
       readonly paused?: true | readonly string[] | undefined;
       /** Set if `stopsAtId` has stopped the turn. */
       readonly hasMetId?: true | undefined;
+      /** Set if the worker gets no jobs until its own have ended. See `alone.ts`. */
+      readonly mustDrain?: true | undefined;
       /** Set if the worker is idle, so it is woken when there is work. */
       readonly idleSince?: number | undefined;
     }
@@ -169,6 +171,7 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
     policy: jobs.stored.otherThan(step.policy),
     hasRate: (rate ?? tenantRate ?? keyRate) && true,
     ...(result.hasMetId === true && { hasMetId: true as const }),
+    ...(awaits !== undefined && { mustDrain: true as const }),
     ...(failures.length > 0 && { failures }),
     paused: claims > taken.length ? pausedIn(jobs) : undefined,
   } as const;

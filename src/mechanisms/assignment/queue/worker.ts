@@ -116,7 +116,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     }
     if (this.#progress.size > 0) this.#events.flush();
     const idleTurnMs = Math.max(IDLE_TURN_MS, (this.#restMs ?? 0) * RENEW_SHARE);
-    const { tokenBase, idleSince, paused, pauseMs = idleTurnMs } = reply;
+    const { tokenBase, idleSince, paused, mustDrain, pauseMs = idleTurnMs } = reply;
     const taskOf = (job: ClaimedJob): JobTask => {
       const { name, attempt, attempts, lost = 0, aloneMs, claimIsStart = reply.hasRate } = job;
       const id = formatJobId(name, job);
@@ -152,7 +152,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const pollInMs = full ? FULL_PAUSE_MS : idleSince === undefined ? 0 : pauseMs;
     const isPaused =
       paused && (({ job }: JobTask) => paused === true || paused.includes(job.tenant ?? ""));
-    return { is: "ok", tasks, failures, idleSince, isPaused, pollInMs };
+    return { is: "ok", tasks, failures, idleSince, isPaused, mustDrain, pollInMs };
   }
 
   async #send(request: Request, isFull: boolean): Promise<TurnResult> {
@@ -204,8 +204,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     // If the unanswered turn is still in flight, the backend will ignore it after this newer one.
     const knows = Object.fromEntries(request.held().map(({ job }) => [job.name, job.claim]));
     const claims = await this.call({ do: "claims", worker, knows }, { timeoutMs });
-    const { failures, paused, hasRate } = reply;
-    return claims.is === "claimed" ? { ...claims, failures, paused, hasRate } : claims;
+    const { failures, paused, hasRate, mustDrain } = reply;
+    return claims.is === "claimed" ? { ...claims, failures, paused, hasRate, mustDrain } : claims;
   }
 
   #rename(): void {

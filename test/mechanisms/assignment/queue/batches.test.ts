@@ -175,3 +175,14 @@ test("[QUE-25] a worker does not wait after a job that has run alone", async () 
   await world.clock.advance(500);
   assert.deepEqual(sizes, [1, 1, 1]);
 });
+
+test("[QUE-25] a batch does not wait to fill if the next job must run alone", async () => {
+  await using world = await virtual();
+  const [jobs, sizes] = [world.q.queue("j"), [] as number[]];
+  await addSuspects(world, 1);
+  await jobs.add("first", { priority: 1 });
+  for (let n = 0; n < 10; n++) await jobs.add(n);
+  jobs.workBatches((all) => void sizes.push(all.length), { size: 10, waitMs: Infinity });
+  await world.clock.advance(500);
+  assert.deepEqual(sizes, [1, 1, 10]);
+});
