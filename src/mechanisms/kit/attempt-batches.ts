@@ -22,6 +22,9 @@ export interface Batching<J> {
   readonly handler: (batch: readonly J[]) => unknown;
 }
 
+/** A resting worker sees no backlog. A longer rest would leave part of a rate per second unused. */
+const REST_MS_MAX = 1_000;
+
 export class AttemptBatches<T extends Task, J, D> {
   /** Until this monotonic time, the worker leaves new work in the backend. */
   restsUntil = 0;
@@ -57,7 +60,8 @@ export class AttemptBatches<T extends Task, J, D> {
     const { size, waitMs } = this.#batching;
     if (this.dueAt(waiting, mustDrain) > now || (hasMore && waiting.size < size)) return false;
     const all = [...waiting].slice(0, size);
-    if (all.length < size && all.some(fillsInBackend)) this.restsUntil = now + waitMs;
+    if (all.length < size && all.some(fillsInBackend))
+      this.restsUntil = now + Math.min(waitMs, REST_MS_MAX);
     for (const attempt of all) waiting.delete(attempt);
     this.#running.push(all);
     void this.#run(all, claim);

@@ -84,9 +84,24 @@ for (const [of, queueRate, keyRate] of [
     const [jobs, sizes] = [world.q.queue("j", { rate: queueRate, ...ofKey }), [] as number[]];
     for (let n = 0; n < 12; n++) await jobs.add(n);
     jobs.workBatches((all) => void sizes.push(all.length), { size: 100, waitMs: 3_000 });
-    await world.clock.advance(3_500);
+    await world.clock.advance(900);
+    assert.deepEqual(sizes, [4]);
+    await world.clock.advance(1_000);
     assert.deepEqual(sizes, [4, 4]);
   });
+
+test("[QUE-25] with a rate, a worker waits at most 1 s after a batch that was not full", async () => {
+  await using world = await virtual();
+  const [jobs, sizes] = [world.q.queue("j", { rate: "1000/s" }), [] as number[]];
+  await jobs.add(0);
+  jobs.workBatches((all) => void sizes.push(all.length), { size: 10, waitMs: Infinity });
+  await world.clock.advance(100);
+  for (let n = 0; n < 25; n++) await jobs.add(n);
+  await world.clock.advance(800);
+  assert.deepEqual(sizes, [1]);
+  await world.clock.advance(600);
+  assert.deepEqual(sizes, [1, 10, 10, 5]);
+});
 
 test("[QUE-25] a batch takes as many ready jobs as fit, also above the limit of one request", async () => {
   await using world = await virtual();

@@ -105,8 +105,8 @@ export function checkIdle(ledger: Ledger, workers: Workers, ms: number, views: V
   // Reference: these limit the "concurrent jobs across all workers" and the "rate of job starts".
   const isLimited = (ledger.options.concurrency ?? ledger.options.perSecond) !== undefined;
   if (isLimited || ledger.pausedAt < Infinity || !workers.hasIdle(ms)) return;
-  // Reference: "With a rate or `perKey.concurrency`, a batch starts at once, and the worker waits
-  // after one that was not full."
+  // Reference: "With a rate or `perKey.concurrency`, a batch starts at once. After one that was not
+  // full, the worker waits this long".
   const restMs =
     (ledger.options.keyPerSecond ??
     ledger.options.slots ??
