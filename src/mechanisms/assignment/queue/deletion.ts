@@ -34,6 +34,7 @@ export interface Swept {
   readonly mark?: string;
 }
 
+export const QUEUE_DELETED = "its queue was deleted";
 const TENANTS = keys.usage("");
 const COUNTERS: readonly string[] = [keys.lastNumber, keys.lastDeleted, keys.waiting];
 
@@ -85,6 +86,11 @@ function markOf(jobs: Jobs): readonly string[] {
   return jobs.get(keys.paused)?.value.split("/") ?? [];
 }
 
+/** Reports whether a deletion that is under way will remove a job. */
+export function isToBeDeleted(jobs: Jobs, name: string): boolean {
+  return jobNumber(name) <= Number.parseFloat(markOf(jobs)[0] ?? "");
+}
+
 /** Tells a deletion that is under way to leave a key. Returns false if that changes nothing. */
 export function keepThroughDeletion(jobs: Jobs, key: string): boolean {
   const parts = markOf(jobs);
@@ -119,7 +125,7 @@ function sweepJob(jobs: Jobs, upTo: number, range: string, rest: string, remove:
     return range === ranges.jobs || range === ranges.families ? "range" : "key";
   if (jobNumber(name) > lastDeleted(jobs)) jobs.put(keys.lastDeleted, String(jobNumber(name)));
   if (range === ranges.jobs) {
-    remove(name, "its queue was deleted");
+    remove(name, QUEUE_DELETED);
     if (jobs.scan(STATE_LETTERS.running, 1).length === 0) endCancelled(jobs, name);
   } else if (jobs.get(range + rest) === undefined) return "key";
   else if (range === STATE_LETTERS.running) {

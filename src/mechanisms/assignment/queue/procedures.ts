@@ -17,8 +17,10 @@ import {
   type Taken,
 } from "./claim-steps.ts";
 import {
+  isToBeDeleted,
   keepThroughDeletion,
   numberedSince,
+  QUEUE_DELETED,
   sweep,
   type SweepStep,
   type Swept,
@@ -424,7 +426,12 @@ function setPaused(jobs: Jobs, isPaused: boolean, tenant: string | undefined): Q
 }
 
 function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: Omit<AddStep, "do">): QueueReply {
-  const owner = ownerOf(jobs, job.id, replace === true ? "replace" : "add");
+  let owner = ownerOf(jobs, job.id, replace === true ? "replace" : "add");
+  // As a duplicate, the new job would be lost when the deletion reaches the old one.
+  if (owner.action === "refuse" && isToBeDeleted(jobs, owner.name)) {
+    cancel(jobs, owner.name, QUEUE_DELETED);
+    owner = ownerOf(jobs, job.id, "add");
+  }
   if (job.isParent === true && owner.action === "refuse") requireComplete(jobs, owner.name);
   if (owner.action === "refuse") return { is: "taken", name: owner.name };
   if (owner.action === "remove" && owner.found !== undefined)

@@ -239,3 +239,15 @@ test("[QUE-113] no worker waits out the rate of an override that a deletion has 
   await world.clock.advance(1_000);
   assert.deepEqual(await payloadsOf(world.q, "a"), ["later"]);
 });
+
+for (const state of ["ready", "running"])
+  test(`[QUE-113] a job that is added during a deletion stays if a ${state} job had its id`, async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue("a");
+    await jobs.add("old", { id: "x" });
+    if (state === "running") await jobs.claim();
+    await deleteWith(world.q, () => jobs.add("new", { id: "x" }));
+    await checkQueue(world.q, "a");
+    assert.deepEqual(await payloadsOf(world.q, "a"), ["new"]);
+    assert.equal((await jobs.claim({ waitMs: 0 })).jobs[0]?.id, "x");
+  });
