@@ -18,6 +18,9 @@ export type Outcome<D> =
 
 export const UNSTARTED: Outcome<never> = { is: "release", isUnstarted: true };
 
+/** The ESM and CommonJS builds each have their own `JobError` class, and a subclass may set `name`. */
+const BRAND = Symbol.for("quorate.job-error");
+
 /** An error that a handler can throw to override the retry policy. */
 export class JobError extends Error {
   override readonly name = "JobError";
@@ -32,6 +35,7 @@ export class JobError extends Error {
       if (retry.at !== undefined) parseWhen("JobError, retry", retry);
     }
     this.retry = retry;
+    Object.defineProperty(this, BRAND, { value: true });
   }
 }
 
@@ -45,9 +49,8 @@ export function unstorableResult(problem: string): JobError {
 export function failureOf(thrown: unknown): Outcome<never> & { readonly is: "failed" } {
   const failure = { is: "failed", error: errorText(thrown), stack: shortStack(thrown) } as const;
   try {
-    // Match by name, because the ESM and CommonJS builds each have their own `JobError` class.
-    const { name, retry, hasSucceeded } = (thrown ?? {}) as Partial<JobError> & Failure;
-    if (name !== "JobError") return failure;
+    if (!(BRAND in Object(thrown))) return failure;
+    const { retry, hasSucceeded } = thrown as Partial<JobError> & Failure;
     if (retry === false) return { ...failure, final: true, hasSucceeded };
     const retryAtMs = Number(retry?.at);
     if (Number.isFinite(retryAtMs)) return { ...failure, retryAtMs };

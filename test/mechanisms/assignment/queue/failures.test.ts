@@ -1,7 +1,7 @@
 /** Tests refused payloads and failed jobs together with rates, keys and replacements. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { RunningJob } from "../../../../src/sdk/index.ts";
+import { JobError, type RunningJob } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { slowSchema } from "./slow-schema.ts";
 
@@ -168,4 +168,16 @@ test("[QUE-43] cancelling a root that runs aborts its running children", async (
     signals.map(({ aborted }) => aborted),
     [true, true],
   );
+});
+
+test("[QUE-33] a JobError with a name of its own fails its job for good", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("j");
+  const error = Object.defineProperty(new JobError("no", { retry: false }), "name", {
+    value: "Declined",
+  });
+  await jobs.add(1);
+  jobs.work(() => Promise.reject(error), { onError: () => {} });
+  await world.clock.advance(100);
+  assert.equal((await jobs.get("#1"))?.state, "failed");
 });
