@@ -247,7 +247,9 @@ export class Attempt<T extends Task, J, D> {
   #interruptionOf(thrown: unknown): "release" | "lost" | undefined {
     const { reason } = this.#signal;
     if (reason === undefined) return undefined;
-    // During a shutdown the handler's own resources close too, so any error may be its result.
+    const isFinal = failureOf(thrown).final === true && !isAbortBy(reason, thrown);
+    if (isFinal && reason.code === "SHUTDOWN") return undefined;
+    // During a shutdown the handler's own resources close too, so any other error may be its result.
     if (reason.code !== "LOST") return "release";
     if (!isCausedBy(reason, thrown)) return undefined;
     return this.#isReclaimed ? "release" : "lost";

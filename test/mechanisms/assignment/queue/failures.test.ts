@@ -181,3 +181,23 @@ test("[QUE-33] a JobError with a name of its own fails its job for good", async 
   await world.clock.advance(100);
   assert.equal((await jobs.get("#1"))?.state, "failed");
 });
+
+for (const [what, state] of [
+  ["its own", "failed"],
+  ["the abort as its", "ready"],
+] as const)
+  test(`[WRK-7] after drainMs, a final JobError with ${what} cause leaves the job ${state}`, async () => {
+    await using world = await virtual();
+    const [jobs, stop] = [world.q.queue("j"), new AbortController()];
+    const handle = async ({ signal }: RunningJob<unknown>): Promise<void> => {
+      await world.clock.sleep(1_500);
+      const cause: unknown = state === "ready" ? signal.reason : "declined";
+      throw new JobError("no", { retry: false, cause });
+    };
+    await jobs.add(1);
+    jobs.work(handle, { signal: stop.signal, drainMs: 1_000, onError: () => {} });
+    await world.clock.advance(100);
+    stop.abort();
+    await world.clock.advance(3_000);
+    assert.equal((await jobs.get("#1"))?.state, state);
+  });
