@@ -38,10 +38,11 @@ export class StagedChanges implements OnSuccess {
   readonly #on: PrimitiveObject;
   readonly #changes: (Change | Promise<Change>)[] = [];
   readonly #targets = new Map<string, PrimitiveObject>();
-  #isFinished = false;
+  #isFinished: boolean;
 
-  constructor(on: PrimitiveObject) {
+  constructor(on: PrimitiveObject, isFinished: boolean) {
     this.#on = on;
+    this.#isFinished = isFinished;
   }
 
   put(key: Name, value: string): void {

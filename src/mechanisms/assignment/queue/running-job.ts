@@ -130,7 +130,8 @@ export function prepareRun<T>(
   let notes: Report = { job: name, claim, is: "progress" };
   const note = (changed: Partial<Report>): void => onNotes((notes = { ...notes, ...changed }));
   let staged: StagedChanges | undefined;
-  const lazy = new LazyFields(signal, () => (staged ??= new StagedChanges(on)));
+  let isFinished = false;
+  const lazy = new LazyFields(signal, () => (staged ??= new StagedChanges(on, isFinished)));
   const argument = Object.assign(lazy, factsOf(job, tokenBase), {
     payload,
     progress: (given: unknown) => note({ value: progressOf(on, given) }),
@@ -146,6 +147,7 @@ export function prepareRun<T>(
       if ("problem" in stored) throw unstorableResult(stored.problem);
       value = job.hasResult && stored.value;
     }
+    isFinished = true;
     if (value === undefined && staged === undefined) return undefined;
     return { value, changes: await staged?.finish() };
   };

@@ -201,3 +201,13 @@ for (const [what, state] of [
     await world.clock.advance(3_000);
     assert.equal((await jobs.get("#1"))?.state, state);
   });
+
+test("[QUE-47] onSuccess throws if it is first used after the handler has returned", async () => {
+  await using world = await virtual();
+  const [jobs, seen] = [world.q.queue("j"), [] as RunningJob<unknown>[]];
+  await jobs.add(1);
+  jobs.work((job) => void seen.push(job));
+  await world.clock.advance(100);
+  const { onSuccess } = seen[0] ?? assert.fail("no job has run");
+  await assert.rejects(onSuccess.add("next", 1), { code: "INVALID" });
+});
