@@ -8,6 +8,7 @@
  * - I3 No step waits for a long backlog of staged calls, during which claims would expire.
  */
 import { QuorateError } from "../../../base/errors.ts";
+import { sleep } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import { type CallOptions, TIMEOUT_MS } from "../../../contract/keyspace.ts";
@@ -66,6 +67,8 @@ export const CLAIM_LIMIT_MAX = 100;
 const STAGED_MAX = 1_000;
 /** An outcome waits no longer than this, because its claim runs out meanwhile. */
 const STAGED_MS_MAX = 500;
+/** A waiting call asks for no jobs in the last tenth of its `timeoutMs`, up to this long. */
+const REPLY_MS_MAX = 250;
 /** A claim id is the name of the job and the token. */
 const CLAIM_ID = /^([a-k][0-9a-z]{1,11})-(\d{1,16})$/;
 
@@ -92,11 +95,19 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const searchEndsAt = clock.monotonicMs() + (options.timeoutMs ?? TIMEOUT_MS) / 2;
     const searchesOn = (taken: Taken): boolean =>
       clock.monotonicMs() < searchEndsAt && mayHideMore(taken, refused);
+    const { timeoutMs: callMs = Infinity } = options;
+    const asksUntil = clock.monotonicMs() + callMs - Math.min(callMs / 10, REPLY_MS_MAX);
     let mayBeIdle = false;
     try {
-      while (!isStopped()) {
+      for (let isFirst = true; !isStopped(); isFirst = false) {
+        const leftMs = time.waitMs;
         if (time.hasTimedOut)
           throw time.timeoutError(on.object, `no ${on.itemName} is ready`, on.layer.keyspace);
+        if (!isFirst && clock.monotonicMs() >= asksUntil) {
+          if (leftMs <= 0) return { ok: true, jobs: [] };
+          await sleep(clock, Math.ceil(leftMs), signal);
+          continue;
+        }
         const waits = time.waitMs > 0;
         mayBeIdle ||= waits;
         const take = async (): Promise<Taken> => {

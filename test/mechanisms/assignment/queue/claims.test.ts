@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as z from "zod";
 import { keysOf, reasonOf } from "../../../support/shorthands.ts";
-import { wrapped } from "../../../support/wrapped.ts";
+import { lostReply, wrapped } from "../../../support/wrapped.ts";
 import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
 import type { ClaimOptions, JobClaim, QueueHandle } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
@@ -252,4 +252,26 @@ test("[QUE-22] the concurrency holds however many callers of claim are waiting",
   await clock.advance(1_000);
   stop.abort();
   assert.equal(claimed, 1);
+});
+
+test("[QUE-53] a waiting claim sends no request that has no time for its reply", async () => {
+  for (const waitMs of [500, 495, Infinity]) {
+    await using world = await virtual();
+    const on = wrapped(world.q, (inner) => ({
+      run: async (...all) => {
+        const reply = await inner.run(...all);
+        if ((all[2]?.timeoutMs ?? Infinity) < 10) throw lostReply();
+        return reply;
+      },
+    }));
+    const claiming = queue(on, "jobs").claim({ waitMs, timeoutMs: 500 });
+    const ended =
+      waitMs === Infinity
+        ? assert.rejects(claiming, { code: "TIMEOUT", outcome: "definite" })
+        : claiming.then(({ jobs }) => assert.deepEqual(jobs, []));
+    await world.clock.advance(492);
+    await world.q.queue("jobs").add(1);
+    await Promise.all([ended, world.clock.advance(100)]);
+    assert.equal((await world.q.queue("jobs").get("#1"))?.state, "ready");
+  }
 });
