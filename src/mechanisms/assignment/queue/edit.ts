@@ -2,7 +2,7 @@
 import type { FoundJob, Jobs } from "./jobs.ts";
 import { freeSlot } from "./key-slots.ts";
 import { jobRecord, type JobRequest, keys, requireRoom } from "./layout.ts";
-import { keepNotice } from "./notices.ts";
+import { keepNoticeThroughRetry } from "./notices.ts";
 
 /** A correction helps a full store to drain. A job that grows by more than this is new data. */
 const CORRECTION_BYTES = 1_024;
@@ -27,8 +27,7 @@ export function editJob(
   requireRoom(jobs.tx, stored);
   const growth = stored.length - (jobs.get(keys.job(name))?.value.length ?? 0);
   if (growth <= CORRECTION_BYTES + STAMP_BYTES) jobs.tx.useReserve("work");
-  // A listener that has not had the failure yet gets the payload that failed.
-  keepNotice(jobs, name, old, () => jobs.put(keys.job(name), stored));
+  keepNoticeThroughRetry(jobs, name, old, () => jobs.put(keys.job(name), stored));
   if (tenant !== old.tenant) jobs.tenants.track(old.tenant, name, "");
   if (ordering && tries.slot && old.key !== undefined) freeSlot(jobs, name, old.key);
   // A late outcome of the old payload must not end the job.

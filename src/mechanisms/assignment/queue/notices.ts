@@ -87,6 +87,17 @@ export function keepNotice(
   jobs.putJson(key, { ...notice, copy });
 }
 
+/** A retry may use the reserve, so its copy must not take the room that a full store needs to drain. */
+export function keepNoticeThroughRetry(
+  jobs: Jobs,
+  name: string,
+  job: Job,
+  store: () => void,
+): void {
+  if (jobs.tx.room === "ample") keepNotice(jobs, name, job, store);
+  else store();
+}
+
 export function confirmNotices(jobs: Jobs, told: readonly string[]): void {
   for (const rest of told) {
     jobs.delete(NOTICES + rest);
@@ -109,7 +120,9 @@ export function takeNotices(
     const notice = readJson(value, noticeSchema);
     if (notice === undefined) jobs.delete(NOTICES + rest);
     else if ((notice.worker ?? worker) === worker || !jobs.hasWorker(notice.worker ?? "")) {
-      const source = notice.copy ?? jobs.job(afterInstant(rest));
+      const job = notice.copy === undefined ? jobs.job(afterInstant(rest)) : undefined;
+      // After an edit, the job no longer has the payload that failed.
+      const source = notice.copy ?? (job?.editedAt === notice.editedAt ? job : undefined);
       jobs.putJson(NOTICES + rest, { ...notice, worker });
       failures.push(failedJob(rest, notice, source, jobs.salt(worker)));
       bytes += jsonBytes(source?.payload);

@@ -80,7 +80,7 @@ import * as is from "../../kit/schema.ts";
 import { readJson } from "../../kit/record.ts";
 import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { keepNotice } from "./notices.ts";
+import { keepNotice, keepNoticeThroughRetry } from "./notices.ts";
 import { ACTIONS, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
 import { expireArgs, expireWorker } from "./worker-records.ts";
@@ -606,9 +606,7 @@ function retry(jobs: Jobs, name: string, edit?: JobRequest, childrenFirst = fals
   jobs.removeEntry(found);
   const store = (): void => jobs.put(keys.job(name), jobRecord.encode(job));
   if (edit !== undefined) Object.assign(job, editJob(jobs, found, edit).job);
-  // A copy of the payload must not take the room that a full store needs to drain.
-  else if (jobs.tx.room === "ample") keepNotice(jobs, name, found.job, store);
-  else store();
+  else keepNoticeThroughRetry(jobs, name, found.job, store);
   const tries = { count: 0, history, wasClaimed, tenant: job.tenant, dueAt: jobs.tx.now };
   if (end !== undefined) {
     countFailed(jobs, job, -1);

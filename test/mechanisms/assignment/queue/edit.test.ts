@@ -86,6 +86,27 @@ test("[WRK-14] a full store retries all its failed jobs, although no listener ha
     assert.equal(await jobs.retryAll(), length);
   }));
 
+test("[HIS-63] a full store corrects all its failed jobs, although no listener has had them", () =>
+  withSmallStore(200_000, async ({ connect }) => {
+    const jobs = (await connect()).q.queue("jobs");
+    const { length } = await fill(() => jobs.add("x".repeat(10_000)), 1);
+    const claimed = (await jobs.claim({ limit: length })).jobs;
+    for (const { claimId } of claimed) await jobs.fail(claimId, "no", { final: true });
+    for (const { id } of claimed)
+      assert.deepEqual(await jobs.retry(id, { payload: "y".repeat(10_000) }), { ok: true });
+  }));
+
+test("[HIS-62] a listener does not get the new payload as the one that failed", async () => {
+  await using world = await virtual();
+  const [jobs, told] = [world.q.queue("jobs"), [] as unknown[]];
+  await jobs.add("x".repeat(400_000));
+  await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "no", { final: true });
+  await jobs.retry("#1", { payload: "new" });
+  jobs.work(() => {}, { onError: (_, { payload }) => told.push(payload) });
+  await world.clock.advance(100);
+  assert.deepEqual(told, []);
+});
+
 test("[HIS-64] a mask gets its stored value back, unless its place may have changed", () => {
   const stored = [
     { to: "a", card: 1 },
