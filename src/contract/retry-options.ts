@@ -6,7 +6,7 @@ export interface RetryOptions {
   readonly attempts?: number | undefined;
   /** The backoff after the first attempt, in ms. It doubles each time. Jitter may shorten it. */
   readonly minMs?: number | undefined;
-  /** The longest backoff, in ms. */
+  /** The longest backoff, in ms. If you omit it, it is at least `minMs`. */
   readonly maxMs?: number | undefined;
 }
 
@@ -31,7 +31,7 @@ export function parseRetry(
   for (const [name, ms] of Object.entries({ minMs, maxMs }))
     if (!isDuration(ms))
       throw invalidValue(object, name, ms, "Give milliseconds, up to 100 years.");
-  return { attempts, minMs, maxMs };
+  return { attempts, minMs, maxMs: given.maxMs ?? Math.max(maxMs, minMs) };
 }
 
 /** Throws INVALID unless `timeoutMs` is undefined, or a time limit that a timer can measure. */

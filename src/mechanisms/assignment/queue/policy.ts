@@ -139,9 +139,11 @@ export function overlay(base: DefinedPolicy | undefined, over: DefinedPolicy): D
   return { ...base, ...over, ...Object.fromEntries(merged) };
 }
 
-/** Lays the fields of `own` over a retry policy. */
+/** Lays the fields of `own` over a retry policy. An inherited `maxMs` does not cap its `minMs`. */
 export function withRetry(base: QueuePolicy["retry"], own?: RetryOptions): QueuePolicy["retry"] {
-  return own ? [own.attempts ?? base[0], own.minMs ?? base[1], own.maxMs ?? base[2]] : base;
+  if (!own) return base;
+  const { attempts = base[0], minMs = base[1], maxMs = Math.max(base[2], own.minMs ?? 0) } = own;
+  return [attempts, minMs, maxMs];
 }
 
 function rateOf(given: Rate | undefined, replaced?: Rate): QueuePolicy["rate"] {

@@ -211,3 +211,16 @@ test("[QUE-47] onSuccess throws if it is first used after the handler has return
   const { onSuccess } = seen[0] ?? assert.fail("no job has run");
   await assert.rejects(onSuccess.add("next", 1), { code: "INVALID" });
 });
+
+test("[QUE-10] the default of maxMs does not shorten a longer minMs", async () => {
+  await using world = await virtual();
+  const retry = { minMs: 600_000 };
+  const [ofQueue, ofJob] = [world.q.queue("a", { retry }), world.q.queue("b")];
+  await ofQueue.add(1);
+  await ofJob.add(1, { retry });
+  for (const jobs of [ofQueue, ofJob]) {
+    await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "down");
+    await world.clock.advance(290_000);
+    assert.equal((await jobs.get("#1"))?.state, "delayed");
+  }
+});
