@@ -48,6 +48,7 @@ export interface WorkOptions<J = unknown> {
   /**
    * Receives the error of each failed attempt, instead of the logger. Each failure for good reaches
    * one worker at least once, even if no handler threw. Without both, it is printed to standard error.
+   * If the worker's schema refuses the payload, the logger gets the failure instead.
    */
   readonly onError?: ErrorListener<J> | undefined;
 }
