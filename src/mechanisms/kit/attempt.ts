@@ -169,7 +169,7 @@ export class Attempt<T extends Task, J, D> {
     await this.#tell(Object.assign(new Error(error), { stack: "" }), true, this.task.label);
   }
 
-  /** Passes on the error of a last attempt that has not failed the work, as far as is known. */
+  /** Reports a last attempt's error as not final, because the backend has not confirmed a final failure. */
   tellUnconfirmed(): void {
     if (this.#untold !== undefined) void this.#tell(this.#untold.thrown, false);
     this.#untold = undefined;
@@ -273,7 +273,7 @@ export class Attempt<T extends Task, J, D> {
     });
   }
 
-  /** The work is done, so a slow schema gets time of its own, and never causes a retry. */
+  /** Validating the result gets a second timeout. It fails the work without a retry, as the work is done. */
   #limitValidation(timeoutMs: number): void {
     this.#cancelTimeout = this.#context.on.layer.clock.after(timeoutMs, () =>
       this.fail(unstorableResult(`a schema took longer than ${timeoutMs} ms`)),

@@ -53,7 +53,8 @@ export class IdleWorkers {
   wakeAnother(): void {
     const [first, second] = this.#oldest(2);
     if (first === undefined) return;
-    // No worker is awaited under an empty name, so the check wakes this one after the commit.
+    // This transaction created the key. Await a name that no worker has, so that the check wakes
+    // this worker after the commit.
     if (first.createRevision === 0) return this.#await("", this.#tx.now);
     this.#tx.delete(first.key);
     // If this was the only idle worker, a check could wake nobody in its place.

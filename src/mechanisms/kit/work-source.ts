@@ -23,7 +23,7 @@ export interface Task extends Traceable {
   /** True if the work fails for good when this claim is lost too. */
   readonly isLastClaim: boolean;
   readonly timeoutMs?: number | undefined;
-  /** For this long, the worker must start nothing beside it. A source gives it to no busy worker. */
+  /** The task runs alone for this long. A source gives such a task to no busy worker. */
   readonly aloneMs?: number | undefined;
   /** True if the claim counts as the start, for a rate or an order. The task must not wait then. */
   readonly claimIsStart?: boolean | undefined;

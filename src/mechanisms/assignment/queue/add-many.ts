@@ -57,7 +57,8 @@ export async function addMany(
     hasSchema: false,
     prepare,
     send: async (first, onSent, _left, joining) => {
-      // Later calls would time out behind a long list. Those of a transaction have no timeout.
+      // Without `tx`, later calls go now, because they would time out behind a long list.
+      // Calls in a transaction have no timeout, so they wait.
       if (joining === undefined) onSent();
       const joined = await joining;
       const [additions, calls]: [Addition[], DeferredCall[]] = [[], []];
@@ -110,7 +111,8 @@ async function sendPages(
     const step = { do: "addMany", prefix: on.prefix, jobs, missing } as const;
     progress.sent = jobs.length;
     try {
-      // A first page without tenants has waited for all transactions that committed before the call.
+      // If the first job has no tenant, the first page has waited for all earlier commits.
+      // Later pages then need not wait.
       const object = added.length === 0 || all[0]?.job.tenant !== undefined ? on : on.unordered;
       const items = jobs.map(({ job }) => job);
       const page = await object.step(queueSteps, step, call, items);

@@ -5,7 +5,8 @@
  * Invariants:
  * - I1 The job is claimed when it can start, so a pause and the rates apply to it as to any job.
  * - I2 The delay ends by itself if the worker stops reporting.
- * - I3 Meanwhile the job reserves its share of its tenant's caps. Other jobs could take it for ever.
+ * - I3 Meanwhile the job reserves one slot and one start of its tenant. Otherwise the tenant's other
+ *   jobs could starve it.
  */
 import { awaitWorker, claimJobs, type ClaimResult } from "./claiming.ts";
 import type { Jobs } from "./jobs.ts";

@@ -7,7 +7,7 @@
  *   the number of the last job to delete. Without a mark, a step changes nothing.
  * - I3 No call is refused for a deletion. The jobs that are added after its mark stay.
  * - I4 Other keys are deleted only while no job was added. The counters, the history and the policy go last.
- * - I5 A pause or a policy that is set meanwhile stays. Its key follows the mark, after a `/`.
+ * - I5 A pause or a policy that is set meanwhile stays. Its key is appended to the mark, after a `/`.
  */
 import { fail } from "../../../base/errors.ts";
 import { deleteEnding } from "./endings.ts";
@@ -25,7 +25,7 @@ export interface SweepStep {
   readonly rest?: string | undefined;
 }
 
-/** What the caller takes next: the `same` key, the next `key` or `range`, or `nothing`. */
+/** What the caller sends next: the `same` key again, the next `key` or `range`, or `nothing`. */
 type Next = "same" | "key" | "range" | "nothing";
 
 export interface Swept {

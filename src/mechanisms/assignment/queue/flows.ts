@@ -54,7 +54,10 @@ export interface Family {
   openUntil?: number | undefined;
   /** The earliest start time of the parent, in ms. */
   readonly runAt: number;
-  /** An older job is no descendant. It names a parent whose queue was deleted. */
+  /**
+   * When the parent was added. An older job is not its descendant. It refers to an earlier parent
+   * with the same number, whose queue was deleted.
+   */
   readonly addedAt?: number | undefined;
   /** The parent's own parent. */
   readonly above?: JobRef | undefined;

@@ -44,8 +44,8 @@ export interface JobInfo<T = unknown, Result = unknown> {
   readonly payload: T | undefined;
   readonly addedAt: Date;
   /**
-   * When its wait for a worker began or will begin: when it was added, or when its delay, its backoff or
-   * its last child ended. Absent while it is blocked, and after its end.
+   * When the job became or becomes due. That is when it was added, or when its delay, backoff or
+   * last child ended. Absent while it is blocked, and after its end.
    */
   readonly dueAt?: Date | undefined;
   /** The planned time, if a schedule has added the job. */

@@ -68,7 +68,10 @@ const KEPT_STEP_MS = 1_000;
 const JOBS_PER_WAKE_UP = 36;
 /** An ended job may be deleted late, by up to this fraction of its retention period. */
 const LATE_SHARE = 1 / 64;
-/** A deadline may read and write 96 times each. After this many, the rest is enough for one more job. */
+/**
+ * A deadline may make 96 reads and 96 writes. It starts no further job after this many, so that the
+ * last job still fits.
+ */
 const PAGE_KEYS = 44;
 const SALT_LENGTH = 10;
 /** The parsed policy of a record. The steps of a batch share the record. */
@@ -350,7 +353,7 @@ export class Jobs {
 
   /** Returns the salt of the effect keys. If there is none yet, it is a hash of `random`. */
   salt(random?: string): string | undefined {
-    // An owner has keys of its own.
+    // An owner, such as a saga, makes its own effect keys.
     if (this.owner !== undefined) return undefined;
     this.#salt ??= this.get(keys.salt)?.value.slice(0, SALT_LENGTH);
     if (this.#salt === undefined && random !== undefined)
@@ -402,7 +405,7 @@ export class Jobs {
     return (names ?? []) as [string?, string?];
   }
 
-  /** Gives an id to a job. It cannot start until the running job `earlier` has ended. */
+  /** Makes a job the latest holder of `id`. It cannot start until the running job `earlier` has ended. */
   giveId(name: string, id: string | undefined, earlier?: string): void {
     if (id !== undefined)
       this.put(keys.id(id), earlier === undefined ? name : `${name} ${earlier}`);

@@ -164,7 +164,7 @@ function triplesOf(stored: State): readonly State[] {
   return stored.flatMap((_, at) => (at % 3 === 1 ? [stored.slice(at, at + 3)] : []));
 }
 
-/** Returns the algorithm's state. It would take the starts of a longer period for future ones. */
+/** Returns the state of one period. The algorithm would mistake a longer period's starts for future ones. */
 function stateOf(stored: State, { periodMs }: Policy): State {
   return [0, 0, ...triplesOf(stored).flatMap(([of, ...pair]) => (of === periodMs ? pair : []))];
 }

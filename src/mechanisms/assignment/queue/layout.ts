@@ -36,7 +36,7 @@
  * - `l<job>`: a job's progress and log.
  * - `m<job>`: a parent's child counts.
  * - `o<job>/<index>`: the outcome of one child.
- * - `!<instant><job>`: a failure that no listener has had yet. See `notices.ts`.
+ * - `!<instant><job>`: a final failure that no listener has received yet. See `notices.ts`.
  * - `H…`: the counts over time, and the last ends. See `history.ts`.
  * - `P`: the policy, its override and the order of definitions. See `StoredPolicy` in the kit.
  * - `i/<instant><job>`: a job that waits for the rate of its key, by when it became due. `i<job>` then
@@ -44,7 +44,7 @@
  * - `q`: exists while the queue is paused. A deletion stores its mark here. See `deletion.ts`.
  * - `a`: the rate-limit state of the whole queue.
  * - `a/<instant><job>`: a ready message of an outbox, by its latest failure. It may have started since.
- * - `ap`: when the next of those may pass new messages, and the number of the one that did so last.
+ * - `ap`: when the next failed message may go before new ones, and the number of the last one that did.
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
@@ -76,7 +76,7 @@ export type JobState = keyof typeof STATE_LETTERS;
 
 /** The letters of the jobs that `maxWaiting` counts, in key order. No other key begins with one. */
 export const WAITING_LETTERS: readonly string[] = ["d", "h", "p", "r"];
-/** In a tenant's index: delayed, and with a share of the tenant's caps. See `alone.ts`. */
+/** In a tenant's index: a delayed job that already counts against the tenant's caps. See `alone.ts`. */
 export const RESERVED = "D";
 
 /** The entries whose keys begin with an instant, in the order in which `ripen` visits them. */
@@ -232,7 +232,7 @@ export interface JobRequest extends Chosen {
   readonly retry?: RetryOptions | undefined;
   /** The policy of the producer's definition, if it has one. */
   readonly policy?: DefinedPolicy | undefined;
-  /** Set if a caller waits for the reply. Other jobs were accepted before, and must not be refused. */
+  /** Set if the caller can handle a refusal. Jobs from `tx`, schedules and `onSuccess` are already accepted. */
   readonly mayRefuse?: boolean | undefined;
 }
 
@@ -374,8 +374,8 @@ const ALONE_MS_MIN = 60_000;
 export const ALONE_MS_MAX: number = 64 * ALONE_MS_MIN;
 
 /**
- * Returns how long a job runs alone, or undefined unless it may be what kills its workers. The time
- * is limited because a handler may hang. It doubles, because a job may kill its process slowly.
+ * Returns how long a job must run alone, or undefined if it is not suspected of crashing its workers.
+ * The time is limited because a handler may hang. It doubles, because a job may crash slowly.
  */
 export function aloneMsOf({ lost = 0, cleared = 0 }: Tries): number | undefined {
   const doublings = lost - cleared - LOST_BEFORE_ALONE;
@@ -536,7 +536,7 @@ export function effectKeyOf(job: {
   return `${job.salt}-${Math.floor(job.addedAt).toString(36)}-${job.name}`;
 }
 
-/** Returns since when a job waits for its next attempt, or has waited for the running one, in ms. */
+/** Returns when the job's next or running attempt became due, in ms. */
 export function dueAtOf(job: Job, tries: Tries): number {
   return tries.dueAt ?? job.dueAt ?? job.addedAt;
 }

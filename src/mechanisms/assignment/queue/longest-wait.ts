@@ -97,7 +97,7 @@ export function describeWait(
   );
 }
 
-/** Returns the entry that got this state first, and that of the job which was added first. */
+/** Returns the entry that has been in this state longest, and the entry of the oldest job. */
 async function findOld(
   on: PrimitiveObject,
   letter: string,

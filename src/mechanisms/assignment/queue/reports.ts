@@ -264,13 +264,13 @@ export function loseClaim(
   endAttempt(jobs, name, job, tries, isCulprit(job, tries, claims), retryAt);
 }
 
-/** Returns the delay for a job that would otherwise be first in each new process. */
+/** Returns the delay after a lost claim. Without it, each restarted worker would claim this job first. */
 function pauseAfterLoss({ tx, owner }: Jobs, before: Tries, claims: number): number | undefined {
   const { lost = 0, startedAt = tx.now } = before;
-  // A job with many attempts would kill each of them.
+  // Without a delay, a job with many attempts would crash every restarted worker.
   if (claims === 1)
     return owner ? undefined : aloneMsOf({ ...before, lost: lost + 1 - LOST_ALONE_BEFORE_PAUSE });
-  // A job that hangs would keep the other suspects from ever running alone.
+  // Delay a job that hung, so that the other jobs with lost claims can run alone.
   const aloneMs = aloneMsOf(before) ?? Infinity;
   return tx.now - startedAt >= aloneMs ? aloneMs : undefined;
 }

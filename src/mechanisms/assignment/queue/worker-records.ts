@@ -21,8 +21,8 @@ export const expireArgs: is.Schema<ExpireArgs> = is.struct({
 export const ENDED_PAGE = 3;
 
 /**
- * A worker may have expired in an outage. So its definition stays alive until a worker of another one
- * has reached the backend, and for this long afterwards.
+ * An outage can expire a live worker. So its definition stays alive until this long after a worker
+ * with another definition reaches the backend.
  */
 const RETURN_MS = 30_000;
 

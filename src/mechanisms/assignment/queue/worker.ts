@@ -164,7 +164,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     );
     const others = limit === 1 && request.reports.length > 0 ? [] : this.#progress.values();
     const progress = [...new Set([...urgent, ...others])].slice(0, limit);
-    // The smallest turn takes neither jobs nor failures beside progress, which can rewrite a record.
+    // Progress can rewrite a large record. So at limit 1, a turn with progress takes no jobs or failures.
     const takes = !isFull && (limit > 1 || progress.length === 0);
     const outcomes = request.reports.map(({ task, outcome }): Report => {
       const { name: job, claim } = task.job;
