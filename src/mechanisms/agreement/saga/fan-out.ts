@@ -321,12 +321,12 @@ export class FanOut {
   }
 
   #fail(item: Item, error: string, stack?: string): void {
-    const { skips, collects, isPastPivot: goesOn } = this.record;
+    const { skips, collects, isPastPivot: goesOn, isSingle } = this.record;
     [item.error, item.stack] = [shortened(error), stack];
     if (itemActionOf(item) === "compensate")
       item.state = skips ? "compensation-skipped" : "compensation-failed";
-    // Before the pivot, a failure turns the run back, whatever was skipped inside a child.
-    else item.state = skips && goesOn && !collects ? "skipped" : "failed";
+    // An earlier `skip` covers later failures only in a list, and only after the pivot.
+    else item.state = skips && goesOn && !isSingle && !collects ? "skipped" : "failed";
     if (item.state === "failed" && !collects && !goesOn) this.undo(this.#errorOf(item));
   }
 

@@ -179,3 +179,16 @@ test("[SAG-59] retry replaces a compensated child, and retry and skip reach into
     results: { c: { a: true, c: 3 } },
   });
 });
+
+test("[SAG-59] a child that is compensated after a skip through its parent fails the parent's step", async () => {
+  await using world = await family();
+  const { parent, child, log, logged } = world;
+  parent.work(parent.steps.pivot("p", NOTHING).child("c", child.asChild).step("next", logged));
+  child.work(child.steps.step("a", { ...NOTHING, compensate: fails }).step("b", { run: fails }));
+  await parent.start();
+  await parent.runs.skip("1", "c");
+  assert.deepEqual([await parent.state(), log], ["needs-attention", []]);
+  assert.equal(await child.state(await child.id()), "compensated");
+  await parent.runs.skip("1", "c");
+  assert.deepEqual([await parent.state(), log], ["done", ["next"]]);
+});
