@@ -366,7 +366,8 @@ export const runRecord: StoredRecord<Run> = record(
     bytes: is.count,
     firstJob: is.optional(is.key),
     steps: stepsSchema(stepSchema),
-    signals: is.optional(is.list(signalSchema, STEPS_MAX)),
+    // A run takes `STEPS_MAX` signals of any name before it has steps, and then one for each step.
+    signals: is.optional(is.list(signalSchema, 2 * STEPS_MAX)),
     locks: is.optional(locksSchema),
     formerLocks: is.optional(locksSchema),
     cause: is.optional(is.shape({ step: is.optional(stepName), error: is.text })),

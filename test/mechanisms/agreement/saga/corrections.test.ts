@@ -292,3 +292,15 @@ for (const call of ["signal", "skip"])
     assert.deepEqual(await clock.runUntil<unknown>(sent), accepted);
     assert.equal((await clock.runUntil(unchecked.result(id))).ok, true);
   });
+
+test("[SAG-11] a signal counts after 64 early ones that no step takes", async () => {
+  await using world = await virtualSagas();
+  const saga = world.make("s");
+  await saga.start();
+  for (let at = 0; at < 64; at++) await saga.runs.signal("1", `other${at}`, 1);
+  saga.work(saga.steps.signal("first").signal("second"));
+  await saga.get();
+  for (const name of ["second", "first"])
+    assert.deepEqual(await saga.runs.signal("1", name, 1), accepted);
+  assert.equal(await saga.state(), "done");
+});
