@@ -51,6 +51,7 @@ export interface Action {
 }
 
 type Data = Pick<StepContext, "input" | "results">;
+type Stored = Pick<Assignment, "input" | "nonce" | "earlier">;
 type Context = Omit<StepContext, "attempt" | "token" | "signal">;
 
 const NOTHING: Action = { code: () => {} };
@@ -88,16 +89,15 @@ export class Actions {
       // A step without a compensation needs no data, so a schema cannot hold it up.
       if (needsCode && assignment.action === "compensate" && action === NOTHING)
         return { ...action, context: contextOf(assignment, NO_DATA) };
-      const data = await (item === undefined
-        ? this.#validate(assignment, step.kind === "repeat").catch((error: unknown) =>
-            // An operator may have skipped the step because of this data. The check does not read it.
-            needsCode && assignment.action === "skip" ? NO_DATA : Promise.reject(error),
-          )
-        : this.#shared.get(
-            `before ${nonce} ${step.name}`,
-            () => this.#dataBefore(id, nonce, step.name),
-            signal,
-          ));
+      const load = () => this.#storedBefore(id, nonce, step.name);
+      const stored: Stored = item
+        ? await this.#shared.get(`before ${nonce} ${step.name}`, load, signal)
+        : assignment;
+      const isShared = step.kind === "repeat" || (step.kind === "each" && item !== undefined);
+      const data = await this.#validate(stored, isShared).catch((error: unknown) =>
+        // An operator may have skipped the step because of this data. The check does not read it.
+        needsCode && assignment.action === "skip" ? NO_DATA : Promise.reject(error),
+      );
       return { ...action, context: contextOf(assignment, data) };
     } catch (error) {
       if (error instanceof Refusal) return { problem: error.message };
@@ -184,7 +184,7 @@ export class Actions {
     return objectOf({ commitment: this.#on.layer }, SAGA, name).unordered;
   }
 
-  async #dataBefore(id: string, nonce: string, step: string): Promise<[Data, number]> {
+  async #storedBefore(id: string, nonce: string, step: string): Promise<[Stored, number]> {
     const run = await readRun(this.#on, id);
     if (run?.nonce !== nonce) throw new Refusal("its run is missing");
     const earlier = earlierOf(
@@ -194,27 +194,29 @@ export class Actions {
       ),
     );
     const bytes = earlier.reduce((sum, each) => sum + itemBytesOf(each), run.bytes);
-    // A schema may return objects of the application, or put them into the stored ones. They stay as they are.
-    const stored = objectsIn([run.input, earlier]);
-    const data = await this.#validate({ ...run, earlier }, true);
-    for (const each of [...stored, data.results]) Object.freeze(each);
-    return [data, bytes];
+    for (const each of objectsIn([run.input, earlier])) Object.freeze(each);
+    const loaded: Earlier[] = [];
+    for (const each of earlier)
+      loaded.push(
+        each.items ? { name: each.name, result: await this.#resultsOfItems(nonce, each) } : each,
+      );
+    return [{ input: run.input, nonce, earlier: loaded }, bytes];
   }
 
-  /** Only items and rounds share data. Any other step gets a copy, which it may change. */
-  async #validate(
-    { input: stored, nonce, earlier }: Pick<Assignment, "input" | "nonce" | "earlier">,
-    isShared: boolean,
-  ): Promise<Data> {
-    const input = await accepted("the input", this.#definition.input, stored);
+  /**
+   * Only items and rounds share data, which is frozen. Any other step gets a copy, which it may
+   * change. So does a schema, because its output cannot be frozen: it may belong to the application.
+   */
+  async #validate({ input: stored, nonce, earlier }: Stored, isShared: boolean): Promise<Data> {
+    const read = (what: string, schema: StandardSchema | undefined, value: unknown) =>
+      accepted(what, schema, isShared && schema === undefined ? value : unfrozen(value));
+    const input = await read("the input", this.#definition.input, stored);
     const results: Record<string, unknown> = {};
     for (const step of earlier) {
       const { name, kind, result, items } = step;
       const schema = kind === "signal" ? schemaOf(this.#definition.signals, name) : undefined;
-      if (items !== undefined) {
-        const shared = await this.#resultsOfItems(nonce, step);
-        results[name] = isShared || !shared ? shared : JSON.parse(JSON.stringify(shared));
-      } else results[name] = schema ? await accepted(`the signal ${name}`, schema, result) : result;
+      const value = items === undefined ? result : await this.#resultsOfItems(nonce, step);
+      results[name] = await read(`the signal ${name}`, schema, value);
     }
     return { input, results };
   }
@@ -227,6 +229,12 @@ export class Actions {
       return [found.value, itemBytesOf(step)];
     });
   }
+}
+
+/** Returns a copy of JSON data if it is frozen, and otherwise the data itself. */
+function unfrozen(value: unknown): unknown {
+  const isFrozen = typeof value === "object" && Object.isFrozen(value);
+  return isFrozen ? (JSON.parse(JSON.stringify(value)) as unknown) : value;
 }
 
 /** A deployment may turn a step into the pivot and back, because their functions are alike. */

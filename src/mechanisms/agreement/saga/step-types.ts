@@ -38,8 +38,8 @@ export interface StepContext<I = unknown, R = Readonly<Record<string, unknown>>>
 }
 
 /**
- * All items in a worker share `input` and `results`, so do not change them. The stored data is
- * frozen. An object that a schema supplies is passed as it is.
+ * All items in a worker share the input and the results, so these are frozen. An input or signal
+ * with a schema is not shared: the schema runs for each item, on a copy.
  */
 export interface ItemContext<I, R, Item> extends StepContext<I, R> {
   readonly item: Item;

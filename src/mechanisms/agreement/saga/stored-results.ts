@@ -91,7 +91,7 @@ export class SharedData {
 
   /**
    * `load` returns the data, and an estimate of its size. If `signal` aborts before that, the next
-   * caller loads the data again, because a user's schema may hang.
+   * caller loads the data again, because a read may hang.
    */
   get<T>(
     name: string,

@@ -192,3 +192,13 @@ test("[SAG-59] a child that is compensated after a skip through its parent fails
   await parent.runs.skip("1", "c");
   assert.deepEqual([await parent.state(), log], ["done", ["next"]]);
 });
+
+test("[SAG-1] the input function of a child step may change its data", async () => {
+  await using world = await family();
+  const { parent, child } = world;
+  parent.work(
+    parent.steps.child("c", { ...child.asChild, input: ({ input }) => (input as number[]).pop() }),
+  );
+  child.work(child.steps.step("a", NOTHING));
+  assert.equal((await parent.start("1", [1, 2])).state, "done");
+});

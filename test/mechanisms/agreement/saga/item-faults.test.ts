@@ -159,11 +159,9 @@ test("[SAG-51] items get the same object that a schema returns, and it is not fr
   assert.ok(!Object.isFrozen(region) && !Object.isFrozen(region.calls));
 });
 
-test("[SAG-51] items get frozen stored data, also if a schema adds its own object to it", async () => {
+test("[SAG-51] the data that items share is frozen", async () => {
   await using world = await virtualSagas();
-  const region = {};
-  const input = z.unknown().transform((stored) => Object.assign(stored as object, { region }));
-  const saga = world.make("s", { input });
+  const saga = world.make("s");
   let frozen: boolean[] = [];
   saga.work(
     saga.steps
@@ -171,21 +169,38 @@ test("[SAG-51] items get frozen stored data, also if a schema adds its own objec
       .each("b", { items: () => [0], run: () => [1] })
       .each("i", {
         items: () => [0],
-        run: ({ input: given, results }) => {
-          const parts = [
-            given,
-            (given as { list: unknown }).list,
-            results,
-            results.a,
-            results.b[0],
-          ];
-          frozen = [...parts, region].map((each) => Object.isFrozen(each));
+        run: ({ input, results }) => {
+          const parts = [input, (input as { list: unknown }).list, results.a, results.b[0]];
+          frozen = parts.map((each) => Object.isFrozen(each));
         },
       }),
   );
   await saga.start("1", { list: [] });
-  assert.deepEqual(frozen, [true, true, true, true, true, false]);
+  assert.deepEqual(frozen, [true, true, true, true]);
 });
+
+for (const does of ["copies", "changes"])
+  test(`[SAG-51] each item has its own input if a schema ${does} the stored one`, async () => {
+    await using world = await virtualSagas();
+    const input: z.ZodType =
+      does === "copies"
+        ? z.object({ mail: z.object({ to: z.string() }) })
+        : z.unknown().transform((stored) => Object.assign(stored as object, { region: {} }));
+    const saga = world.make("s", { input });
+    saga.work(
+      saga.steps.each("i", {
+        items: () => ["ann", "bob"],
+        run: async ({ input: given, item }) => {
+          const { mail } = given as { mail: { to: string } };
+          mail.to = item;
+          await world.clock.sleep(10);
+          world.log.push(mail.to);
+        },
+      }),
+    );
+    const { state } = await saga.start("1", { mail: { to: "" } });
+    assert.deepEqual([state, world.log.toSorted()], ["done", ["ann", "bob"]]);
+  });
 
 test("[SAG-59] collect keeps the result with which an operator skips an item", async () => {
   await using world = await virtualSagas();
