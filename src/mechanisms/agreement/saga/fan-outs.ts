@@ -11,6 +11,7 @@ import {
   type FanOutRef,
   heldLocksOf,
   type ItemRef,
+  itemRefSchema,
   jsonBytes,
   type List,
   type PlannedStep,
@@ -38,12 +39,14 @@ export class FanOuts {
   }
 
   create(ref: FanOutRef, run: Run, step: Step, { values, ...settings }: List): void {
-    const { tenant, weight, traceparent, tracedAt, parent } = run;
+    const { tenant, weight, traceparent, tracedAt } = run;
+    // Further fields would be dropped by the next read, which would then store the record.
+    const parent = itemRefSchema.read(run.parent);
     const items = new Items(this.#runs.jobs, ref, {
       ...settings,
       ...{ count: values.length, counts: { pending: values.length }, begun: 0 },
       ...{ resultBytes: 0, largestBytes: 0, tenant, weight, traceparent, tracedAt, parent },
-      depth: (parent?.depth ?? 0) + 1,
+      depth: (run.parent?.depth ?? 0) + 1,
       heldLocks: heldLocksOf(run),
       hasCompensation: step.hasCompensation,
       isSingle: step.kind === "child" || undefined,

@@ -1,7 +1,7 @@
 /** Tests parents and their child runs in virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { reasonOf, take, upTo } from "../../../support/shorthands.ts";
+import { keysOf, reasonOf, take, upTo } from "../../../support/shorthands.ts";
 import { fails } from "./fixture.ts";
 import { virtualSagas } from "./virtual-sagas.ts";
 
@@ -201,4 +201,18 @@ test("[SAG-1] the input function of a child step may change its data", async () 
   );
   child.work(child.steps.step("a", NOTHING));
   assert.equal((await parent.start("1", [1, 2])).state, "done");
+});
+
+test("[SAG-54] listing a child whose items are running writes nothing", async () => {
+  await using world = await family();
+  const { parent, child, q, clock } = world;
+  parent.work(parent.steps.child("c", child.asChild));
+  child.work(child.steps.each("i", { items: () => upTo(2), run: () => clock.sleep(1_000) }));
+  await parent.start();
+  const keys = await keysOf(q, "saga/child/E");
+  const read = () => Promise.all(keys.map((key) => q.kv.get(key)));
+  const before = await read();
+  await take(child.runs.list());
+  assert.deepEqual(await read(), before);
+  assert.equal((await clock.runUntil(parent.runs.result("1"))).ok, true);
 });
