@@ -28,6 +28,7 @@ import {
 import type { NamedSchemas } from "./definition.ts";
 import { type Item, itemActionOf, type ItemState } from "./item-layout.ts";
 import type { FoundRun } from "./look.ts";
+import { isPastPivot } from "./machine.ts";
 
 /** Names a run of any saga in the namespace. */
 export interface RunLink {
@@ -179,7 +180,7 @@ export function infoOf(id: string, found: FoundRun): RunInfo {
 }
 
 export function isProvisional({ run, ancestry }: FoundRun): boolean {
-  return run.state === "done" && ancestry?.mayUndo === true;
+  return run.state === "done" && ancestry?.mayUndo === true && !isPastPivot(run);
 }
 
 /** Returns undefined unless the run is compensated or needs attention. */

@@ -216,3 +216,12 @@ test("[SAG-54] listing a child whose items are running writes nothing", async ()
   assert.deepEqual(await read(), before);
   assert.equal((await clock.runUntil(parent.runs.result("1"))).ok, true);
 });
+
+test("[SAG-56] a child that is past its own pivot is not provisional", async () => {
+  await using world = await family();
+  const { parent, child } = world;
+  parent.work(parent.steps.child("c", child.asChild).signal("never"));
+  child.work(child.steps.pivot("p", NOTHING));
+  await parent.start();
+  assert.deepEqual(await child.runs.result(await child.id()), { ok: true, results: {} });
+});
