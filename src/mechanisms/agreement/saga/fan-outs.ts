@@ -14,6 +14,7 @@ import {
   itemRefSchema,
   jsonBytes,
   type List,
+  parentText,
   type PlannedStep,
   type Run,
   type RunRef,
@@ -92,7 +93,8 @@ export class FanOuts {
       const { record } = fanOut;
       record.hasCompensation ||= planned?.hasCompensation;
       const parent = record.isPastPivot ? undefined : record.parent;
-      fanOut.claimed(item, this.#runs.sagas.causeAbove(parent));
+      const above = this.#runs.sagas.causeAbove(parent);
+      fanOut.claimed(item, parent && above !== undefined ? parentText(parent, above) : undefined);
       return assignmentOf(ref, fanOut, item);
     });
   }

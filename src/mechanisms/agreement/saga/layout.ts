@@ -450,6 +450,11 @@ export function runText(run: RunRef): string {
   return `run ${textOf(run.id as Bytes)} of saga ${queueOf(run)}`;
 }
 
+/** Returns the cause of a run that follows its parent. */
+export function parentText(parent: ItemRef, cause: string): string {
+  return shortened(`its parent, ${runText(parent)}, has turned back: ${cause}`);
+}
+
 export function turnedBackText({ cause }: Run): string {
   return `turned back${cause?.step === undefined ? "" : ` at ${cause.step}`}: ${cause?.error}`;
 }

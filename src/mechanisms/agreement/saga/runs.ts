@@ -28,13 +28,12 @@ import {
   itemRefSchema,
   jsonBytes,
   OVERDUE,
+  parentText,
   type PlannedStep,
   type Run,
   runId,
   runRecord,
   runPart,
-  runText,
-  shortened,
   stageAt,
   tenantPart,
   type Step,
@@ -441,10 +440,6 @@ function dropHistory(run: Run): void {
 function endOf({ cause }: Run): "done" | "failed" | "cancelled" {
   if (cause === undefined) return "done";
   return /^(cancelled:|its parent,) /.test(cause.error) ? "cancelled" : "failed";
-}
-
-function parentText(parent: ItemRef, cause: string): string {
-  return shortened(`its parent, ${runText(parent)}, has turned back: ${cause}`);
 }
 
 /** Returns a text that changes whenever the parent of a run has something to learn. */

@@ -99,6 +99,25 @@ test("[SAG-58] a claim is cancelled although the cancellation has not reached it
   assert.equal(claim().cancelled, "cancelled: no");
 });
 
+test("[SAG-58] an item that learns of an ancestor's cancellation names the parent as the cause", () => {
+  const store = new SagaStore([{ name: "c", kind: "child" }]);
+  const finish = (value: unknown): void => {
+    store.report(store.claim() ?? assert.fail("no job"), { is: "done", value });
+    store.pass(1);
+  };
+  store.start("1");
+  finish({ list: { values: [0], concurrency: 1, hasChildren: true } });
+  finish({ prefix: "saga/child/", id: "2" });
+  store.prefix = "saga/child/";
+  store.plan = [{ name: "i", kind: "each" }];
+  finish({ list: { values: [0], concurrency: 1 } });
+  store.defers = true;
+  store.prefix = PREFIX;
+  store.request("1", { do: "cancel", reason: "no" });
+  store.prefix = "saga/child/";
+  assert.match(store.claim()?.cancelled ?? "", /^its parent, run 1 .* cancelled: no$/);
+});
+
 test("[SAG-52] no item begins after a failure, also while a retry is under way", () => {
   const { store, claim } = withItems("pivot");
   const failure = { is: "failed", error: "no", retry: [1] } as const;
