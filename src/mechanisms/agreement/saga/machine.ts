@@ -462,7 +462,7 @@ function needsCompensation(step: Step): boolean {
   return (kind !== "pivot" || step.hasCompensation === true) && RULES.mayHaveRun(step);
 }
 
-function isPivot({ kind, isFinal }: Step): boolean {
+export function isPivot({ kind, isFinal }: Step): boolean {
   return kind === "pivot" || isFinal === true;
 }
 

@@ -32,7 +32,7 @@ import {
   stuckSteps,
 } from "./layout.ts";
 import { type FoundRun, look } from "./look.ts";
-import { isPastPivot, type Machine } from "./machine.ts";
+import { isPastPivot, isPivot, type Machine } from "./machine.ts";
 import type { Runs } from "./runs.ts";
 
 const startFields = {
@@ -135,7 +135,7 @@ export function applyRequest(runs: Runs, request: RunRef & RunRequest): RunReply
     // A timeout that has passed counts, even if its deadline has not fired yet.
     machine.advance();
     if (request.do === "signal") return signal(runs, machine, request);
-    if (request.do === "cancel") return cancelRun(machine, request.reason);
+    if (request.do === "cancel") return cancelRun(runs, machine, request.reason);
     return resolve(runs, machine, request);
   });
 }
@@ -216,14 +216,16 @@ function errorOf({ jobs }: Runs, { job, state, error }: Step): string | undefine
   return state === "failed" ? error : undefined;
 }
 
-function cancelRun(machine: Machine, reason: string): RunReply {
+function cancelRun(runs: Runs, machine: Machine, reason: string): RunReply {
   if (machine.run.cause !== undefined) return { is: "ok", duplicate: true };
   if (machine.run.state === "done") return refuse("done", "is already done");
   if (isPastPivot(machine.run))
-    return refuse(
-      "pivot",
-      "has begun its pivot, so it can only go forward: if a step fails, retry or skip it",
-    );
+    return {
+      is: "refused",
+      reason: "pivot",
+      why: "has begun its pivot, so it can only go forward: if a step fails, retry or skip it",
+      isInCheck: isInCheck(runs, machine.run.steps.filter(isPivot)),
+    };
   machine.turnBack(`cancelled: ${reason}`);
   return { is: "ok" };
 }

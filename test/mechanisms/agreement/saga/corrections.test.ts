@@ -304,3 +304,21 @@ test("[SAG-11] a signal counts after 64 early ones that no step takes", async ()
     assert.deepEqual(await saga.runs.signal("1", name, 1), accepted);
   assert.equal(await saga.state(), "done");
 });
+
+test("[SAG-14] cancel waits for a worker that checks a refused pivot again", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, unchecked] = [world, world.q.saga("order")];
+  let checks = 0;
+  const validate = async (value: unknown) => {
+    checks++;
+    await clock.sleep(200);
+    return value === 1 ? { value } : { issues: [{ message: "not 1" }] };
+  };
+  const input = { "~standard": { version: 1, vendor: "test", validate } } as const;
+  const Slow = define.saga("order", { input });
+  q.saga(Slow).work(steps(Slow).pivot("pay", nothing), quiet);
+  const { id } = await unchecked.start(null);
+  const isCheckedAgain = (): boolean => checks > 1;
+  while (!isCheckedAgain()) await clock.advance(50);
+  assert.deepEqual(await clock.runUntil(unchecked.cancel(id)), accepted);
+});

@@ -159,11 +159,13 @@ class Operator {
     // On a real backend, the run goes on between two calls.
     if (!world.isExact) return;
     const [isStuck, isKept] = [run.state === "needs-attention", this.#views.hasOpenAncestor(run)];
+    // `cancel` waits while a worker has a pivot that was refused before. The run may end meanwhile.
+    const latest = !reply.ok && reply.reason === "done" ? await saga.get(id) : undefined;
     const reasons: Readonly<Record<string, boolean>> = {
       "not-stuck": !isStuck,
       invalid: !isStuck,
       open: isKept || !(isStuck || run.endedAt),
-      done: run.state === "done",
+      done: run.state === "done" || latest?.state === "done",
       pivot: run.steps.some(({ kind, state }) => kind === "pivot" && state !== "pending"),
       late: run.cause !== undefined || Number(run.dueAt) <= world.now(),
     };
