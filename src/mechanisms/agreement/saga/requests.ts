@@ -331,6 +331,7 @@ function isRepeated(
     skips !== undefined || (isSingle === true && fanOut.items.count("skipped") > 0);
   const isStuck =
     step.state.endsWith("failed") ||
+    (step.job !== undefined && cannotRun(runs.jobs.find(step.job))) ||
     fanOut.hasStuckChild ||
     refusedItem(runs, fanOut) !== undefined;
   return isSkipped(step) || (hasSkipped && !isStuck);

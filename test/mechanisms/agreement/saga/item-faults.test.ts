@@ -343,3 +343,18 @@ test("[SAG-54] stuck children can be skipped in a row among many open ones", asy
     assert.deepEqual(result, { ok: true, duplicate: false });
   }
 });
+
+test("[SAG-14] a second skip ends a step whose list the workers refuse to check", async () => {
+  await using world = await virtualSagas();
+  let isStrict = false;
+  const input = z.unknown().refine(() => !isStrict);
+  const saga = world.make("s", { input, results: { i: z.array(z.unknown()).optional() } });
+  const code = { items: () => [0], run: (): void => fails() };
+  saga.work(saga.steps.pivot("p", { run: () => {} }).each("i", code));
+  await saga.start();
+  isStrict = true;
+  await saga.runs.skip("1", "i");
+  assert.match((await saga.get()).why, /waits for another worker/);
+  const second = await world.clock.runUntil(saga.runs.skip("1", "i"));
+  assert.deepEqual([second, await saga.state()], [{ ok: true, duplicate: false }, "done"]);
+});
