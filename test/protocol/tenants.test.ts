@@ -452,6 +452,18 @@ for (const path of ["topic/read", "topic/events", "saga/list", "sequence/list"])
     assert.ok(next ?? nextPosition, String(code));
   });
 
+for (const [path, filter] of [
+  ["saga/list", { step: "a" }],
+  ["inventory/units", { state: "sold" }],
+] as const)
+  test(`[PRO-17] ${path} with a filter that matches nothing reads a bounded part`, async (t) => {
+    const { acme, ask } = await setUp(t);
+    if (path === "inventory/units") await acme.inventory("a").stock(many(600, (at) => `u${at}`));
+    else for (let at = 0; at < 8; at++) await acme.saga("a").start("x".repeat(200_000));
+    const { items, next } = await ask(path, { name: "a", ...filter });
+    assert.deepEqual([items, typeof next], [[], "string"]);
+  });
+
 test("[PRO-19] a tenant rests after a long step", async (t) => {
   let nowMs = 0;
   const delays: number[] = [];

@@ -1,7 +1,7 @@
 /** The methods of the saga in the protocol and the CLI. The steps need the SDK. */
 import * as z from "zod";
 import type { Listed } from "../../kit/list.ts";
-import { page, pageOf, paging, scanPage } from "../../kit/method-pages.ts";
+import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
 import {
   type Api,
@@ -20,7 +20,7 @@ import type { SagaExplanation } from "./explanation.ts";
 import { ITEM_STATES } from "./item-layout.ts";
 import { RUN_STATES, STEP_ACTIONS, STEP_KINDS, STEP_STATES } from "./layout.ts";
 import type { RunInfo } from "./run-info.ts";
-import { type RunListOptions, saga, type SagaHandle } from "./saga.ts";
+import { type RunListOptions, saga, type SagaHandle, scanRuns } from "./saga.ts";
 import {
   handlerPolicy,
   override,
@@ -147,13 +147,14 @@ const decisive = { ...one, destructive: true, preview: "get" } as const;
 
 const handle = (at: Target): SagaHandle => saga(at, at.name);
 
+/** A run that is passed over stays whole, so that `scanPage` counts all that was read. */
 async function* outlines(
   at: Target,
   options: RunListOptions,
 ): AsyncGenerator<Listed<Omit<RunInfo, "steps" | "history">>> {
-  for await (const each of handle(at).list({ ...options, ...at.options })) {
+  for await (const each of scanRuns(at, at.name, { ...options, ...at.options })) {
     const { steps: _steps, history: _history, ...outline } = each;
-    yield outline;
+    yield each.isPassedOver ? each : outline;
   }
 }
 
@@ -181,12 +182,15 @@ export const sagaApi: Api = {
       cost: "2 round trips for 32 runs",
       input: {
         state: runOutline.state.optional().describe("list only runs in this state"),
-        step: stepName.optional().describe("list only runs that may still need this step"),
+        step: stepName
+          .optional()
+          .describe("list only runs that may still need this step; a page may then end early"),
         ...tenantFilter,
         ...paging,
       },
       result: pageOf(runOutline),
-      call: (at, { limit, ...options }) => page(outlines(at, options), limit),
+      call: (at, { limit, ...options }) =>
+        scanPage(at, outlines(at, options), limit, (each) => !("isPassedOver" in each)),
     }),
     get: read({
       ...one,

@@ -269,6 +269,17 @@ export function saga(
   return new Saga(objectOf(on, SAGA, definition.name), definition);
 }
 
+type ScannedRun = RunInfo & { readonly isPassedOver?: true };
+
+/** Like `list`, but also yields the runs that `step` excludes, so that a caller can bound its reads. */
+export function scanRuns(
+  on: OnCommitment,
+  name: Name,
+  options: RunListOptions,
+): AsyncGenerator<Listed<ScannedRun>, void> {
+  return (saga(on, name) as Saga).list(options, true);
+}
+
 class Saga extends PolicyCalls implements SagaHandle {
   readonly name: string;
   readonly #on: PrimitiveObject;
@@ -486,20 +497,25 @@ class Saga extends PolicyCalls implements SagaHandle {
     return found && (await this.#typed(infoOf(id, found)));
   }
 
-  async *list(given: RunListOptions = {}): AsyncGenerator<Listed<RunInfo>, void> {
+  async *list(
+    given: RunListOptions = {},
+    isScan = false,
+  ): AsyncGenerator<Listed<ScannedRun>, void> {
     const on = this.#on;
     const [tenant, { step, ...options }] = splitTenant(on, given);
     if (step !== undefined && stepName.read(step) === undefined)
       throw on.invalidValue("step", step, `Give ${stepName.accepts}.`);
     requireListOptions(on, options, RUN_STATES);
     const { part, where } = select(options.state, tenant);
-    const read = async (key: string, call: CallOptions): Promise<RunInfo | undefined> => {
+    const read = async (key: string, call: CallOptions): Promise<ScannedRun | undefined> => {
       const rest = key.slice(on.withNamespace(on.key(part)).length);
       const id = idIn(part, rest);
       const found = await this.#look(id, call).catch((error: unknown) =>
         this.#passOver(key, error),
       );
-      if (found === undefined || (step !== undefined && !mayNeed(found, step))) return undefined;
+      if (found === undefined) return undefined;
+      if (step !== undefined && !mayNeed(found, step))
+        return isScan ? { ...infoOf(id, found), isPassedOver: true } : undefined;
       const run = await this.#typed(infoOf(id, found));
       return tenant === undefined || run.tenant === given.tenant ? run : undefined;
     };

@@ -1,7 +1,7 @@
 /** The methods of the inventory in the protocol and the CLI. */
 import * as z from "zod";
 import { ID_LENGTH_MAX } from "../../kit/arguments.ts";
-import { page, pageOf, paging } from "../../kit/method-pages.ts";
+import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
 import {
   type Api,
@@ -190,18 +190,22 @@ export const inventoryApi: Api = {
       }),
     }),
     list: read({
-      summary: "list open holds and sales",
+      summary: "list open holds and sales; an empty page can have a `next`",
       input: { state: z.enum(["held", "confirming", "sold"]).optional(), ...paging },
       result: pageOf(hold),
-      call: (at, { limit, ...filter }) =>
-        page(handle(at).list({ ...filter, ...at.options }), limit),
+      call: (at, { state, limit, after }) => {
+        const all = handle(at).list({ after, ...at.options });
+        return scanPage(at, all, limit, (each) => each.state === (state ?? each.state));
+      },
     }),
     units: read({
-      summary: "list the named units",
+      summary: "list the named units; an empty page can have a `next`",
       input: { state: z.enum(["free", "held", "sold"]).optional(), ...paging },
       result: pageOf(unit),
-      call: (at, { limit, ...filter }) =>
-        page(handle(at).units({ ...filter, ...at.options }), limit),
+      call: (at, { state, limit, after }) => {
+        const all = handle(at).units({ after, ...at.options });
+        return scanPage(at, all, limit, (each) => each.state === (state ?? each.state));
+      },
     }),
     explainUnit: read({
       summary: "show who has a unit, and for how long",

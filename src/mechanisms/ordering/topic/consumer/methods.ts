@@ -1,7 +1,7 @@
 /** The methods of a topic's groups in the protocol and the CLI. */
 import * as z from "zod";
 import { ID_LENGTH_MAX } from "../../../kit/arguments.ts";
-import { page, pageOf, paging } from "../../../kit/method-pages.ts";
+import { pageOf, paging, scanPage } from "../../../kit/method-pages.ts";
 import * as is from "../../../kit/method-schemas.ts";
 import { type Api, read, statsMethod, type Target, write } from "../../../kit/method.ts";
 import { PARTITIONS_MAX } from "../layout.ts";
@@ -161,7 +161,7 @@ export const groupMethods: Api["methods"] = {
     summary: "list the dead letters",
     input: {
       group: group.optional().describe("default: all groups"),
-      state: z.enum(LETTER_STATES).optional(),
+      state: z.enum(LETTER_STATES).optional().describe("an empty page can have a `next`"),
       ...paging,
     },
     result: pageOf({
@@ -171,8 +171,10 @@ export const groupMethods: Api["methods"] = {
       error: z.string(),
       history,
     }),
-    call: (at, { limit, ...options }) =>
-      page(handle(at).deadLetters({ ...options, ...at.options }), limit),
+    call: (at, { state, limit, ...options }) => {
+      const all = handle(at).deadLetters({ ...options, ...at.options });
+      return scanPage(at, all, limit, (each) => each.state === (state ?? each.state));
+    },
   }),
   redrive: write({
     summary: "give dead letters one more attempt",
