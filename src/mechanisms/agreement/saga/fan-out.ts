@@ -87,7 +87,7 @@ export class FanOut {
     return this.advance(1, () => this.items.change(index, change));
   }
 
-  /** Changes up to `most` items that are due. Wakes the run if it has something to learn. */
+  /** Changes up to `most` items that are due. Wakes the run if the status changes or was a failure. */
   advance<R>(most: number = PAGE, change?: () => R): R | undefined {
     const [before, bytesMax] = [this.status, this.items.readBytes + PAGE_BYTES];
     const result = change?.();
@@ -133,7 +133,10 @@ export class FanOut {
     });
   }
 
-  /** Takes the job from an item that no worker can run. Gives it a new one, or else fails it for a skip. */
+  /**
+   * Cancels the job of an item that no worker can run. With `isRetry`, adds a new job. Otherwise
+   * marks the item as failed, so that it can be skipped.
+   */
   dropJob(index: number, isRetry: boolean): void {
     this.items.change(index, (item) => {
       this.#effects.cancelJob(item.job ?? "", "");
@@ -166,7 +169,7 @@ export class FanOut {
     const problem = action === "run" ? this.#setResult(item, end.result) : undefined;
     if (action === "compensate") {
       item.state = end.is === "done" ? "compensated" : "compensation-skipped";
-      // The record then does not grow, so a list that has filled the store can be undone.
+      // This offsets the longer name of the state, so compensation needs no space in a full store.
       item.claims = undefined;
     } else if (end.is === "cancelled" || (action === "prepare" && record.cause !== undefined)) {
       const held = record.skips === "all" ? "skipped" : "pending";

@@ -201,8 +201,8 @@ export const targetSchema = is.shape({
 export type Target = is.Read<typeof targetSchema>;
 
 /**
- * The payload of a job that delegates a wake-up to a worker. The caller may not write the prefix
- * `needs`, and a deadline would run with the caller's permissions.
+ * The payload of a job that delegates a wake-up to a worker. The caller lacks write access to the
+ * prefix `needs`. A deadline cannot help, because it runs with the caller's permissions.
  */
 export const handOverSchema = is.shape({ target: targetSchema, needs: is.bytes });
 export type HandOver = is.Read<typeof handOverSchema>;
@@ -425,7 +425,7 @@ export function isFanOut({ kind }: Pick<PlannedStep, "kind">): boolean {
   return kind === "each" || kind === "child";
 }
 
-/** Reports whether the state of a step is that of its fan-out. */
+/** Reports whether a step takes its state from its fan-out. */
 export function followsItems({ items, hasAllItems }: Step, { cause }: Run): boolean {
   return items !== undefined && (cause !== undefined || !hasAllItems);
 }

@@ -44,7 +44,10 @@ export interface Effects {
   readonly now: number;
   /** Returns the name of the new job. */
   addJob(round: number): string;
-  /** Returns the job's attempts, or undefined if a worker has claimed it. Its end is then reported later. */
+  /**
+   * Cancels a job, and returns its attempts. Returns undefined if a worker has claimed the job.
+   * That worker reports its end later.
+   */
   cancelJob(name: string, reason: string): Tries | undefined;
   /** Stores a timeout for a worker's listener. */
   reportTimeout(step: Step, error: string): void;
@@ -124,7 +127,7 @@ export class Machine {
     );
   }
 
-  /** Counts a claim on a step's job, or with -1 takes back one that certainly had no effect. */
+  /** Adds `by` to the step's claims. Pass -1 for a claim that certainly had no effect. */
   countClaim(step: Step, by: 1 | -1): void {
     if (actionOf(step) === "run") step.claims = Math.max(0, (step.claims ?? 0) + by);
   }
@@ -216,7 +219,7 @@ export class Machine {
     if (isWait(step) && step.result === undefined) step.isPrepared = undefined;
   }
 
-  /** Only workers have the schemas. So a step with a schema is skipped once one accepts `result`. */
+  /** Skips a step. If it has a schema, a worker checks `result` first: only workers have schemas. */
   skip(step: Step, result: unknown): void {
     step.stop = undefined;
     const fanOut = this.fanOutOf(step);
@@ -309,7 +312,7 @@ export class Machine {
     }
     const { cause } = fanOut.record;
     if (cause !== undefined) this.turnBack(cause, step);
-    // The run now stores the cause. Shorten this copy, to save space in large families.
+    // The run has the full cause now. A short marker in the fan-out saves space in large families.
     if (status === "compensated") fanOut.record.cause = "undone";
     step.items = progressSchema.read(fanOut.record);
     step.error = status.endsWith("failed") ? fanOut.error : undefined;
@@ -324,7 +327,8 @@ export class Machine {
     if (step.state === "compensation-skipped") return true;
     if (step.state === "compensation-failed") return false;
     if (step.state !== "compensating") {
-      // If an ancestor now holds the lock, its descendants need only exclude each other.
+      // An ancestor may have taken this lock since. Its descendants then use a derived name, so
+      // that they exclude each other without waiting for the ancestor.
       const nameOf = (name: string): string =>
         held.reduce((own, each) => (own === each ? `shared-${definitionId(own)}` : own), name);
       this.#setLocks(
@@ -383,8 +387,9 @@ export class Machine {
   }
 
   /**
-   * Only the code of a pivot promises that a rejected attempt had no effect. If a worker has run the
-   * run's pivot as a plain step, its claim stays, so that the step is compensated.
+   * Handles a `JobError` with `retry: false`. From the code of a pivot, it means that the attempt
+   * had no effect, so the claim is not counted. If the worker has the run's pivot as a plain step,
+   * the claim counts, and the step is compensated.
    */
   #rejected(step: Step, error: string): void {
     if (step.isFinal) return this.countClaim(step, -1);

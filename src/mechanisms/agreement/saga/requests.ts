@@ -104,8 +104,8 @@ export type RunReply =
 
 interface Unsettled {
   /**
-   * Set if the answer may change in a moment. A worker has claimed work that was refused before, or
-   * a decision has not reached all items yet.
+   * Set if the client should repeat the request shortly. Either a worker is checking a refused step
+   * again, or an operator's decision has not reached all items.
    */
   readonly isInCheck?: boolean | undefined;
 }
@@ -259,8 +259,8 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
         fanOut?.record.sweep !== undefined ||
         isInCheck(runs, [...run.steps, openItem(fanOut, index)]),
     };
-  // An operator need not wait for these steps to fail by themselves. Those beside a skipped one
-  // keep waiting, because their failure would turn the run back.
+  // Fail the refused steps now, instead of after an hour. `skip` fails only the named step, because
+  // the failure of a parallel one would turn the run back.
   for (const { step, job, found } of refused) {
     if (request.do === "skip" && request.step !== step.name) continue;
     runs.cancelJob(job, "");
@@ -281,7 +281,7 @@ type Skip = RunRequest & { readonly do: "skip" };
 function correctItem(runs: Runs, machine: Machine, request: RunRef & Skip): RunReply | undefined {
   const [{ run }, { id, item: index, result }] = [machine, request];
   const step = run.steps.find(({ name, hasAllItems }) => name === request.step && hasAllItems);
-  // The check that follows one correction must not keep out the next.
+  // Accept a further correction while a worker still checks the previous one.
   const isOpen = step?.state === "failed" || (step?.job && step.items?.corrections && !step.skip);
   if (!isOpen || run.cause || index === undefined || result === undefined) return undefined;
   const fanOut = runs.fanOutOf(id, run, step);

@@ -70,7 +70,7 @@ export interface Assignment extends Pick<Run, "input" | "nonce" | "traceparent" 
   readonly lacksRoom?: boolean | undefined;
 }
 
-/** A long list must leave the reserve of a full store to other work, and to its own compensation. */
+/** Reports whether a full store refuses this item, to keep its reserve for other work and compensations. */
 export function isNewData({ action, item }: Assignment): boolean {
   return (
     item !== undefined && item.index >= PREFERRED_MAX && action !== "compensate" && !item.child
@@ -207,7 +207,7 @@ export class Runs implements JobOwner {
   claim(name: string, payload: unknown, plan: readonly PlannedStep[]): Assignment | undefined {
     const plannedAs = (step: string, number = 0): PlannedStep | undefined => {
       const planned = plan.find((each) => each.name === step);
-      // The job may need an older worker. Those claim only jobs with this priority.
+      // An older worker may have to run this job. Older workers claim only jobs with this priority.
       if (planned === undefined || (number >= PREFERRED_MAX && !this.#takesTurns(number)))
         this.jobs.setPriority(name, BEGUN_PRIORITY);
       return planned;
@@ -219,7 +219,7 @@ export class Runs implements JobOwner {
     return this.change(id, run, (machine) => {
       if (run.firstJob === name) {
         machine.bind(plan);
-        // Older workers pass over new runs, and they may soon be the only ones with this step.
+        // Let older workers claim this job too. After a rollback, only they are left to run it.
         this.jobs.setPriority(name, BEGUN_PRIORITY);
       }
       const step = run.steps.find(({ job }) => job === name);
@@ -425,7 +425,10 @@ export class Runs implements JobOwner {
   }
 }
 
-/** Frees more room than the compensation of a child has taken, so that a family of any size can be undone. */
+/**
+ * Drops a compensated child's history and times. That frees more space than its compensation used,
+ * so a full store can undo any family.
+ */
 function dropHistory(run: Run): void {
   run.history = undefined;
   if (run.cause?.error.startsWith("its parent,")) run.cause = { error: "its parent turned back" };
@@ -442,7 +445,7 @@ function endOf({ cause }: Run): "done" | "failed" | "cancelled" {
   return /^(cancelled:|its parent,) /.test(cause.error) ? "cancelled" : "failed";
 }
 
-/** Returns a text that changes whenever the parent of a run has something to learn. */
+/** Summarises what the parent needs to know about this run. A change wakes the parent. */
 function newsOf(run: Run): string {
   const { state, parent } = run;
   const news =

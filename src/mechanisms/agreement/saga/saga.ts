@@ -613,7 +613,7 @@ class Saga extends PolicyCalls implements SagaHandle {
     return toResult(id, await this.#outwaitCheck(call, () => this.#send(id, request, call)));
   }
 
-  /** Repeats a request while it is open whether a worker runs a refused step, or refuses it again. */
+  /** Repeats a request for up to `CHECK_WAIT_MS`, while its reply has `isInCheck`. */
   async #outwaitCheck(
     call: CallOptions | undefined,
     send: () => Promise<RunReply>,

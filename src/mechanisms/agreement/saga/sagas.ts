@@ -81,7 +81,7 @@ export class Sagas {
     }
   }
 
-  /** Ends a request to the saga with `prefix`. `isTight` is true if it cannot be made smaller. */
+  /** Ends a request to the saga with `prefix`. `isTight` is true if no smaller form can be sent. */
   finish(prefix: string, isTight: boolean): void {
     this.drain();
     for (const [key, target] of this.#due)
@@ -98,7 +98,7 @@ export class Sagas {
 
   /**
    * Returns why an ancestor has turned back, if that will reach the child of the item `parent`. Each
-   * claim asks, because the wake-ups of a large family take many transactions.
+   * claim calls this, because a cancellation takes many transactions to reach all descendants.
    */
   causeAbove(parent: ItemRef | undefined): string | undefined {
     for (let [at, depth] = [parent, 0]; at !== undefined && depth < DEPTH_MAX; depth++) {

@@ -80,7 +80,7 @@ export class Versions {
     [own.dueAt, own.isSilent] = [undefined, undefined];
     for (const newer of this.#versions.newerThan(own.id)) {
       const lateMs = this.#jobs.tx.now - (newer.dueAt ?? Infinity);
-      // Older workers come on time. If they did not, the backend was away for the newer ones too.
+      // Older workers take a turn at `dueAt`. If this one is late, assume an outage of the backend.
       if (lateMs >= 0) [newer.dueAt, newer.isSilent] = [undefined, lateMs <= OUTAGE_MS];
     }
     return own.id;
