@@ -109,6 +109,15 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
     assert.equal(await code(mine.backfill(new Date(0), new Date(0))), "PERMISSION_DENIED definite");
   });
 
+  test("[SCH-23] a paused schedule also needs write permission on its queue", async () => {
+    const paused = (await connectAs(ann)).schedule("paused", { everyMs: 3_600_000 });
+    await paused.addTo("anns", null);
+    await paused.pause();
+    const moving = paused.addTo("bobs", null, { replace: true });
+    assert.equal(await code(moving), "PERMISSION_DENIED definite");
+    assert.equal((await paused.explain()).queue, "anns");
+  });
+
   test("[QUE-43] a worker needs no access to the queue of a job's grandparent", async () => {
     const [root, q] = [await connectAs({ user: "root", password: "rp" }), await connectAs(ann)];
     const below = { queue: "anns", priority: 1, children: [{ payload: "leaf", priority: 1 }] };

@@ -169,7 +169,7 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
       step.do === "define" ? define(tx, step, before) : { after: change(tx, step, before) };
     const target = step.do === "define" && step.how !== "repeat" ? step.plan.target : undefined;
     if (target !== undefined && after?.plan !== before?.plan) requireAddable(tx, target);
-    if (after !== undefined && after !== before) store(tx, key, after);
+    if (after !== undefined && after !== before) store(tx, key, after, step.do);
     if (after?.ended && after.ended !== before?.ended) keepRun(tx, key, after);
     const ok = after !== undefined && didClaim(step, after);
     const state = after ?? before;
@@ -267,13 +267,16 @@ export function withDeadline(
  * Stores the schedule's state. If the schedule adds jobs to a queue, also sets its deadline to fire at
  * once. The deadline then computes the next planned time.
  */
-function store(tx: Tx, key: Bytes, state: ScheduleState): void {
+function store(tx: Tx, key: Bytes, state: ScheduleState, verb: ScheduleStep["do"]): void {
   const { target } = state.plan;
-  const fires = target !== undefined && state.paused !== true;
-  // The deadline adds jobs with the caller's permissions, so report a missing one now. This
-  // no-op delete fails unless the caller may write to the queue.
-  if (fires) tx.delete(`${queuePrefix(target.queue)}-${key}` as Bytes);
-  tx.put(key, scheduleState.encode(withDeadline(tx, key, state, fires ? tx.now : undefined)));
+  if (target !== undefined && verb !== "pause") {
+    const probe = `${queuePrefix(target.queue)}-${key}` as Bytes;
+    // This no-op delete fails unless the caller may write to the queue. A paused schedule needs
+    // the check too, because it will add its jobs as the user who resumes it.
+    tx.delete(probe);
+  }
+  const dueAt = state.paused === true ? undefined : tx.now;
+  tx.put(key, scheduleState.encode(withDeadline(tx, key, state, dueAt)));
 }
 
 /** Also deletes an unreadable schedule. Its deadline then finds no record and does nothing. */
