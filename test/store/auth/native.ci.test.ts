@@ -118,6 +118,18 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
     assert.equal((await paused.explain()).queue, "anns");
   });
 
+  test("[SCH-20] after a change to addTo, a worker ends its run without permission on the queue", async () => {
+    const [root, q] = [await connectAs({ user: "root", password: "rp" }), await connectAs(ann)];
+    const [times, stop] = [{ at: new Date(0) }, new AbortController()];
+    const work = async (): Promise<void> => {
+      await root.schedule("moved", times).addTo("moved", null);
+      stop.abort();
+    };
+    await q.schedule("moved", times).work(work, { signal: stop.signal, drainMs: 10_000 }).done;
+    const { last, added } = await root.schedule("moved").explain();
+    assert.deepEqual([last?.ok, added], [true, undefined]);
+  });
+
   test("[QUE-43] a worker needs no access to the queue of a job's grandparent", async () => {
     const [root, q] = [await connectAs({ user: "root", password: "rp" }), await connectAs(ann)];
     const below = { queue: "anns", priority: 1, children: [{ payload: "leaf", priority: 1 }] };

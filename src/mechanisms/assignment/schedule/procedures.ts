@@ -271,6 +271,10 @@ function store(tx: Tx, key: Bytes, state: ScheduleState, verb: ScheduleStep["do"
   const { target } = state.plan;
   if (target !== undefined && verb !== "pause") {
     const probe = `${queuePrefix(target.queue)}-${key}` as Bytes;
+    // A worker from before the change to `addTo` needs no permission on the queue. The deadline
+    // then stays as it is, and fires at the latest when that worker's claim expires.
+    if (["claim", "extend", "end", "told"].includes(verb) && !tx.may("write", probe))
+      return tx.put(key, scheduleState.encode(state));
     // This no-op delete fails unless the caller may write to the queue. A paused schedule needs
     // the check too, because it will add its jobs as the user who resumes it.
     tx.delete(probe);
