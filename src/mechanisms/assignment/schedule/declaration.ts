@@ -6,6 +6,7 @@
  * - I2 A process takes over only after the later definitions were gone for `GRACE_MS` without an outage.
  * - I3 A call of `addTo` that has applied never takes over, because a user may have moved the schedule
  *   since. One that was superseded does, unless the schedule has changed again other than by a rollback or `setPolicy`.
+ * - I4 A definition never takes over a schedule that was stored again after a deletion.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { idle, sleep } from "../../../base/ports/clock.ts";
@@ -20,7 +21,7 @@ import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 import { type Define, holdDefinition } from "./define.ts";
 import { policyOf, requireCron, warnOfDropped } from "./plan.ts";
 import { type ScheduleReply, scheduleSteps } from "./procedures.ts";
-import { idOfPlan, type Plan } from "./state.ts";
+import { idOfPlan, type Plan, type ScheduleState } from "./state.ts";
 
 const POLL_MS = 5_000;
 const GRACE_MS = 20_000;
@@ -37,6 +38,7 @@ export class Declaration {
   /** The definition that has superseded a call of `addTo`, while that call waits. */
   #waitsFor: string | undefined;
   #goneSince = Infinity;
+  #createdAt: number | undefined;
   #news = new AbortController();
 
   constructor(on: PrimitiveObject, plan: Plan) {
@@ -55,6 +57,7 @@ export class Declaration {
     const name = on.withNamespace(on.prefix);
     const how = replace ? "set" : layer.keyspace.spansRequests && "unheld";
     const reply = await this.#send({ how, by }, call);
+    this.#createdAt = reply.state?.createdAt;
     this.#waitsFor = reply.later && reply.state && idOfPlan(reply.state.plan);
     if (reply.state?.definitions !== undefined) this.notice();
     installed.get(name)?.abort();
@@ -75,6 +78,11 @@ export class Declaration {
     );
     void keepWatching(layer, (signal) => this.keep(signal), stop.signal);
     return reply;
+  }
+
+  /** Reports whether the schedule was deleted and stored again since `store`. */
+  isRecreated(state: ScheduleState): boolean {
+    return state.createdAt !== this.#createdAt;
   }
 
   /** Call it when the stored definitions have changed. */
@@ -134,15 +142,19 @@ export class Declaration {
     if (this.#reply === undefined) return;
     const before = this.#reply.now;
     const { now, later, state } = await this.#send({ how: "repeat" });
-    const from = state && idOfPlan(state.plan);
+    if (state === undefined || this.isRecreated(state)) {
+      [this.#waitsFor, this.#goneSince] = [undefined, Infinity];
+      return;
+    }
+    const from = idOfPlan(state.plan);
     const rankOf = (of?: string): number =>
-      state?.definitions?.findIndex(({ id }) => id === of) ?? -1;
-    const inherits = state?.definitions?.[rankOf(from)]?.inherits && this.#waitsFor !== undefined;
+      state.definitions?.findIndex(({ id }) => id === of) ?? -1;
+    const inherits = state.definitions?.[rankOf(from)]?.inherits && this.#waitsFor !== undefined;
     const isNoNewer = inherits || from === this.#waitsFor || rankOf(from) < rankOf(this.#waitsFor);
     this.#waitsFor = (later ?? "set") !== "set" && isNoNewer ? from : undefined;
     const isSteady = later === "gone" && now - before < 2 * POLL_MS;
     this.#goneSince = isSteady ? Math.min(this.#goneSince, now) : Infinity;
-    if (from === undefined || !this.#waits || now - this.#goneSince < GRACE_MS) return;
+    if (!this.#waits || now - this.#goneSince < GRACE_MS) return;
     const taken = await this.#send({ how: "repeat", takeover: { from, until: now + POLL_MS } });
     if (taken.later === undefined) [this.#waitsFor, this.#goneSince] = [undefined, Infinity];
   }

@@ -125,6 +125,8 @@ export const scheduleState = record(
     ),
     /** The connection whose `addTo` has stored the plan. */
     installer: is.optional(is.shortText),
+    /** Tells this schedule from a deleted one of the same name. */
+    createdAt: is.optional(is.number),
     /** When `plan.times` was first stored or last changed. */
     since: is.count,
     /** The times from before a change, oldest first. They applied after `from`, and up to `to`. */

@@ -126,7 +126,7 @@ export function changeTimes(
   since: number = now,
 ): ScheduleState {
   const start = startOf(plan.times, since);
-  if (state === undefined) return { plan, since, last: start };
+  if (state === undefined) return { plan, createdAt: now, since, last: start };
   const { former } = endTimes(state, now);
   const last = Math.max(Math.min(former[0]?.from ?? start, start), state.begun ?? -Infinity);
   const at = plan.times.at ?? Infinity;

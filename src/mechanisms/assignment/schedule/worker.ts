@@ -162,7 +162,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
 
   async #actOn({ state, now }: ScheduleReply): Promise<Reply> {
     if (!this.#isDeclared) return waitFor(0);
-    if (state === undefined) return waitFor(undefined);
+    if (state === undefined || this.#declaration.isRecreated(state)) return waitFor(undefined);
     const { run, last } = state;
     if (state.paused === true) return waitFor(Infinity);
     if (run !== undefined) {

@@ -331,3 +331,20 @@ test("[SCH-27] the worker of a single run ends, although its policy has changed 
   await clock.advance(60_000);
   assert.ok(hasEnded);
 });
+
+for (const runMs of [1, 90_000])
+  test(`[SCH-12] a worker with runs of ${runMs} ms stops, although its deleted schedule is stored again at once`, async () => {
+    await using world = await virtual();
+    const [{ q, clock }, pod] = [world, await world.another("pod")];
+    await q.schedule("s", NEWER).addTo("jobs", null);
+    let hasEnded = false;
+    const worker = pod.q.schedule("s", OLD).work(() => pod.sleep(runMs));
+    void worker.done.then(() => (hasEnded = true));
+    await clock.advance(12_000);
+    pod.pause(50);
+    await q.schedule("s").delete();
+    await q.schedule("s", NEW).addTo("jobs", null);
+    await clock.advance(120_000);
+    await assertInForce(q, NEW);
+    assert.ok(hasEnded);
+  });
