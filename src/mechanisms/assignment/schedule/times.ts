@@ -248,7 +248,9 @@ export function decide(times: OwedTimes, state: ScheduleState, now: number): Dec
     return isExtra(period) ? run : skip(Math.min(period.to, now), "overlap");
   if (plan.misfire === "all") return run;
   const newest = latestTime(next, first, Math.min(period?.from ?? now, now));
-  if (plan.misfire === "skip" && now - newest > LATE_MS) return skip(newest, "missed");
+  // The wait for an extra run does not make a time late.
+  const lateMs = now - newest - (period && isExtra(period) ? period.to - period.from : 0);
+  if (plan.misfire === "skip" && lateMs > LATE_MS) return skip(newest, "missed");
   return newest > first ? skip(newest - 1, "missed") : run;
 }
 

@@ -276,3 +276,14 @@ for (const mayWrite of [true, false])
     if (mayWrite) assert.notDeepEqual(former(), before, "the job is cancelled");
     else assert.deepEqual(former(), before);
   });
+
+for (const how of ["work", "addTo"] as const)
+  test(`[SCH-25] with ${how}, the wait for runNow does not make a due time missed`, async () => {
+    await using world = await virtual();
+    const policy = { everyMs: 200_000, overlap: "wait", misfire: "skip" } as const;
+    const ran = await start(world, how, policy, (second) => (second === 200 ? 210_000 : 90_000));
+    await world.clock.advance(300_000);
+    await world.q.schedule("s").runNow();
+    await world.clock.advance(220_000);
+    assert.deepEqual(ran, [200, 300, 400]);
+  });
