@@ -87,6 +87,8 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   #hasFailed = false;
   /** Until this monotonic time, the worker takes over no run, because an outage has just ended. */
   #graceUntil = 0;
+  /** How long the latest reply took, if it showed an expired claim. Otherwise 0. */
+  #usualMs = 0;
 
   constructor(
     on: PrimitiveObject,
@@ -249,9 +251,12 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
       step === "declare" || (this.#isDeclared && this.#epoch === epochOf(this.#on.layer));
     [this.#hasFailed, this.#latest, this.#seenAt] = [false, reply, clock.monotonicMs()];
     if (reply.state !== undefined) this.#epoch = epochOf(this.#on.layer);
-    // A backend that is away may hold a request back instead of failing it.
-    if (hadFailed || this.#seenAt - sentAt > OUTAGE_MS)
+    // During an outage a request may hang instead of failing, so a slow reply also counts as one.
+    // A backend that stays equally slow must not postpone a takeover again.
+    const tookMs = this.#seenAt - sentAt;
+    if (hadFailed || tookMs > this.#usualMs + OUTAGE_MS)
       this.#graceUntil = this.#seenAt + outageGraceMs(this.claimMs);
+    this.#usualMs = (reply.state?.run?.until ?? Infinity) <= reply.now ? tookMs : 0;
     return reply;
   }
 

@@ -50,3 +50,19 @@ test("[SCH-8] a schedule runs although each request takes longer than its interv
   await clock.advance(5_000);
   assert.ok(runs >= 5, `${runs} runs`);
 });
+
+test("[SCH-2] a worker takes over a run although each request takes over a second", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, dying] = [world, await world.another("dying")];
+  const { done } = dying.q.schedule("once", { delayMs: 1 }).work(() => new Promise(() => {}));
+  done.catch(() => {});
+  await clock.advance(1_000);
+  dying.kill();
+  const slow = wrapped(q, (inner) => ({
+    run: (...all) => clock.sleep(1_100).then(() => inner.run(...all)),
+  }));
+  const attempts: number[] = [];
+  schedule(slow, "once", { delayMs: 1 }).work(({ attempt }) => void attempts.push(attempt));
+  await clock.advance(60_000);
+  assert.deepEqual(attempts, [2]);
+});
