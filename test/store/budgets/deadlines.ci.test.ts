@@ -147,6 +147,7 @@ test("[AUTH-23] deleting a user pauses its schedules with trouble, and its holds
   const trouble = async (): Promise<string | undefined> =>
     (await machine.until(explain(root, "tick")))[0]?.trouble;
   await machine.until(schedule(ann, "tick", every).addTo("jobs", 1));
+  await machine.until(schedule(ann, "once", { delayMs: 50_000 }).addTo("reminders", 1));
   await machine.until(inventory(ann, "seats").stock(1));
   await machine.until(inventory(ann, "seats", { holdMs: 5_000 }).hold(1, { for: "c" }));
   await machine.pass(2_500);
@@ -155,13 +156,13 @@ test("[AUTH-23] deleting a user pauses its schedules with trouble, and its holds
   await administer({ kind: "deleteUser", name: "ann" });
   await machine.pass(100_000);
   assert.equal(await ready(), 2);
-  assert.match((await trouble()) ?? "", /user ann: has been deleted.* Pause and resume/);
+  assert.match((await trouble()) ?? "", /user ann: has been deleted.* Resume the schedule/);
   assert.equal((await machine.until(inventory(root, "seats").explain())).held, 0);
 
-  await machine.until(schedule(root, "tick").pause());
-  await machine.until(schedule(root, "tick").resume());
+  for (const name of ["tick", "once"]) await machine.until(schedule(root, name).resume());
   await machine.pass(31_000);
   assert.ok((await ready()) > 30);
+  assert.equal((await machine.until(queue(root, "reminders").explain())).ready, 1);
   assert.equal(await trouble(), undefined);
 });
 

@@ -170,6 +170,8 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
     const target = step.do === "define" && step.how !== "repeat" ? step.plan.target : undefined;
     if (target !== undefined && after?.plan !== before?.plan) requireAddable(tx, target);
     if (after !== undefined && after !== before) store(tx, key, after, step.do);
+    // The user of the deadline may have been deleted. This replaces that user, and skips no time.
+    if (step.do === "resume" && before?.dueAt !== undefined) store(tx, key, before, step.do);
     if (after?.ended && after.ended !== before?.ended) keepRun(tx, key, after);
     const ok = after !== undefined && didClaim(step, after);
     const state = after ?? before;

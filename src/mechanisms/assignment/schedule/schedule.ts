@@ -146,7 +146,8 @@ export interface ScheduleHandle {
   pause(options?: CallOptions): Promise<Accepted | Refused<"not-found">>;
   /**
    * Resumes from the next planned time. Times that have already passed are skipped. With
-   * `misfire: "all"`, those that were due before the pause still run.
+   * `misfire: "all"`, those that were due before the pause still run. Without a pause, it skips
+   * nothing, and the schedule adds its further jobs as the caller.
    */
   resume(options?: CallOptions): Promise<Accepted | Refused<"not-found">>;
   /**

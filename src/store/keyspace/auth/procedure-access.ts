@@ -83,7 +83,7 @@ function userDeleted(user: string): Error {
   return fail("PERMISSION_DENIED", {
     object: `user ${user}`,
     what: "has been deleted, so the schedules of that user are paused",
-    remedy: "Pause and resume the schedule as another user, or delete it.",
+    remedy: "Resume the schedule as another user, or delete it.",
   });
 }
 
