@@ -91,8 +91,7 @@ export function define(
         : { ...state, definitions: definitions.all },
     };
   if (current !== undefined) current.since = intervalStart(state.plan.times, state.since, tx.now);
-  const resumes = !isExplicit && (takeover ?? plan.times.delayMs) !== undefined;
-  const since = resumes ? resumedSince(state, plan.times, own.since, tx.now) : undefined;
+  const since = isExplicit ? undefined : resumedSince(state, plan.times, own.since, tx.now);
   // An explicit call with another job would be lost if it kept a delay that is over.
   const isOver = state.since + (state.plan.times.delayMs ?? Infinity) <= state.last;
   const restarts = isExplicit && isOver && plan.target !== undefined && hasOtherTarget();

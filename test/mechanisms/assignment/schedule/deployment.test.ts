@@ -113,6 +113,20 @@ for (const how of ["work", "addTo"] as const) {
       assert.deepEqual(ran, runs);
     });
 
+  test(`[SCH-29] ${how}: an interval continues when its release returns after a rollback`, async () => {
+    await using world = await virtual({ strict: true });
+    const { ran, start, expectAfter } = deploymentOf(world, how);
+    const [old, fresh] = [{ everyMs: 900_000 }, { everyMs: 100_000 }];
+    await start(old);
+    const first = await start(fresh);
+    await start(old);
+    await first.close();
+    await expectAfter(40_000, old);
+    await start(fresh);
+    await expectAfter(170_000, fresh);
+    assert.deepEqual(ran.map(Math.round), [100, 200]);
+  });
+
   for (const [moved, runs] of [
     [10, [10]],
     [-900, [100]],
