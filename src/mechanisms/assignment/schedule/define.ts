@@ -9,6 +9,7 @@
  * - I3 A repeated request creates no schedule. If its definition is unknown, that counts as the oldest.
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
+import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { prefixEnd } from "../../kit/name.ts";
@@ -17,7 +18,7 @@ import * as is from "../../kit/schema.ts";
 import { Definitions, DEFINITIONS_MAX } from "../../kit/stored-policy.ts";
 import { requireRoom } from "../queue/layout.ts";
 import { idOfPlan, type Plan, planSchema, type ScheduleState } from "./state.ts";
-import { changeTimes, hasHadItsRun, intervalStart, resumedSince } from "./times.ts";
+import { changeTimes, hasHadItsRun, intervalStart, oneShotTime, resumedSince } from "./times.ts";
 
 export const defineFields = {
   plan: planSchema,
@@ -92,10 +93,16 @@ export function define(
     };
   if (current !== undefined) current.since = intervalStart(state.plan.times, state.since, tx.now);
   const since = isExplicit ? undefined : resumedSince(state, plan.times, own.since, tx.now);
-  // An explicit call with another job would be lost if it kept a delay that is over.
-  const isOver = state.since + (state.plan.times.delayMs ?? Infinity) <= state.last;
-  const restarts = isExplicit && isOver && plan.target !== undefined && hasOtherTarget();
-  const after = withPlan(tx, plan, state, since, restarts);
+  const hasNewJob = isExplicit && plan.target !== undefined && hasOtherTarget();
+  if (hasNewJob && (plan.times.at ?? Infinity) <= (state.begun ?? -Infinity))
+    throw fail("INVALID", {
+      object: "schedule",
+      what: "would never add this job, because the run of that time or of a later one has begun",
+      remedy: "Give a later time, or delete the schedule first.",
+    });
+  // A single run that is over is planned again. Otherwise the new job would never be added.
+  const isOver = (oneShotTime(state.plan.times, state.since) ?? Infinity) <= state.last;
+  const after = withPlan(tx, plan, state, since, hasNewJob && isOver);
   return { after: { ...after, installer, definitions: definitions.all } };
 }
 

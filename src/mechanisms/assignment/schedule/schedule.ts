@@ -92,6 +92,7 @@ export interface ScheduleHandle {
    * those with the later one. An identical call changes nothing, so it is safe to retry after any
    * error. Throws INVALID (definite) if the times never occur or the payload is invalid. It also does
    * if the schedule's name begins with `#` or has over 487 bytes, because job ids contain it.
+   * With `replace`, it does if a new queue or payload has an `at` that can no longer run.
    *
    * Cost: one round trip and flush.
    */

@@ -248,3 +248,21 @@ test("[SCH-18] addTo refuses a name that makes ids which the queue cannot look u
   const { added } = await q.schedule(longest).explain();
   assert.equal((await q.queue("jobs").get(added?.id ?? ""))?.state, "ready");
 });
+
+test("[SCH-30] replace adds another job for a skipped time, and refuses it for a time that has run", async () => {
+  await using world = await virtual({ strict: true });
+  const [{ q, clock }, ran] = [world, [] as unknown[]];
+  q.queue("jobs").work(({ payload }) => void ran.push(payload));
+  const schedule = q.schedule("s", { at: second(5) });
+  const replace = (payload: string) => schedule.addTo("jobs", payload, { replace: true });
+  await replace("skipped");
+  await schedule.pause();
+  await clock.advance(10_000);
+  await schedule.resume();
+  await clock.advance(1_000);
+  await replace("first");
+  await clock.advance(1_000);
+  assert.deepEqual(ran, ["first"]);
+  assert.deepEqual(await replace("first"), { ok: true, duplicate: true });
+  await assert.rejects(replace("second"), { code: "INVALID", message: /never add this job/ });
+});
