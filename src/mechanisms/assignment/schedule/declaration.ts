@@ -28,12 +28,14 @@ const GRACE_MS = 20_000;
 const INSTALLED_MAX = 1_000;
 
 /** The id of each connection, and the changed schedules that it has installed, by their prefix. */
-const INSTALLERS = new WeakMap<Keyspace, { by: string; installed: Map<string, AbortController> }>();
+const INSTALLERS = new WeakMap<Keyspace, { by: string; installed: Map<string, Declaration> }>();
 
 export class Declaration {
   readonly plan: Plan;
   readonly id: string;
   readonly #on: PrimitiveObject;
+  /** Ends what a call of `addTo` keeps doing after it has returned. */
+  readonly #stop = new AbortController();
   #reply: ScheduleReply | undefined;
   /** The definition that has superseded a call of `addTo`, while that call waits. */
   #waitsFor: string | undefined;
@@ -51,7 +53,7 @@ export class Declaration {
     await requireCron(on, this.plan.times);
     const { by, installed } = INSTALLERS.get(layer.keyspace) ?? {
       by: id63(layer.entropy).toString(36),
-      installed: new Map<string, AbortController>(),
+      installed: new Map<string, Declaration>(),
     };
     INSTALLERS.set(layer.keyspace, { by, installed });
     const name = on.withNamespace(on.prefix);
@@ -60,7 +62,13 @@ export class Declaration {
     this.#createdAt = reply.state?.createdAt;
     this.#waitsFor = reply.later && reply.state && idOfPlan(reply.state.plan);
     if (reply.state?.definitions !== undefined) this.notice();
-    installed.get(name)?.abort();
+    const before = installed.get(name);
+    if (before !== undefined) {
+      // An identical call must not begin the wait for a rollback again.
+      if (before.id === this.id && before.#waits && before.#waitsFor === this.#waitsFor)
+        return reply;
+      before.#stop.abort();
+    }
     if (isWorker || how !== undefined || !(this.#needsKey || this.#waits)) return reply;
     if (installed.size >= INSTALLED_MAX) {
       if (reply.later === undefined)
@@ -69,8 +77,8 @@ export class Declaration {
         );
       return reply;
     }
-    const stop = new AbortController();
-    installed.set(name, stop);
+    const stop = this.#stop;
+    installed.set(name, this);
     onAbort(stop.signal, () => installed.delete(name));
     onAbort(
       stop.signal,

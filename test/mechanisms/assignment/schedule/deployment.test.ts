@@ -362,3 +362,14 @@ for (const runMs of [1, 90_000])
     await assertInForce(q, NEW);
     assert.ok(hasEnded);
   });
+
+test("[SCH-28] repeating a superseded addTo does not postpone its rollback", async () => {
+  await using world = await virtual();
+  const { start } = deploymentOf(world, "addTo");
+  for (const times of [OLD, NEW]) await (await start(times)).close();
+  for (const _ of upTo(4)) {
+    await world.q.schedule("s", OLD).addTo("jobs", null);
+    await world.clock.advance(10_000);
+  }
+  await assertInForce(world.q, OLD);
+});
