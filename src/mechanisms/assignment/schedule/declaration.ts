@@ -47,6 +47,12 @@ export class Declaration {
     [this.#on, this.plan, this.id] = [on, plan, idOfPlan(plan)];
   }
 
+  /** Call it when the schedule was deleted. It frees the schedule's place among the installed ones. */
+  static forget(on: PrimitiveObject): void {
+    const own = INSTALLERS.get(on.layer.keyspace)?.installed.get(on.withNamespace(on.prefix));
+    if (own !== undefined) own.#stop.abort();
+  }
+
   /** Sends the definition for the first time. A worker must also run `keep`. */
   async store(replace = false, call?: CallOptions): Promise<ScheduleReply> {
     const [on, { layer }, isWorker] = [this.#on, this.#on, this.plan.target === undefined];

@@ -246,7 +246,11 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
     },
     pause: (call) => toggle("pause", call),
     resume: (call) => toggle("resume", call),
-    delete: async (call) => deleteResult(object.object, (await step("delete", call)).ok),
+    delete: async (call) => {
+      const { ok } = await step("delete", call);
+      Declaration.forget(object);
+      return deleteResult(object.object, ok);
+    },
     explain: async (call) => await explainSchedule(object, await step("look", call)),
     lastEnded: (call = {}) => readLastRuns(object, call),
     watch: (call) =>

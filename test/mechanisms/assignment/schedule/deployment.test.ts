@@ -373,3 +373,16 @@ test("[SCH-28] repeating a superseded addTo does not postpone its rollback", asy
   }
   await assertInForce(world.q, OLD);
 });
+
+test("[SCH-28] a connection forgets the definition of a schedule that it deletes", async (t) => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  for (const times of [OLD, NEW])
+    await (await world.another("pod")).q.schedule("s", times).addTo("jobs", null);
+  assert.equal((await q.schedule("s", OLD).addTo("jobs", null)).ok, false);
+  await clock.advance(1_000);
+  await q.schedule("s").delete();
+  const { mock } = t.mock.method(q.commitment.keyspace, "run");
+  await clock.advance(10_000);
+  assert.equal(mock.callCount(), 0);
+});
