@@ -48,10 +48,11 @@ export async function explainSchedule(
   const details = { policy: policyOf(plan, state.since), queue: target?.queue, next, ...status };
   const lateMs = now - dueSince(state, (await loadOwedTimes(state)).regular);
   const cause = target === undefined ? "no worker has started the run" : "no job was added";
+  const hasLaterJob = (state.added?.addedAt ?? 0) > (state.ended?.endedAt ?? 0);
   const trouble = joinFacts(
     lateMs > LATE_MS && `overdue by ${formatDuration(lateMs)}: ${cause}`,
     formerJobTrouble(on.name, state),
-    status.last?.ok === false && `the last run failed: ${status.last.error}`,
+    status.last?.ok === false && !hasLaterJob && `the last run failed: ${status.last.error}`,
   );
   const shared = explanationOf("schedule", on, summarize(details, run?.claim === ""), trouble);
   if (run === undefined || run.claim === "") return { ...shared, ...details };

@@ -134,3 +134,16 @@ test("[HIS-67] a busy queue keeps the runs of a schedule that has recovered, bes
   assert.deepEqual([runs, states], [2, ["done", "done"]]);
   assert.equal((await jobs.lastEnded()).length, 50);
 });
+
+test("[SCH-26] after a change to addTo, the next job ends the trouble of a failed run", async () => {
+  await using world = await virtual();
+  const [report, stop] = [world.q.schedule("report", HOURLY), new AbortController()];
+  report.work(() => assert.fail("disk full"), { signal: stop.signal, onError: () => {} });
+  await world.clock.advance(65 * MINUTE_MS);
+  stop.abort();
+  await report.addTo("jobs", null);
+  assert.match((await report.explain()).trouble ?? "", /^the last run failed/);
+  await report.runNow();
+  await world.clock.advance(1_000);
+  assert.equal((await report.explain()).trouble, undefined);
+});
