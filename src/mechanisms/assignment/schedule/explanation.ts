@@ -79,8 +79,10 @@ function dueSince(state: ScheduleState, nextTime: NextTime): number {
     if (planned <= pausedUntil(state, planned))
       planned = nextTime(pausedUntil(state, planned)) ?? Infinity;
   const dueAt = run?.until ?? Math.min(planned, backfill?.requestedAt ?? Infinity);
+  // No job can be added while the previous one is open. But nobody may be watching a former queue.
+  const waitedAt = added?.queue === state.plan.target?.queue ? (state.waitedAt ?? 0) : 0;
   // A schedule that is catching up is making progress.
-  return Math.max(dueAt, since, resumedAt, ended?.endedAt ?? 0, added?.addedAt ?? 0);
+  return Math.max(dueAt, since, resumedAt, waitedAt, ended?.endedAt ?? 0, added?.addedAt ?? 0);
 }
 
 /** Returns a line such as `cron 0 2 * * * (UTC); adds to queue reports; next 2026-03-02T02:00:00.000Z`. */

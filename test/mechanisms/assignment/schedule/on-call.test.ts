@@ -147,3 +147,15 @@ test("[SCH-26] after a change to addTo, the next job ends the trouble of a faile
   await world.clock.advance(1_000);
   assert.equal((await report.explain()).trouble, undefined);
 });
+
+test("[SCH-26] a time that waits for the previous job is overdue only if that is in a former queue", async () => {
+  await using world = await virtual();
+  const report = world.q.schedule("report", { everyMs: 100_000, overlap: "wait" });
+  await report.addTo("jobs", null);
+  world.q.queue("jobs").work(() => world.clock.sleep(260_000));
+  await world.clock.advance(270_000);
+  assert.equal((await report.explain()).trouble, undefined);
+  await report.addTo("other", null);
+  assert.match((await report.explain()).trouble ?? "", /^overdue/);
+  await world.clock.advance(100_000);
+});
