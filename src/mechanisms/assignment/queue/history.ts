@@ -157,11 +157,11 @@ function newest(lines: string, count: number): string {
   return lines.slice(0, end);
 }
 
-/** With `idStart`, returns only the ends of that schedule's jobs, including the older ones. */
+/** Returns the last ends whose ids `matches` selects. Those of one schedule include its older ones. */
 export async function readLastEnded(
   on: PrimitiveObject,
   call: CallOptions = {},
-  idStart = "",
+  matches: (id: string) => boolean = () => true,
 ): Promise<EndedJob[]> {
   requireCallOptions(on.object, call, {});
   const responses = await readRanges(on, rangesOf(on, [on.key(ranges.history)], ["c", "e"]), call);
@@ -173,7 +173,7 @@ export async function readLastEnded(
       lines.split("\n", 2 * ENDS_MAX).map((line) => readJson(line as Bytes, endSchema)),
     )
     .filter((end) => end !== undefined)
-    .filter(([id]) => id.startsWith(idStart))
+    .filter(([id]) => matches(id))
     .sort((a, b) => b[2] - a[2])
     .slice(0, ENDS_MAX)
     .map(([id, state, at, ranMs, attempts, error]) => {

@@ -89,11 +89,14 @@ export async function readLastRuns(on: PrimitiveObject, call: CallOptions): Prom
   const target = kvs[0] && scheduleState.read(kvs[0])?.plan.target;
   if (target === undefined) return runs;
   const queue = objectOf({ commitment: on.layer }, QUEUE, target.queue);
-  const jobs = await readLastEnded(queue, call, `${on.name}@`);
-  const failed = await readFailedJobs(queue, `${on.name}@`, call);
+  const idStart = `${on.name}@`;
+  const plannedAtOf = (id: string): Date | undefined =>
+    id.startsWith(idStart) ? is.date.read(id.slice(idStart.length)) : undefined;
+  const jobs = await readLastEnded(queue, call, (id) => plannedAtOf(id) !== undefined);
+  const failed = await readFailedJobs(queue, idStart, call);
   jobs.push(...failed.filter(({ id }) => !jobs.some((job) => job.id === id)));
   const own = jobs.flatMap((job) => {
-    const plannedAt = is.date.read(job.id.slice(on.name.length + 1));
+    const plannedAt = plannedAtOf(job.id);
     return plannedAt ? { plannedAt, ...job } : [];
   });
   return [...own, ...runs].sort((a, b) => Number(b.endedAt) - Number(a.endedAt));
@@ -115,7 +118,8 @@ async function readFailedJobs(
     skipCount: true,
   };
   const { kvs } = await queue.call({ kind: "range", ...range }, call);
-  const jobs = kvs.slice(-KEPT).map(async (kv): Promise<EndedJob[]> => {
+  const own = kvs.filter((kv) => is.date.read(kv.key.slice(key.length)) !== undefined);
+  const jobs = own.slice(-KEPT).map(async (kv): Promise<EndedJob[]> => {
     const step = { do: "look", prefix, name: start + kv.key.slice(key.length) } as const;
     const reply = await queue.step(queueSteps, step, call);
     if (!("found" in reply) || reply.found?.state !== "failed") return [];

@@ -159,3 +159,16 @@ test("[SCH-26] a time that waits for the previous job is overdue only if that is
   assert.match((await report.explain()).trouble ?? "", /^overdue/);
   await world.clock.advance(100_000);
 });
+
+for (const recurs of [true, false])
+  test(`[HIS-67] jobs with similar ids do not hide the failure of a ${recurs ? "recurring" : "single"} run`, async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue("jobs", { retry: { attempts: 1 } });
+    const report = world.q.schedule("report", recurs ? HOURLY : { delayMs: 1_000 });
+    jobs.work(() => assert.fail("no"), { onError: () => {} });
+    await report.addTo("jobs", 0);
+    await world.clock.advance(61 * MINUTE_MS);
+    await jobs.addMany(upTo(70).map((at) => ({ payload: 0, id: `report@eu${at}` })));
+    await world.clock.advance(MINUTE_MS);
+    assert.equal((await report.lastEnded()).length, 1);
+  });
