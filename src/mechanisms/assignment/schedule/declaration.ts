@@ -1,11 +1,11 @@
 /**
- * A process's part in a deployment: it keeps its definition alive, and brings it back in a rollback.
+ * Keeps this process's definition of a schedule alive, and restores it after a rollback.
  *
  * Invariants:
  * - I1 A definition that is in force causes no requests, apart from the heartbeat of the session.
  * - I2 A process takes over only after the later definitions were gone for `GRACE_MS` without an outage.
  * - I3 A call of `addTo` that has applied never takes over, because a user may have moved the schedule
- *   since. One that was superseded does, unless the schedule has changed again other than by a rollback or `setPolicy`.
+ *   since. A superseded call may. It gives up after any further change, except a rollback or `setPolicy`.
  * - I4 A definition never takes over a schedule that was stored again after a deletion.
  */
 import type { Bytes } from "../../../base/bytes.ts";
@@ -124,7 +124,7 @@ export class Declaration {
     }
   }
 
-  /** A held key blocks older definitions. The oldest definition needs none, nor does one that was set. */
+  /** A held key blocks older definitions. The oldest needs none, nor does one that an explicit call stored. */
   get #needsKey(): boolean {
     const { definitions = [] } = this.#reply?.state ?? {};
     return definitions.findIndex(({ id, isSet }) => id === this.id && !isSet) > 0;

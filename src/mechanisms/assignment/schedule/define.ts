@@ -66,7 +66,7 @@ export function define(
   const isOwn = by !== undefined && by === state.installer;
   const isExplicit = how === "set" || (isOwn && id !== inForce);
   const current = definitions.find(inForce);
-  // Of the explicit calls, only `setPolicy` names no connection.
+  // `setPolicy` is the only explicit call without `by`.
   const inherits = how === "set" && by === undefined && (!current?.isSet || current.inherits);
   const spare = definitions.all.findIndex(({ isCall }) => isCall);
   if (how !== "repeat" && rankOf(id) < 0 && spare >= 0 && definitions.all.length >= DEFINITIONS_MAX)

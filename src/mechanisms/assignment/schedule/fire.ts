@@ -5,7 +5,7 @@
  * Invariants:
  * - I1 One transaction adds the job, advances the schedule and sets the next deadline.
  * - I2 The procedure writes only to the queue named in its deadline. The caller who set that
- *   record had permission to write to that queue.
+ *   deadline had permission to write to that queue.
  *
  * Cost: about 8 reads and 8 writes per job.
  */
@@ -97,7 +97,7 @@ function advance(
     return [{ ...state, last: decision.skipped.to, skipped: decision.skipped }, now];
   if (isBusy) {
     const pollMs = Math.min(Math.max(now - added.addedAt, POLL_MS_MIN), POLL_MS_MAX);
-    // A delayed job overlaps only if it takes a whole interval, so check on both sides of that time.
+    // A delayed job causes a skip only if it lasts a whole interval. Poll just before and at that time.
     const longAt = added.backfill ? Infinity : added.addedAt + decision.at - state.last;
     const checks = [now + pollMs, longAt - 1, longAt].filter((at) => at > now);
     return [{ ...state, waitedAt: now }, Math.min(...checks)];

@@ -102,7 +102,7 @@ export async function readLastRuns(on: PrimitiveObject, call: CallOptions): Prom
   return [...own, ...runs].sort((a, b) => Number(b.endedAt) - Number(a.endedAt));
 }
 
-/** A queue keeps a failed job for longer than its last ends. */
+/** Reads the failed jobs, which the queue keeps for longer than its history of ended jobs. */
 async function readFailedJobs(
   queue: PrimitiveObject,
   idStart: string,

@@ -93,7 +93,7 @@ const toggled = z.union([is.accepted, is.refused(["not-found"])]);
 
 const handle = (at: Target): ScheduleHandle => schedule(at, at.name);
 
-/** A schedule adds jobs without a request that a quota could refuse. So a tenant's has one at a time. */
+/** Request quotas do not cover the jobs that a schedule adds. So a tenant's schedule has one open job at most. */
 function bounded<T extends { overlap?: unknown; everyMs?: number | undefined }>(
   at: Target,
   options: T,
@@ -137,7 +137,7 @@ export const scheduleApi: Api = {
       // The handle checks that exactly one of the timing options is given.
       call: async (at, { queue, payload, key, tenant, ...options }) => {
         const defined = schedule(at, at.name, bounded(at, options) as ScheduleOptions);
-        // No process stands behind a request, so it is an explicit change, which nothing supersedes.
+        // An HTTP or CLI call has no process that keeps its definition alive, so it always replaces.
         return (await defined.addTo(queue, payload, {
           key,
           tenant,

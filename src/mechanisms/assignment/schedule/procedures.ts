@@ -88,7 +88,7 @@ export type ScheduleStep = { readonly key: string } & (
       readonly claim: string;
       readonly how: "done" | "failed" | "lost" | "release";
     } & Failure)
-  /** Confirms that a listener has had the failure of the run `at`. */
+  /** Confirms that `onError` has received the final failure of the run planned for `at`. */
   | { readonly do: "told"; readonly at: number }
   | { readonly do: "pause" }
   | { readonly do: "resume" }
@@ -133,7 +133,7 @@ export interface ScheduleReply {
   /** True if the record was already in the requested state. */
   readonly duplicate?: boolean | undefined;
   readonly later?: Later | undefined;
-  /** The former times that `define` had no room for. */
+  /** The former times that this change dropped, because the record keeps only `FORMER_MAX`. */
   readonly dropped?: FormerTimes | undefined;
   /** The fencing token of a claim is `tokenBase + revision`. */
   readonly revision: number;
@@ -210,8 +210,8 @@ export function queuePrefix(queue: string): Bytes {
 export const POLL_MS_MAX = 1_000;
 
 /**
- * A job that the caller may not read, or that is unreadable, counts as ended. An overdue job is stranded
- * if the schedule no longer uses its queue, that queue has no workers, and `misfire` may skip it.
+ * A job that the caller may not read, or that is unreadable, counts as ended. A job is stranded if it
+ * has waited for a minute in a former queue that has no workers, and `misfire` is not "all".
  * If the caller may not cancel such a job, it also counts as ended.
  */
 export function stateOfJob(
@@ -407,7 +407,7 @@ export function isWaitingForJob({ waitedAt = -Infinity }: ScheduleState, now: nu
   return now - waitedAt <= 2 * POLL_MS_MAX;
 }
 
-/** A pause ends the checks of the previous job. As at a check, the job counts as busy until now. */
+/** A pause stops the polling of the previous job, so record that the job was busy until now. */
 function endWait(state: ScheduleState, now: number): ScheduleState {
   const { added } = state;
   if (added === undefined || !isWaitingForJob(state, now)) return state;

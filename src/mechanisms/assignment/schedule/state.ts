@@ -13,7 +13,7 @@ import { newJobSchema } from "../queue/layout.ts";
 /** The defaults of the option `retry`. */
 export const RETRY = { attempts: 3, minMs: 1_000, maxMs: 60_000 } as const;
 
-/** The maximum number of final failures that wait for `onError`. They add up only if workers keep dying. */
+/** The maximum number of final failures that wait for `onError`. Several wait only if workers keep dying. */
 export const UNTOLD_MAX = 16;
 
 /** Each lookup of a planned time searches all former times, so there are few. */
@@ -115,9 +115,9 @@ export const scheduleState = record(
           since: is.optional(is.count),
           /** Only explicit calls have stored it. No pod declares it, so it is forgotten first. */
           isCall: is.optional(is.flag),
-          /** `setPolicy` has taken its target from a release, which can be rolled back. */
+          /** Stored by `setPolicy`, with the queue and payload of a release. A rollback of that release ends it. */
           inherits: is.optional(is.flag),
-          /** The single run of another definition has begun since this one was in force. */
+          /** Another definition replaced this one, and its single run has begun. */
           isOvertaken: is.optional(is.flag),
         }),
         DEFINITIONS_MAX,
@@ -152,7 +152,7 @@ export const scheduleState = record(
     /** How many runs have ended in each way. */
     done: is.optional(is.count),
     failed: is.optional(is.count),
-    /** The failed runs that no listener has had yet. The worker with `claim` has stored the failure. */
+    /** Final failures that `onError` has not received yet. The worker with `claim` has stored the failure. */
     untold: is.optional(
       is.list(
         is.shape({
@@ -177,7 +177,7 @@ export const scheduleState = record(
     resumedAt: is.optional(is.instantMs),
     /**
      * A range of past planned times to run, inclusive. The times up to `last` have been started.
-     * `to` always runs, so `runNow` is the backfill of the instant `requestedAt`.
+     * `to` runs even if it is not a planned time. So `runNow` sets `from` and `to` to `requestedAt`.
      */
     backfill: is.optional(
       is.shape({

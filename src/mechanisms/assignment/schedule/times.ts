@@ -153,7 +153,10 @@ export function intervalStart(
   return delayMs === undefined ? undefined : since;
 }
 
-/** Returns `since` for times that a rollback restores. If no run has begun since the change, their latest time is due. */
+/**
+ * Returns the start of the interval or delay of a definition that returns. If no run has begun since
+ * it was replaced, the start is one interval earlier, so that the latest time is due.
+ */
 export function resumedSince(
   { begun = 0 }: ScheduleState,
   times: Plan["times"],
@@ -178,7 +181,7 @@ export function hasHadItsRun(
   return (oneShotTime(own.times, known.since ?? Infinity) ?? Infinity) <= begun;
 }
 
-/** When a single run begins, marks the other definitions. It may be their run at a new time. */
+/** Marks the other definitions as overtaken when a single run begins. It may be theirs, moved to a new time. */
 function overtake(state: ScheduleState, at: number): ScheduleState["definitions"] {
   const { plan, since, definitions } = state;
   if (definitions === undefined || at !== oneShotTime(plan.times, since)) return definitions;
@@ -275,7 +278,7 @@ export function markBusy(
   given: Busy,
   startedAt: number = given.from,
 ): ScheduleState {
-  // An extra run that has ended at `last` can still have delayed the run of that time.
+  // Keep an extra run that ended exactly at `last`: it may have delayed the run planned for `last`.
   const busy = (state.busy ?? []).filter(
     ({ to, backfill }) => to > state.last || (backfill && to === state.last),
   );
@@ -288,7 +291,10 @@ export function markBusy(
   return { ...state, busy: joinPeriods([...busy, period]) };
 }
 
-/** A delayed run that is shorter than the interval would have overlapped nothing without its delay. */
+/**
+ * Reports whether a period must cause no skips. That holds for an extra run, and for a delayed run
+ * that is shorter than the interval.
+ */
 function countsAsExtra({ backfill, delayedRunMs = Infinity }: Busy, intervalMs: number): boolean {
   return backfill || delayedRunMs < intervalMs;
 }

@@ -75,7 +75,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   #isDeclared = false;
   /** The epoch in which the schedule was last seen. */
   #epoch = 0;
-  /** The claim of the last outcome. It is in the record again if the store has lost that outcome. */
+  /** The claim whose outcome was reported last. If the record shows it again, the store has lost that write. */
   #reported: string | undefined;
   /** The id of the next claim. It lets the worker recognise its claim after a lost reply. */
   #claim: string | undefined;
@@ -158,7 +158,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
       if (isTransient(error)) this.#seen = seen;
       throw error;
     });
-    // Only a fresh read is a reason to wait, because the watch may have announced a change since.
+    // Do not wait on a cached record. The watch may have reported a change after it was read.
     return isFresh || (reply.is === "ok" && reply.tasks.length > 0) ? reply : waitFor(0);
   }
 
