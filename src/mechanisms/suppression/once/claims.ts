@@ -44,7 +44,7 @@ export interface OnceClaimMethods {
    * the claim expires, the outcome is unknown.
    */
   begin(key: string, options?: BeginOptions): Promise<Begun>;
-  /** Moves the deadline of a claim to `claimMs` from now. */
+  /** Moves the deadline of a claim to `claimMs` from now, unless it is already later. */
   extend(
     claimId: string,
     options?: CallOptions,

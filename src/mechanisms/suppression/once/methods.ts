@@ -96,7 +96,10 @@ export const onceApi: Api = {
     extend: write({
       summary: "extend the claim on a key",
       positional: ["claimId"],
-      input: { claimId, claimMs },
+      input: {
+        claimId,
+        claimMs: claimMs.describe("the claim lasts at least this long from now; default 10,000"),
+      },
       result: z.union([is.ok({ expiresAt: is.instant }), lost]),
       call: (at, { claimId, claimMs }) => handle(at, claimMs).extend(claimId, at.options),
     }),

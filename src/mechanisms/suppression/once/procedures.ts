@@ -141,7 +141,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     };
     switch (step.do) {
       case "extend":
-        change({ until: tx.now + step.claimMs });
+        change({ until: Math.max(found.until, tx.now + step.claimMs) });
         break;
       case "finish":
         change({ done: true, result: step.result, problem: step.problem, error: undefined });

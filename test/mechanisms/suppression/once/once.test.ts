@@ -27,6 +27,14 @@ describe("once in virtual time", () => {
     assert.equal((await pay.get("k"))?.state, "unknown");
   });
 
+  test("[ONC-17] extend does not shorten a claim", async () => {
+    await using world = await virtual();
+    const begun = await world.q.once("pay", { ...options, claimMs: 600_000 }).begin("k");
+    assert.ok(begun.ok && !begun.duplicate);
+    const extended = await world.q.once("pay", options).extend(begun.claimId);
+    assert.deepEqual(extended, { ok: true, expiresAt: begun.expiresAt });
+  });
+
   test("[ONC-1] a key with half a character is refused, because it would equal other keys", async () => {
     await using world = await virtual();
     await assert.rejects(world.q.once("pay", options).begin("a\ud83d"), { code: "INVALID" });
