@@ -53,8 +53,7 @@ export function handleFetch(
     const runAndRecord = async (run: HandlerRun): Promise<HttpResponse> => {
       const given = await work(run);
       // Read the headers before the body. Otherwise Hono's Node server adds no default `Content-Type`.
-      const { status, headers, body } = given;
-      if (body && refusedKeys.get(body) === request.header("idempotency-key")) run.once.forget();
+      const { status, headers } = given;
       const response = withOutcome(run, given);
       const [kept, live] = response.body?.tee() ?? [];
       sent = live === undefined ? response : new Response(live, response);
@@ -83,18 +82,10 @@ export function withOutcome(run: HandlerRun, response: Response): Response {
   return copy;
 }
 
-/**
- * Maps the body of a refusal to the key of the refused request. Middleware may clone the request and
- * copy the response, but that changes neither the key nor the body.
- */
-const refusedKeys = new WeakMap<object, string | null>();
-
 /** Returns the response that refuses `request` before its handler, and frees its idempotency key. */
 export function refuseFetch(request: Request, refusal: HttpResponse): Response {
   forgetRequest(request);
-  const response = fetchResponse(refusal);
-  if (response.body) refusedKeys.set(response.body, request.headers.get("idempotency-key"));
-  return response;
+  return fetchResponse(refusal);
 }
 
 /** Reports whether the body is still incomplete after one event-loop turn. */

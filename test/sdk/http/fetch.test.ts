@@ -8,7 +8,7 @@ import { connect } from "../../../src/sdk/index.ts";
 
 const hold = { keepMs: 86_400_000, onUnknown: "hold" } as const;
 
-test("[HTT-7] a refusal frees the key although middleware has replaced the request", async () => {
+test("[HTT-7] a refusal frees the key only if it certainly refuses the same request", async () => {
   await using q = await connect("memory:");
   const [once, ann, all] = [q.once("o", hold), { scope: () => "ann" }, { key: () => "all" }];
   const full = q.limit("full", { rate: "1/h", onOutage: "closed" });
@@ -20,9 +20,10 @@ test("[HTT-7] a refusal frees the key although middleware has replaced the reque
   const limited = forFetch.rateLimit(roomy, all, inner);
   const cases = [
     [app.fetch, undefined],
-    [forFetch.idempotent(once, ann, (request) => limited(request.clone())), undefined],
+    [forFetch.idempotent(once, ann, (request) => limited(request)), undefined],
     // The handler has run, and passes on the refusal of another request.
     [forFetch.idempotent(once, ann, ({ url }) => limited(new Request(url))), "unknown"],
+    [forFetch.idempotent(once, ann, (request) => limited(new Request(request))), "unknown"],
   ] as const;
   for (const [at, [serve, state]] of cases.entries()) {
     const init = { method: "POST", headers: { "idempotency-key": `k${at}` } };
