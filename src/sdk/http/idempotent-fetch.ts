@@ -35,7 +35,8 @@ const signalOwners = new WeakMap<object, readonly unknown[]>();
  * are left or `Retry-After` exceeds 5 minutes.
  *
  * A returned 429 or 503 says that the request had no effect. If one has `Idempotent-Outcome: unknown`,
- * or follows an attempt whose outcome is unknown, it is retried, and ends in an indefinite UNAVAILABLE.
+ * or follows a redirect or an attempt whose outcome is unknown, it is retried, and ends in an
+ * indefinite UNAVAILABLE.
  *
  * Also throws the error of the last attempt, or the abort reason of the request's signal.
  */
@@ -69,6 +70,8 @@ export async function idempotentFetch(
       if (response.body) signalOwners.set(response.body, [input, request]);
       const { status } = response;
       const after = response.headers.get("retry-after");
+      // After a redirect, the status belongs to a later request.
+      mayHaveRun ||= response.redirected;
       mayHaveRun ||= response.headers.get(UNKNOWN_HEADER[0]) === UNKNOWN_HEADER[1];
       const isUnknown = status === 502 || status === 504 || (status === 409 && after !== null);
       if (!isUnknown && status !== 503 && !(status === 429 && mayHaveRun)) return response;

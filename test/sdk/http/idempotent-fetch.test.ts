@@ -69,6 +69,7 @@ describe("idempotentFetch", () => {
     for (const responders of [
       [status(504), status(429), status(503)],
       [breaks, status(429, { "retry-after": "3600" })],
+      [status(303, { location: "/paid" }), status(429, { "retry-after": "3600" })],
       [status(429, UNKNOWN), status(429), status(429)],
       [status(503), status(503), status(503, UNKNOWN)],
     ])
