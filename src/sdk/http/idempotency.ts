@@ -7,6 +7,7 @@
  * - I2 The handler's response always reaches the client, even if it cannot be stored.
  * - I3 Keys in different scopes never collide.
  * - I4 Cookies and credentials in headers are not stored, unless the user names them.
+ * - I5 No timer ends a run, because a slow handler looks like one that will never respond.
  *
  * Source: the IETF draft "The Idempotency-Key HTTP Header Field"; RFC 9457 for problem details.
  */
@@ -16,6 +17,7 @@ import { formatSeconds } from "../../mechanisms/aggregation/limit/result.ts";
 import { nameText } from "../../mechanisms/kit/name.ts";
 import { isTemporary } from "../../mechanisms/kit/retry-waiting.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
+import type { Resolvable } from "../../mechanisms/suppression/once/perform.ts";
 import { fromBase64, toBase64 } from "../../base/base64.ts";
 
 /** Responses with a larger body are sent, but not stored. */
@@ -111,6 +113,8 @@ export interface HandlerRun {
   isForgotten: boolean;
   /** Set if the framework makes the response from an error. */
   hasThrown: boolean;
+  /** Lets an operator resolve the running key, because the response may never end. */
+  readonly allowResolve: () => void;
 }
 
 const runs = new WeakMap<object, HandlerRun>();
@@ -147,13 +151,18 @@ export async function handleIdempotent(
   const named = new Set(replayHeaders.map((each) => each.toLowerCase()));
   const own: { response?: HttpResponse; hasBegun?: true } = {};
   try {
-    const attempt = async (given: OnceAttempt): Promise<StoredResponse | null> => {
+    const attempt = async (given: OnceAttempt & Resolvable): Promise<StoredResponse | null> => {
       own.hasBegun = true;
       const forget = (): void => {
         run.isForgotten = true;
         given.forget();
       };
-      const run = { once: { ...given, forget }, isForgotten: false, hasThrown: false };
+      const run: HandlerRun = {
+        once: { ...given, forget },
+        isForgotten: false,
+        hasThrown: false,
+        allowResolve: () => void (given.isResolvable = true),
+      };
       runs.set(request.raw, run);
       const response = (own.response = await work(run));
       const { status } = response;

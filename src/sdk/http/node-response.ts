@@ -144,7 +144,7 @@ class ResponseRecorder {
   #head: Pick<HttpResponse, "status" | "headers"> | undefined;
   #last: Uint8Array = new Uint8Array();
   #hasEnded = false;
-  #isDisconnected: boolean;
+  #isDisconnected = false;
   #resolve = (_response: HttpResponse): void => {};
   #reject = (_error: Error): void => {};
   /** Each function restores a property that `#override` has replaced. */
@@ -156,8 +156,7 @@ class ResponseRecorder {
     this.#socket = request.socket as Socket | undefined;
     this.#res = res;
     this.#original = { writeHead, write, end, destroy, emit };
-    this.#isDisconnected = res.destroyed;
-    if (this.#isDisconnected) this.#setOpenFlags(true);
+    if (res.destroyed) this.#onDisconnect();
     this.ended = new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
@@ -197,6 +196,13 @@ class ResponseRecorder {
 
   #call(method: keyof InterceptedMethods, args: readonly unknown[]): unknown {
     return Reflect.apply(this.#original[method], this.#res, args);
+  }
+
+  /** Without a connection, a handler may return and never end its response. */
+  #onDisconnect(): void {
+    this.#isDisconnected = true;
+    this.#setOpenFlags(true);
+    this.#run.allowResolve();
   }
 
   #onInterrupted(): void {
@@ -325,8 +331,7 @@ class ResponseRecorder {
       source.once("close", () => void (source.readableEnded || this.#onInterrupted()));
     }
     if (event !== "close") return this.#call("emit", [event, ...args]);
-    this.#isDisconnected = true;
-    this.#setOpenFlags(true);
+    this.#onDisconnect();
     return this.#call("emit", ["drain"]);
   }
 }

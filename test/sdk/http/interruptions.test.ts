@@ -242,3 +242,20 @@ test("[HTT-9] in Express, an error after the response does not keep it from the 
   const response = await post(server, { key: "k" });
   assert.deepEqual([response.status, await response.text()], [201, "{}"]);
 });
+
+test("[HTT-8] an operator can resolve the key of a handler that drops its connection and returns", async () => {
+  await using q = await connect("memory:");
+  const once = q.once("o", { ...hold, claimMs: 600 });
+  const runs: express.Response[] = [];
+  const handler = (res: express.Response): unknown =>
+    runs.push(res) === 1 ? res.req.socket.destroy() : res.sendStatus(201);
+  await using server = await listen(onExpress(once, handler));
+  await assert.rejects(fetch(server.url, WITHOUT_BODY));
+  await until(
+    async () => (await once.resolve("ann/k", "rerun")).ok,
+    () => "the key cannot be resolved",
+  );
+  assert.deepEqual([(await fetch(server.url, WITHOUT_BODY)).status, runs.length], [201, 2]);
+  // Otherwise closing `q` would wait for the first response.
+  runs[0]?.destroy();
+});

@@ -32,6 +32,8 @@ export const stateSchema = is.shape({
   hold: is.optional(is.flag),
   /** If true, the next call may run the work again despite `hold`. */
   rerun: is.optional(is.flag),
+  /** If true, the work may have ended unnoticed, so `resolve` need not wait for the claim. */
+  isResolvable: is.optional(is.flag),
   done: is.optional(is.flag),
   result: is.optional(is.json),
   /** Why the result of a finished record could not be stored. */

@@ -102,7 +102,7 @@ export interface OnceHandle extends OnceClaimMethods {
   list(options?: ListOptions<OnceRecord["state"]>): AsyncGenerator<Listed<OnceRecord>, void>;
   /**
    * Resolves a key whose outcome is unknown. Either stores the given result, or lets the next call
-   * rerun the work.
+   * rerun the work. It also resolves a running HTTP request whose connection has closed.
    */
   resolve(
     key: string,

@@ -44,6 +44,11 @@ export interface OnceAttempt {
   readonly forget: () => void;
 }
 
+/** The HTTP middleware sets this on an attempt whose end it may never see. Renewals store it. */
+export interface Resolvable {
+  isResolvable?: true;
+}
+
 export interface Claimed {
   readonly key: Bytes;
   readonly claim: string;
@@ -82,7 +87,7 @@ const TOO_LARGE = "result is too large";
  * `signal` is an own property, so that a spread copies it. All attempts share its getter. In V8, a
  * getter in an object literal keeps everything that it refers to alive until a full collection.
  */
-class Attempt implements OnceAttempt {
+class Attempt implements OnceAttempt, Resolvable {
   static readonly #SIGNAL: PropertyDescriptor = {
     enumerable: true,
     get(this: Attempt) {
@@ -93,6 +98,7 @@ class Attempt implements OnceAttempt {
   readonly attempt: number;
   readonly forget: () => void;
   declare readonly signal: AbortSignal;
+  declare isResolvable?: true;
   readonly #getSignal: () => AbortSignal;
 
   constructor({ effectKey, attempt }: Claimed, forget: () => void, getSignal: () => AbortSignal) {
@@ -115,7 +121,6 @@ export async function perform(
   const signal: HandlerSignal = new HandlerSignal(() => claim.isHeld());
   const claim = new Claim(on, claimMs, sentAt, (reason) => signal.abort(reason));
   if (!claim.isHeld()) return undefined;
-  const stopRenewing = keepRenewing(on, claimed, claim);
   let isRunning = true;
   let stopListening: (() => void) | undefined;
   // Short work rarely reads its signal, so only the first read subscribes to `closing`.
@@ -126,9 +131,11 @@ export async function perform(
     return signal.get();
   };
   let isForgotten = false;
+  const attempt = new Attempt(claimed, () => void (isForgotten = true), getSignal);
+  const stopRenewing = keepRenewing(on, claimed, claim, attempt);
   let value: unknown;
   try {
-    value = await work(new Attempt(claimed, () => void (isForgotten = true), getSignal));
+    value = await work(attempt);
   } catch (error) {
     stopRenewing();
     await waitBounded(
@@ -153,16 +160,20 @@ export async function perform(
  * Renews a claim until the returned function is called. Goes on after the claim counts as lost
  * here, because the backend may still accept a renewal.
  */
-function keepRenewing(on: PrimitiveObject, claimed: Claimed, claim: Claim): () => void {
+function keepRenewing(
+  on: PrimitiveObject,
+  claimed: Claimed,
+  claim: Claim,
+  attempt: Resolvable,
+): () => void {
   const [{ clock }, { claimMs }] = [on.layer, claimed];
   const timeoutMs = Math.max(1_000, claimMs * RENEW_SHARE);
   let cancel = (): void => {};
   let isStopped = false;
   const renew = async (): Promise<void> => {
     const sentAt = clock.monotonicMs();
-    const isMine = await send(on, claimed, { do: "extend", claimMs }, timeoutMs).catch(
-      () => undefined,
-    );
+    const step = { do: "extend", claimMs, isResolvable: attempt.isResolvable } as const;
+    const isMine = await send(on, claimed, step, timeoutMs).catch(() => undefined);
     if (isMine === false) return claim.lose("its claim was taken over");
     if (isMine === true) claim.renewed(sentAt);
     if (!isStopped) renewAfter(sentAt);

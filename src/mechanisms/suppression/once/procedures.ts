@@ -37,7 +37,7 @@ export type OnceStep = {
       /** The salt to store if the namespace has none. */
       readonly salt?: string | undefined;
     }
-  | { readonly do: "extend"; readonly claimMs: number }
+  | { readonly do: "extend"; readonly claimMs: number; readonly isResolvable?: boolean | undefined }
   | { readonly do: "finish"; readonly result?: unknown; readonly problem?: string | undefined }
   /** The work threw, so its outcome becomes unknown. */
   | { readonly do: "fail"; readonly error?: string | undefined }
@@ -75,7 +75,7 @@ export const onceStep = is.variants<OnceStep, "do", "key" | "claim" | "marginMs"
       hold: is.flag,
       salt: is.optional(is.shortText),
     },
-    extend: { claimMs: is.durationMs },
+    extend: { claimMs: is.durationMs, isResolvable: is.optional(is.flag) },
     finish: { result: is.optional(is.json), problem: is.optional(is.shortText) },
     fail: { error: is.optional(is.shortText) },
     forget: {},
@@ -124,7 +124,8 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     const hasFailed = found.done !== true && found.error !== undefined && found.until <= tx.now;
     if (step.do === "finish" ? found.done === true : step.do === "fail" && hasFailed)
       return { is: "applied", until: found.until, duplicate: true };
-    if (found.done === true || (step.do === "decide" && found.until > tx.now))
+    const isRunning = found.until > tx.now;
+    if (found.done === true || (step.do === "decide" && isRunning && found.isResolvable !== true))
       return { is: "lost" };
     if (hasFailed && (step.do === "extend" || step.do === "forget")) return { is: "lost" };
     const stopped = stopIfLate(tx, key, step, found);
@@ -141,7 +142,10 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     };
     switch (step.do) {
       case "extend":
-        change({ until: Math.max(found.until, tx.now + step.claimMs) });
+        change({
+          until: Math.max(found.until, tx.now + step.claimMs),
+          isResolvable: step.isResolvable,
+        });
         break;
       case "finish":
         change({ done: true, result: step.result, problem: step.problem, error: undefined });
@@ -162,6 +166,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
       case "decide":
         change({
           claim: "",
+          ...(isRunning && { until: tx.now }),
           ...(step.done ? { done: true, result: step.result } : { rerun: true }),
         });
         break;
