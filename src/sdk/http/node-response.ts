@@ -279,13 +279,25 @@ class ResponseRecorder {
     this.#head ??= { status, headers: flattenHeaders(Object.entries(this.#res.getHeaders())) };
   }
 
+  /** If `write` throws, an error handler must still be able to send its own response. */
+  #undoOnError<T>(write: () => T): T {
+    try {
+      return write();
+    } catch (error) {
+      this.#hasEnded = false;
+      if (!this.#res.headersSent) this.#head = undefined;
+      throw error;
+    }
+  }
+
   #recordChunk(part: unknown, encoding: unknown): void {
+    // The handler may reuse its buffer, so this is a copy.
+    const chunk = Buffer.from(part as string, encoding as "utf8");
     // Node calls `writeHead` before the first chunk, and later middleware adds its headers then.
     if (this.#head === undefined && !this.#res.headersSent)
       Reflect.apply(this.#res.writeHead, this.#res, [this.#res.statusCode]);
     this.#recordHead(this.#res.statusCode);
-    // The handler may reuse its buffer, so this is a copy.
-    this.#last = Buffer.from(part as string, encoding as "utf8");
+    this.#last = chunk;
     this.#size += this.#last.length;
     if (this.#size <= BODY_BYTES_MAX) this.#parts.push(this.#last);
     else this.#parts.length = 0;
@@ -297,7 +309,8 @@ class ResponseRecorder {
     this.#recordHead(status);
     // The head of a complete response is sent with its body, once that is stored.
     if (this.#hasEnded) return this.#res;
-    return this.#call("writeHead", [status, ...args.filter((each) => typeof each === "string")]);
+    const message = args.filter((each) => typeof each === "string");
+    return this.#undoOnError(() => this.#call("writeHead", [status, ...message]));
   }
 
   #write(part: unknown, args: readonly unknown[]): unknown {
@@ -314,9 +327,9 @@ class ResponseRecorder {
     if (this.#hasEnded) return this.#res;
     this.#hasEnded = true;
     const [part, encoding] = args.filter((each) => typeof each !== "function");
+    this.#undoOnError(() => this.#recordChunk(part ?? "", encoding));
     for (const done of args)
       if (typeof done === "function") this.#res.once("finish", done as () => void);
-    this.#recordChunk(part ?? "", encoding);
     // Frameworks and handlers read these flags to decide whether their next step still runs.
     for (const flag of ["writableEnded", "headersSent"])
       this.#override(this.#res, flag, () => true);

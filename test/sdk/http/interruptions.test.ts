@@ -259,3 +259,17 @@ test("[HTT-8] an operator can resolve the key of a handler that drops its connec
   // Otherwise closing `q` would wait for the first response.
   runs[0]?.destroy();
 });
+
+const INVALID_RESPONSES: Record<string, (res: express.Response) => unknown> = {
+  chunk: (res) => res.end(42),
+  "status message": (res) => res.writeHead(200, "two\nlines"),
+};
+
+for (const [name, handler] of Object.entries(INVALID_RESPONSES))
+  test(`[HTT-9] in Express, an invalid ${name} gives 500 and an unknown outcome`, async () => {
+    await using q = await connect("memory:");
+    const once = q.once("o", hold);
+    await using server = await listen(onExpress(once, handler));
+    const { status } = await post(server, { key: "k", signal: AbortSignal.timeout(10_000) });
+    assert.deepEqual([status, await endedState(once)], [500, "unknown"]);
+  });
