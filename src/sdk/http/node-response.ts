@@ -303,7 +303,11 @@ class ResponseRecorder {
     else this.#parts.length = 0;
   }
 
-  #writeHead(status: number, args: readonly unknown[]): unknown {
+  #writeHead(given: unknown, args: readonly unknown[]): unknown {
+    // Node has the same check, but it may see the status only after the response is stored.
+    const status = Math.trunc(Number(given));
+    if (!(status >= 100 && status <= 999))
+      throw new RangeError(`Invalid status code: ${String(given)}`);
     setHeaders(this.#res, args.at(-1));
     if (isUnknown(this.#run, status)) setHeaders(this.#res, [UNKNOWN_HEADER]);
     this.#recordHead(status);

@@ -262,6 +262,7 @@ test("[HTT-8] an operator can resolve the key of a handler that drops its connec
 
 const INVALID_RESPONSES: Record<string, (res: express.Response) => unknown> = {
   chunk: (res) => res.end(42),
+  status: (res) => Object.assign(res, { statusCode: Number.NaN }).end("failed"),
   "status message": (res) => res.writeHead(200, "two\nlines"),
 };
 
