@@ -58,6 +58,12 @@ interface Socket {
   destroy(...args: unknown[]): unknown;
 }
 
+/** The parts of Node's `Http2Stream` that the middleware uses. */
+interface Http2Stream {
+  readonly closed: boolean;
+  readonly destroyed: boolean;
+}
+
 /** The methods of an `EventEmitter` that add or remove a listener. */
 const LISTENER_METHODS = /^(on|once|off|(add|prepend|prependOnce|remove)Listener)$/;
 
@@ -137,6 +143,8 @@ class ResponseRecorder {
   readonly ended: Promise<HttpResponse>;
   readonly #run: HandlerRun;
   readonly #socket: Socket | undefined;
+  /** The stream of an HTTP/2 response. */
+  readonly #stream: Http2Stream | undefined;
   readonly #res: NodeResponse;
   readonly #original: InterceptedMethods;
   readonly #parts: Uint8Array[] = [];
@@ -156,7 +164,9 @@ class ResponseRecorder {
     this.#socket = request.socket as Socket | undefined;
     this.#res = res;
     this.#original = { writeHead, write, end, destroy, emit };
-    if (res.destroyed) this.#onDisconnect();
+    const isHttp2 = Reflect.get(request, "httpVersionMajor") === 2;
+    this.#stream = isHttp2 ? (Reflect.get(res, "stream") as Http2Stream | undefined) : undefined;
+    if (res.destroyed || this.#stream?.destroyed === true) this.#onDisconnect();
     this.ended = new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
@@ -172,6 +182,7 @@ class ResponseRecorder {
       emit: (event: string, ...args: unknown[]) => this.#emit(event, args),
     });
     if (this.#socket !== undefined) this.#hideDisconnect(request, this.#socket);
+    if (this.#stream !== undefined) this.#hideReset(this.#stream);
   }
 
   /**
@@ -180,7 +191,7 @@ class ResponseRecorder {
    */
   send(replacement: HttpResponse | undefined): void {
     this.#restore();
-    if (this.#isDisconnected) this.#res.emit("close");
+    if (this.#isDisconnected) this.#emitDisconnect();
     else if (this.#res.headersSent || this.#head === undefined) this.#res.end(this.#last);
     else {
       clearHeaders(this.#res);
@@ -190,7 +201,7 @@ class ResponseRecorder {
 
   destroy(): void {
     this.#restore();
-    if (this.#isDisconnected) this.#res.emit("close");
+    if (this.#isDisconnected) this.#emitDisconnect();
     else this.#res.destroy();
   }
 
@@ -203,6 +214,12 @@ class ResponseRecorder {
     this.#isDisconnected = true;
     this.#setOpenFlags(true);
     this.#run.allowResolve();
+  }
+
+  /** Emits the events that `#emit` has held back. */
+  #emitDisconnect(): void {
+    if (this.#stream !== undefined) this.#call("emit", ["finish"]);
+    this.#res.emit("close");
   }
 
   #onInterrupted(): void {
@@ -247,6 +264,18 @@ class ResponseRecorder {
     this.#override(request, "aborted", (real) => real === true && !socket.destroyed);
   }
 
+  /** Fastify gives up a streamed response if its HTTP/2 stream shows a reset. */
+  #hideReset(stream: Http2Stream): void {
+    const get = (_stream: object, name: string | symbol): unknown => {
+      if (name === "closed" && this.#undo.length > 0) return false;
+      const value: unknown = Reflect.get(stream, name);
+      return typeof value === "function" ? (value as Method).bind(stream) : value;
+    };
+    const open: object = new Proxy(stream, { get });
+    this.#override(this.#res, "stream", () => open);
+    this.#override(this.#res, "writableFinished", () => false);
+  }
+
   /**
    * After an error in a response that has begun, Express destroys `req.socket` and never ends the
    * response. Node destroys the same socket when the client leaves, but not through the request.
@@ -267,7 +296,7 @@ class ResponseRecorder {
 
   #restore(): void {
     Object.assign(this.#res, this.#original);
-    for (const undo of this.#undo.splice(0)) undo();
+    for (const undo of this.#undo.splice(0).toReversed()) undo();
     if (this.#isDisconnected) this.#setOpenFlags(false);
   }
 
@@ -313,6 +342,11 @@ class ResponseRecorder {
     this.#recordHead(status);
     // The head of a complete response is sent with its body, once that is stored.
     if (this.#hasEnded) return this.#res;
+    if (this.#stream?.closed === true) {
+      // A reset stream takes no head. But a later error must still interrupt the response.
+      this.#override(this.#res, "headersSent", () => true);
+      return this.#res;
+    }
     const message = args.filter((each) => typeof each === "string");
     return this.#undoOnError(() => this.#call("writeHead", [status, ...message]));
   }
@@ -322,7 +356,7 @@ class ResponseRecorder {
     this.#recordChunk(part, args[0]);
     // The socket closes a moment before the response does.
     const isOpen = !this.#isDisconnected && this.#socket?.writable !== false;
-    if (isOpen) return this.#call("write", [part, ...args]);
+    if (isOpen && this.#stream?.closed !== true) return this.#call("write", [part, ...args]);
     for (const done of args) if (typeof done === "function") queueMicrotask(done as () => void);
     return true;
   }
@@ -347,6 +381,8 @@ class ResponseRecorder {
       const source = args[0] as Source;
       source.once("close", () => void (source.readableEnded || this.#onInterrupted()));
     }
+    // HTTP/2 also emits "finish" when the client resets the stream.
+    if (event === "finish" && this.#stream !== undefined) return false;
     if (event !== "close") return this.#call("emit", [event, ...args]);
     this.#onDisconnect();
     return this.#call("emit", ["drain"]);

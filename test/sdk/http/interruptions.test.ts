@@ -1,7 +1,8 @@
 /** Tests idempotency keys when an error, a timeout or a disconnect interrupts a request. */
 import assert from "node:assert/strict";
 import { createServer, type Server } from "node:http";
-import type { Readable } from "node:stream";
+import { connect as connectHttp2, constants } from "node:http2";
+import { Readable } from "node:stream";
 import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { getRequestListener } from "@hono/node-server";
@@ -274,3 +275,36 @@ for (const [name, handler] of Object.entries(INVALID_RESPONSES))
     const { status } = await post(server, { key: "k", signal: AbortSignal.timeout(10_000) });
     assert.deepEqual([status, await endedState(once)], [500, "unknown"]);
   });
+
+for (const kind of ["Node", "web"])
+  for (const moment of ["before", "during"])
+    test(`[HTT-8] on HTTP/2, a reset ${moment} a ${kind} stream does not lose the response`, async () => {
+      await using q = await connect("memory:");
+      const [once, paused, left] = [q.once("o", hold), gate(), gate()];
+      const pauseIf = async (now: string): Promise<void> => {
+        if (now === moment) await (paused.open(), left.opened);
+      };
+      async function* rows(): AsyncGenerator<Uint8Array> {
+        yield Buffer.from("one ");
+        await pauseIf("during");
+        yield Buffer.from("two");
+      }
+      const app = fastify({ http2: true });
+      app.server.on("stream", (stream) => void stream.once("close", () => left.open()));
+      app.post("/", { preHandler: forFastify.idempotent(once, ann) as never }, async () => {
+        await pauseIf("before");
+        return kind === "web" ? ReadableStream.from(rows()) : Readable.from(rows());
+      });
+      const client = connectHttp2(await app.listen({ host: "127.0.0.1", port: 0 }));
+      try {
+        const sent = client.request({ ":method": "POST", "idempotency-key": "k" });
+        sent.on("error", () => {}).end();
+        await paused.opened;
+        sent.close(constants.NGHTTP2_CANCEL);
+        assert.equal(await endedState(once), "done");
+        assert.match(JSON.stringify(await once.get("ann/k")), /"one two"/);
+      } finally {
+        client.on("error", () => {}).destroy();
+        await app.close();
+      }
+    });
