@@ -81,24 +81,26 @@ export function idempotent<C = ScopeContext>(
     // If the body was already read, use Hono's cached copy. Otherwise read a clone, so that the
     // handler can still read the raw request.
     const body = await (raw.bodyUsed ? c.req : raw.clone()).arrayBuffer();
-    let hasBegun = false;
+    let isOwnResponse = false;
     const run = async (own: HandlerRun): Promise<Response> => {
-      // A timeout may have responded while this request waited for its key.
-      if ((c as { finalized?: boolean }).finalized === true) {
+      const isAnswered = (c as { finalized?: boolean }).finalized === true;
+      // An error comes from a timeout. Any other response promises that the handler runs.
+      if (isAnswered && c.res.status >= 400) {
         own.once.forget();
         return new Response();
       }
-      hasBegun = true;
+      isOwnResponse = !isAnswered;
       const unmark = markResponses(c, own);
       await begin(own.once);
       own.hasThrown = c.error !== undefined;
       unmark();
-      return c.res;
+      // The body of an earlier response belongs to the server that sends it.
+      return isAnswered ? new Response(null, { status: c.res.status }) : c.res;
     };
     const storage = { scope: await scope(c as C), replayHeaders };
     const request = fetchRequest(raw, body, withPresetHeaders(c, new Response()).headers);
     const response = await handleFetch(once, storage, request, run);
-    if (!hasBegun && !response.headers.has("idempotent-replayed"))
+    if (!isOwnResponse && !response.headers.has("idempotent-replayed"))
       return withPresetHeaders(c, response);
     // Clear the old response first. Otherwise Hono would merge its headers into the new response.
     c.res = undefined;

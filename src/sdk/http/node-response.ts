@@ -116,9 +116,10 @@ export async function handleNode(
   let recorder: ResponseRecorder | undefined;
   try {
     const replacement = await handleIdempotent(once, storage, request, async (run) => {
-      // A timeout may have responded while this request waited for its key.
       if (res.writableEnded) {
-        run.once.forget();
+        // An error comes from a timeout. Any other response promises that the handler runs.
+        if (res.statusCode >= 400) run.once.forget();
+        else next(run);
         return { status: res.statusCode, headers: [], body: undefined };
       }
       recorder = new ResponseRecorder(raw, res, run);

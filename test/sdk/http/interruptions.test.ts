@@ -308,3 +308,24 @@ for (const kind of ["Node", "web"])
         await app.close();
       }
     });
+
+test("[HTT-9] the handler runs although earlier middleware has responded with 202", async () => {
+  await using q = await connect("memory:");
+  const once = q.once("o", hold);
+  let runs = 0;
+  const hono = new Hono().use(async (c, next) => (void next(), c.text("Accepted", 202)));
+  hono.use(forHono.idempotent(once, ann)).post("/payments", (c) => c.text(String(++runs)));
+  const app = express().use((_req, res, next) => (res.sendStatus(202), next()));
+  app.use(idempotent(once, ann), () => void runs++);
+  const all = [createServer(getRequestListener(hono.fetch)), createServer(app)];
+  for (const [at, each] of all.entries()) {
+    await using server = await listen(each);
+    const headers = { "idempotency-key": `k${at}` };
+    assert.equal(await (await fetch(server.url, { method: "POST", headers })).text(), "Accepted");
+    await until(
+      async () => (await once.get(`ann/k${at}`))?.state === "done",
+      () => "the key is not done",
+    );
+    assert.equal(runs, at + 1);
+  }
+});
