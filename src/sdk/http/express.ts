@@ -10,6 +10,7 @@ import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/
 import {
   forgetRequest,
   isSafe,
+  slotOf,
   type HttpResponse,
   attemptWithoutKey,
   type IdempotentOptions,
@@ -69,8 +70,10 @@ export function idempotent<R = ExpressRequest>(
       const body = await bodyOf(req as ExpressRequest & ParsedRequest);
       const request = nodeRequest(req, req.method, req.originalUrl, body, res.getHeaders());
       const storage = { scope: await scope(req as R), replayHeaders };
+      const slot = slotOf(req, once, storage.scope);
+      if (slot.attempt !== undefined) return begin(slot.attempt);
       const replacement = await handleNode(once, storage, request, { raw: req, res }, (run) =>
-        begin(run.once),
+        begin((slot.attempt = run.once)),
       );
       if (replacement !== undefined) sendNode(res, replacement);
     };

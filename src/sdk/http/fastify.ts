@@ -7,6 +7,7 @@ import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/
 import {
   forgetRequest,
   isSafe,
+  slotOf,
   type HandlerRun,
   attemptWithoutKey,
   type HttpResponse,
@@ -91,8 +92,13 @@ export function idempotent<R = FastifyRequest>(
     };
     const respond = async (): Promise<void> => {
       const storage = { scope: await scope(request as R), replayHeaders };
+      const slot = slotOf(raw, once, storage.scope);
+      if (slot.attempt !== undefined) return begin(slot.attempt);
       const read = nodeRequest(raw, method, url, body, reply.getHeaders());
-      const replacement = await handleNode(once, storage, read, { raw, res: reply.raw }, start);
+      const replacement = await handleNode(once, storage, read, { raw, res: reply.raw }, (run) => {
+        slot.attempt = run.once;
+        start(run);
+      });
       if (replacement === undefined) return;
       if (replacement.isReplay !== true) return send(reply, replacement);
       // A replay has been through the `onSend` hooks, which must not change it a second time.

@@ -10,6 +10,7 @@ import { fetchRequest, fetchResponse, handleFetch, withOutcome } from "./fetch-r
 import {
   forgetRequest,
   isSafe,
+  slotOf,
   isUnknown,
   UNKNOWN_HEADER,
   type HandlerRun,
@@ -81,6 +82,9 @@ export function idempotent<C = ScopeContext>(
     // If the body was already read, use Hono's cached copy. Otherwise read a clone, so that the
     // handler can still read the raw request.
     const body = await (raw.bodyUsed ? c.req : raw.clone()).arrayBuffer();
+    const storage = { scope: await scope(c as C), replayHeaders };
+    const slot = slotOf(c, once, storage.scope);
+    if (slot.attempt !== undefined) return await begin(slot.attempt);
     let isOwnResponse = false;
     const run = async (own: HandlerRun): Promise<Response> => {
       const isAnswered = (c as { finalized?: boolean }).finalized === true;
@@ -91,13 +95,12 @@ export function idempotent<C = ScopeContext>(
       }
       isOwnResponse = !isAnswered;
       const unmark = markResponses(c, own);
-      await begin(own.once);
+      await begin((slot.attempt = own.once));
       own.hasThrown = c.error !== undefined;
       unmark();
       // The body of an earlier response belongs to the server that sends it.
       return isAnswered ? new Response(null, { status: c.res.status }) : c.res;
     };
-    const storage = { scope: await scope(c as C), replayHeaders };
     const request = fetchRequest(raw, body, withPresetHeaders(c, new Response()).headers);
     const response = await handleFetch(once, storage, request, run);
     if (!isOwnResponse && !response.headers.has("idempotent-replayed"))

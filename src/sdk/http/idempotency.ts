@@ -119,6 +119,25 @@ export interface HandlerRun {
 
 const runs = new WeakMap<object, HandlerRun>();
 
+/** Holds the attempt of a request, once its handler has begun. */
+interface Slot {
+  attempt?: OnceAttempt;
+}
+
+const slots = new WeakMap<object, Map<string, Slot>>();
+
+/**
+ * A request that passes `idempotent` again must not wait for its own key. `context` must belong to
+ * one pass through the application. A Fetch `Request` does not, because it can be sent twice.
+ */
+export function slotOf(context: object, once: OnceHandle, scope: Scope): Slot {
+  const id = JSON.stringify([once.name, String(scope)]);
+  const all = slots.get(context) ?? new Map<string, Slot>();
+  const slot = all.get(id) ?? {};
+  slots.set(context, all.set(id, slot));
+  return slot;
+}
+
 /** Frees the key of a request that is refused before its handler, if `idempotent` has claimed one. */
 export function forgetRequest(raw: object): void {
   runs.get(raw)?.once.forget();

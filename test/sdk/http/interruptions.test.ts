@@ -329,3 +329,23 @@ test("[HTT-9] the handler runs although earlier middleware has responded with 20
     assert.equal(runs, at + 1);
   }
 });
+
+test("[HTT-3] a request that passes idempotent twice does not wait for itself", async () => {
+  await using q = await connect("memory:");
+  const once = q.once("o", { ...hold, inFlight: "reject" });
+  const hono = new Hono().use(forHono.idempotent(once, ann), forHono.idempotent(once, ann));
+  hono.post("/payments", (c) => c.text("paid", 201));
+  const app = express().use(express.json(), idempotent(once, ann), idempotent(once, ann));
+  app.post("/payments", (_req, res) => void res.sendStatus(201));
+  const hooked = fastify();
+  const preHandler = [forFastify.idempotent(once, ann), forFastify.idempotent(once, ann)];
+  await hooked.post("/payments", { preHandler }, (_req, reply) => reply.code(201).send()).ready();
+  const all = [createServer(getRequestListener(hono.fetch)), createServer(app), hooked.server];
+  for (const [at, each] of all.entries()) {
+    await using server = await listen(each);
+    for (const replayed of [null, "true"]) {
+      const { status, headers } = await post(server, { key: `k${at}` });
+      assert.deepEqual([at, status, headers.get("idempotent-replayed")], [at, 201, replayed]);
+    }
+  }
+});
