@@ -55,9 +55,9 @@ export function handleFetch(
       // Read the headers before the body. Otherwise Hono's Node server adds no default `Content-Type`.
       const { status, headers } = given;
       const response = withOutcome(run, given);
-      const [kept, live] = response.body?.tee() ?? [];
-      sent = live === undefined ? response : new Response(live, response);
-      const fullBody = kept === undefined ? Promise.resolve(new Uint8Array()) : readBody(kept);
+      const recording = response.body === null ? undefined : recordBody(response.body, run);
+      sent = recording === undefined ? response : new Response(recording.live, response);
+      const fullBody = recording?.fullBody ?? Promise.resolve(new Uint8Array());
       // Send a streaming response immediately. Send any other response after it has been stored.
       if (await isStreaming(fullBody)) resolve(sent);
       // On Node, a Hono handler may have written directly to the socket.
@@ -95,23 +95,54 @@ function isStreaming(fullBody: Promise<unknown>): Promise<boolean> {
   return Promise.race([fullBody.then(onSettled, onSettled), later]);
 }
 
+interface Recording {
+  /** The body for the client. */
+  readonly live: ReadableStream<Uint8Array>;
+  /** Resolves when the body has ended, with undefined if it is too large to store. */
+  readonly fullBody: Promise<Uint8Array | undefined>;
+}
+
 /**
- * Reads one branch of a teed body. If the body is too large to store, cancels that branch and
- * returns undefined.
+ * Reads `source` to its end, also after the client has left, because the handler's work may run in
+ * it. Beyond the size that is stored, it reads at the client's pace.
  */
-async function readBody(stream: ReadableStream<Uint8Array>): Promise<Uint8Array | undefined> {
-  const parts: Uint8Array[] = [];
-  let size = 0;
-  const reader = stream.getReader();
-  for (;;) {
-    const { done, value } = await reader.read();
-    if (done) return concatBytes(parts);
-    size += value.length;
-    parts.push(value);
-    if (size <= BODY_BYTES_MAX) continue;
-    void reader.cancel();
-    return undefined;
-  }
+function recordBody(source: ReadableStream<Uint8Array>, run: HandlerRun): Recording {
+  let client: ReadableStreamDefaultController<Uint8Array> | undefined;
+  let resume = (): void => {};
+  const live = new ReadableStream<Uint8Array>({
+    start: (controller) => void (client = controller),
+    pull: () => resume(),
+    cancel: () => {
+      client = undefined;
+      run.allowResolve();
+      resume();
+    },
+  });
+  const untilPulled = (): Promise<void> => new Promise((resolve) => void (resume = resolve));
+  const reader = source.getReader();
+  const read = async (): Promise<Uint8Array | undefined> => {
+    const parts: Uint8Array[] = [];
+    let size = 0;
+    for (;;) {
+      const { done, value } = await reader.read();
+      if (done) break;
+      if (size > BODY_BYTES_MAX && (client?.desiredSize ?? 1) <= 0) {
+        // Outer middleware may have dropped the response, so that nobody reads it.
+        run.allowResolve();
+        await untilPulled();
+      }
+      const part = value;
+      size += part.length;
+      if (size <= BODY_BYTES_MAX) parts.push(new Uint8Array(part));
+      else parts.length = 0;
+      client?.enqueue(part);
+    }
+    client?.close();
+    return size <= BODY_BYTES_MAX ? concatBytes(parts) : undefined;
+  };
+  const fullBody = read();
+  fullBody.catch((error: unknown) => client?.error(error));
+  return { live, fullBody };
 }
 
 export function fetchResponse({ status, headers, body }: HttpResponse): Response {

@@ -5,6 +5,8 @@ import { Hono } from "hono";
 import * as forFetch from "../../../src/sdk/http/fetch.ts";
 import * as forHono from "../../../src/sdk/http/hono.ts";
 import { connect } from "../../../src/sdk/index.ts";
+import { gate } from "../../mechanisms/assignment/queue/fixture.ts";
+import { until } from "../../support/until.ts";
 
 const hold = { keepMs: 86_400_000, onUnknown: "hold" } as const;
 
@@ -45,3 +47,31 @@ test("[HTT-19] a Fetch replay drops the text of a status that allows no body", a
     assert.deepEqual([replay.status, replay.body], [status, null]);
   }
 });
+
+const POST = { method: "POST", headers: { "idempotency-key": "k" } };
+
+for (const end of ["fails", "is cancelled", "is read"])
+  test(`[HTT-10] the key of a stream over 1 MiB waits for its end, if the stream ${end}`, async () => {
+    await using q = await connect("memory:");
+    const [once, sent] = [q.once("o", hold), gate()];
+    let steps = 0;
+    async function* rows(): AsyncGenerator<Uint8Array> {
+      yield new Uint8Array(2 << 20);
+      await sent.opened;
+      for (; steps < 9; steps++) yield new Uint8Array(1);
+      if (end === "fails") throw new Error("the query failed");
+    }
+    const handler = (): Response => new Response(ReadableStream.from(rows()));
+    const serve = forFetch.idempotent(once, { scope: () => "ann" }, handler);
+    const response = await serve(new Request("http://shop/", POST));
+    assert.equal((await once.get("ann/k"))?.state, "running");
+    sent.open();
+    if (end === "fails") await assert.rejects(response.arrayBuffer());
+    else if (end === "is cancelled") await response.body?.cancel();
+    else assert.equal((await response.arrayBuffer()).byteLength, (2 << 20) + 9);
+    await until(
+      async () => (await once.get("ann/k"))?.state === (end === "fails" ? "unknown" : "done"),
+      () => "the key has another state",
+    );
+    assert.equal(steps, 9);
+  });
