@@ -106,7 +106,7 @@ interface Recording {
  * Reads `source` to its end, also after the client has left, because the handler's work may run in
  * it. Beyond the size that is stored, it reads at the client's pace.
  */
-function recordBody(source: ReadableStream<Uint8Array>, run: HandlerRun): Recording {
+function recordBody(source: ReadableStream<Uint8Array | string>, run: HandlerRun): Recording {
   let client: ReadableStreamDefaultController<Uint8Array> | undefined;
   let resume = (): void => {};
   const live = new ReadableStream<Uint8Array>({
@@ -131,7 +131,8 @@ function recordBody(source: ReadableStream<Uint8Array>, run: HandlerRun): Record
         run.allowResolve();
         await untilPulled();
       }
-      const part = value;
+      // Hono's Node server also accepts strings.
+      const part = typeof value === "string" ? new TextEncoder().encode(value) : value;
       size += part.length;
       if (size <= BODY_BYTES_MAX) parts.push(new Uint8Array(part));
       else parts.length = 0;

@@ -75,3 +75,11 @@ for (const end of ["fails", "is cancelled", "is read"])
     );
     assert.equal(steps, 9);
   });
+
+test("[HTT-4] a stream of strings is replayed as text", async () => {
+  await using q = await connect("memory:");
+  const handler = (): Response => new Response(ReadableStream.from(["paid ", "42 €"]) as never);
+  const serve = forFetch.idempotent(q.once("o", hold), { scope: () => "ann" }, handler);
+  await serve(new Request("http://shop/", POST));
+  assert.equal(await (await serve(new Request("http://shop/", POST))).text(), "paid 42 €");
+});
