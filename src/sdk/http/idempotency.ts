@@ -356,7 +356,8 @@ function replayResponse(result: unknown, presetHeaders: HttpResponse["headers"])
   for (const [name, value] of headers) {
     if (/^[\w!#$%&'*+.^`|~-]+$/.test(name) && /^[\t\x20-\x7e\x80-\xff]*$/.test(value)) continue;
     const what = `the stored header ${JSON.stringify(name)} has a character that HTTP does not allow`;
-    const remedy = "Percent-encode such characters in the result that you pass to resolve.";
+    const remedy =
+      "The key is done, so do not send the request again. In later calls of resolve, percent-encode such characters.";
     throw fail("INVALID", { object: "idempotent", what, remedy });
   }
   const body =
@@ -365,7 +366,11 @@ function replayResponse(result: unknown, presetHeaders: HttpResponse["headers"])
       : new TextEncoder().encode(text);
   const own = new Set([...headers.map(([name]) => name), ...removedHeaders]);
   const preset = presetHeaders.filter(([name]) => name === "set-cookie" || !own.has(name));
-  const all = [...preset, ...headers, ["idempotent-replayed", "true"] as const];
+  // With a wrong length from `resolve`, the client would wait for the rest of the body.
+  const kept = headers.filter(
+    ([name, value]) => !/^content-length$/i.test(name) || Number(value) === body.length,
+  );
+  const all = [...preset, ...kept, ["idempotent-replayed", "true"] as const];
   return { status, headers: all, body, isReplay: true };
 }
 

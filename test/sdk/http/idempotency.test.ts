@@ -363,6 +363,7 @@ for (const [name, serve] of Object.entries(servers))
         ["paid", 200],
         [{ status: 201, text: "paid" }, 201, "paid"],
         [{ status: 402, headers: [["x-why", "declined"]] }, 402, ""],
+        [{ status: 201, headers: [["Content-Length", "2"]], text: "paid" }, 201, "paid"],
         [null, 204, ""],
       ];
       for (const [at, [result, status, text = JSON.stringify(result)]] of cases.entries()) {
