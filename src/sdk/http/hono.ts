@@ -184,7 +184,7 @@ function markResponses(c: HonoContext, run: HandlerRun): () => void {
 
 function refuse(c: HonoContext, refusal: HttpResponse): Response {
   forgetRequest(c.req.raw);
-  // Middleware such as `bodyLimit` replaces the request.
+  // Middleware such as `bodyLimit` replaces `c.req.raw`, so use the context too.
   (c as ScopeContext).get<OnceAttempt | undefined>("once")?.forget();
   return withPresetHeaders(c, fetchResponse(refusal));
 }

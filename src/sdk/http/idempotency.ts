@@ -3,7 +3,8 @@
  * runs, and stores and replays its response.
  *
  * Invariants:
- * - I1 Only `forget` frees a key. A status cannot, because frameworks make it from errors and timeouts.
+ * - I1 Only `forget` frees a key. No status does, because frameworks also turn errors and timeouts
+ *   into statuses.
  * - I2 The handler's response always reaches the client, even if it cannot be stored.
  * - I3 Keys in different scopes never collide.
  * - I4 Cookies and credentials in headers are not stored, unless the user names them.

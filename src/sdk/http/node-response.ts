@@ -251,7 +251,7 @@ class ResponseRecorder {
       }
       if (typeof value !== "function") return value;
       return (...args: unknown[]): unknown => {
-        // The response takes these listeners, because its events wait for the handler.
+        // Attach these listeners to the response, which delays "close" until the handler has ended.
         const isEnd = args[0] === "close" || args[0] === "error";
         return isEnd && LISTENER_METHODS.test(String(name))
           ? (Reflect.apply(Reflect.get(res, name) as Method, res, args), open)

@@ -37,7 +37,7 @@ export type Answered =
   | { readonly ok: true; readonly value: unknown; readonly duplicate: true }
   | OnceRefusal;
 
-/** A claim that a call wants. */
+/** The request for a claim, with the time limits of its call. */
 export interface Wanted {
   readonly name: string;
   readonly step: OnceStep & { readonly do: "begin"; readonly key: Bytes };
@@ -46,7 +46,7 @@ export interface Wanted {
 
 /** Upper bound of `retryAfterMs` for a key that is in flight. */
 const RETRY_MS = 1_000;
-/** The most claims on a stale record. It stays stale if a transaction's staged write was refused. */
+/** The most tries while a staged write has not reached the record. A refused write never does. */
 const STALE_MAX = 3;
 
 /** Starts the time limits of a call. Throws INVALID for an invalid key or payload. */
@@ -146,7 +146,7 @@ async function beginBesideTransactions(
       if (seen?.state?.claim === claim && isCurrent) return reply;
       await on.unordered.step(onceSteps, { do: "release", key, claim }, call());
       stale++;
-      // The transaction may have given way to this claim.
+      // The transaction may have seen this claim and released its lock, so test the lock again.
       seen ??= await peek(on, key, call());
     }
     if (seen === undefined) break;

@@ -76,7 +76,7 @@ export async function sendStep(
     const reply = await send({ ...step, marginMs, reserved });
     if (reply.is !== "late") return reply;
     if ((await sqlOf(on, call)) === undefined) return await send(step);
-    // A transaction that gives way has the lock only for a moment.
+    // Check twice. A transaction that sees the reservation releases its lock at once.
     const key = step.key as Bytes;
     const seen = (await peek(on, key, call)) ?? (await peek(on, key, call));
     reserved = { until: reply.until, isTaken: seen?.state?.claim !== step.claim };

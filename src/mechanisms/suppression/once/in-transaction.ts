@@ -74,7 +74,7 @@ export async function runInTransaction(
     if ("problem" in copy) throw unstorable(copy.problem, JSON_REMEDY);
     const until = Math.ceil(seen.now + clock.monotonicMs() - beganAt);
     const ended = { print, claim, salt, counter, attempt, until, keep: UNTIL_STORED, keepMs };
-    // An `effectKey` stays if this attempt has not used it, or if an earlier one may have.
+    // `forget` changes the `effectKey` only if this attempt has read it and no earlier one may have.
     let write: StagedWrite | undefined;
     if (!isForgotten) write = store(key, { ...ended, done: true, result: copy.value });
     else if (attempt > 1)

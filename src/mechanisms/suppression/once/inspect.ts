@@ -41,7 +41,7 @@ export interface OnceExplanation extends Explanation<"once", never, never> {
   readonly unknownKeys: readonly string[];
 }
 
-/** This bounds the page that first meets keys with large results. */
+/** Pages are small, because each record can hold a large result. */
 const LIST_PAGE_SIZE = 32;
 const HELD_MAX = 1_000;
 const NAMED_MAX = 20;

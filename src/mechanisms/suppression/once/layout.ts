@@ -107,7 +107,7 @@ export function isUsedByOther(
   return use?.counter === counter && use.keep > now && use.claim !== claim;
 }
 
-/** Returns what is left of a key whose first attempt is forgotten at `now`. */
+/** Returns the counter record to store after the first attempt calls `forget` at `now`. */
 export function afterForget(
   { counter = 0, keepMs = 0 }: Pick<OnceState, "counter" | "keepMs">,
   now: number,

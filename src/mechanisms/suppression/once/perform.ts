@@ -25,8 +25,8 @@ import type { OnceStep } from "./procedures.ts";
 export interface OnceAttempt {
   /**
    * Identical for all attempts, even if the backend loses the record. Pass it to the downstream
-   * service as the idempotency key. Only `forget` changes it. It is no permanent id: a call after
-   * `keepMs` gets the first one again.
+   * service as the idempotency key. Only `forget` changes it. Do not use it as a permanent id.
+   * After `keepMs`, a new call with this key gets the key's first `effectKey` again.
    */
   readonly effectKey: string;
   /** The attempt number, starting at 1. It increases after an attempt with an unknown outcome. */

@@ -25,7 +25,10 @@ export type OnceStep = {
   readonly claim: string;
   /** If the claim has no more than this time left, the step needs a reservation. */
   readonly marginMs?: number | undefined;
-  /** The reservation of a "late" reply, and whether a transaction had the key after that reply. */
+  /**
+   * Set when the step is resent after a "late" reply. `until` is from that reply. `isTaken` is true
+   * if a transaction has since locked or replaced the record.
+   */
   readonly reserved?: { readonly until: number; readonly isTaken: boolean } | undefined;
 } & (
   | {
@@ -98,12 +101,15 @@ export type OnceReply =
   | { readonly is: "unsalted" }
   /** A step other than `begin` has taken effect, now or earlier. `until` is the claim's deadline. */
   | { readonly is: "applied"; readonly until: number; readonly duplicate?: true }
-  /** The step has only reserved the key until then. The caller must look for a transaction. */
+  /**
+   * The step has not run. The key is reserved until `until`. The caller must check whether a
+   * transaction has locked it, and resend the step.
+   */
   | { readonly is: "late"; readonly until: number }
   /** The caller's claim is no longer valid. */
   | { readonly is: "lost" };
 
-/** How long a reservation lasts, and how much of that is left for its step to commit. */
+/** A reservation lasts `ms`. Its step runs only if more than `marginMs` remains for the commit. */
 const RESERVATION = { ms: 10_000, marginMs: 5_000 };
 
 export type StepOf<Do> = OnceStep & { readonly do: Do };
@@ -254,8 +260,8 @@ function use(tx: Tx, key: Bytes, step: StepOf<"use">): OnceReply {
     step.counter === current ||
     (layout.counterAt(earlier, tx.now) === step.counter - 1 &&
       layout.counterAt(earlier, step.beganAt + step.keepMs + 1) === undefined);
-  // The retry after a rollback needs the counter. A renewal can make the transaction fail to
-  // serialize, so its retry must not renew it again.
+  // The retry after a rollback needs the counter. Rewriting it can cause a serialization failure in
+  // the user's transaction. So rewrite it only after half of `keepMs`, which lets the retry succeed.
   if (isLive && step.counter > (layout.counterAt(stored, tx.now + step.keepMs / 2) ?? 0))
     putCounter(tx, key, { counter: step.counter, keep });
   const claim = layout.isUsedByOther(earlier, step, tx.now) ? "" : step.claim;
