@@ -30,13 +30,16 @@ import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
 import { requireSweepable, take, type TakeStep } from "./procedures.ts";
 import { Results, type Admitted, type NotAdmitted } from "./result.ts";
 import { shareOf } from "./share.ts";
-import { takeTurn } from "./turns.ts";
+import { stallsOf } from "./turns.ts";
 
 export const LIMIT: Kind = {
   name: "limit",
   keyPrefix: "l",
   requires: { consistency: "linearizable" },
 };
+
+/** A wait that has asked again this often accepts a late reply. Its process may stall all the time. */
+const MISSES_MAX = 3;
 
 export interface CostOptions {
   /** The amount of capacity that this call uses. Default: 1. */
@@ -80,8 +83,8 @@ export interface LimitHandle {
   /**
    * Waits until the rate allows the call. A later call never delays a waiter. Returns `limited`
    * immediately if the wait would exceed `waitMs` (default: no limit). `timeoutMs` means the same as
-   * in `allow`, and does not end the wait. If a paused process misses the turn by more than 250 ms
-   * and 5 % of the period, the call asks for a new turn within the rest of `waitMs`.
+   * in `allow`, and does not end the wait. If a paused process misses the turn, the call asks for a
+   * new one within the rest of `waitMs`.
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /**
@@ -178,20 +181,26 @@ class Limit implements LimitHandle {
     const { waitMs = Infinity, signal } = call ?? {};
     const { layer } = this.#object;
     const endsAt = layer.clock.monotonicMs() + waitMs;
+    const stalls = stallsOf(layer, this.#policies);
     const following = layer.anySignal([signal, layer.closing]);
     // A connection that closes waits for this call, and so for its refund.
     const untrack = layer.trackCallback(this.#object.object);
     let slot: Reservation | undefined;
-    let [turnAt, isUsed, hasMissed] = [Infinity, false, false];
+    let [turnAt, isUsed, misses] = [Infinity, false, 0];
     try {
       for (;;) {
         const leftMs = Math.max(0, endsAt - layer.clock.monotonicMs());
-        const hasSlot = slot !== undefined;
-        const result = await this.#reserve(
-          key,
-          { ...call, waitMs: leftMs },
-          { hasSlot, hasMissed },
+        const hasSlot: boolean = slot !== undefined;
+        const waiting = { hasSlot, hasMissed: misses > 0 };
+        const [result, hasStalled] = await stalls.during(() =>
+          this.#reserve(key, { ...call, waitMs: leftMs }, waiting),
         );
+        // The delay counts from the backend's decision, which may have been before the stall.
+        if (result.ok && !result.outage && hasStalled && misses < MISSES_MAX) {
+          void result.cancel();
+          misses++;
+          continue;
+        }
         const now = layer.clock.monotonicMs();
         if (result.ok) {
           // The backend's slot replaces a local one.
@@ -212,10 +221,10 @@ class Limit implements LimitHandle {
           );
         if (following.signal.aborted) throw interruptionError(this.#object, signal);
         if (!isFinal || slot === undefined) continue;
-        isUsed = (result.ok && delayMs === 0) || takeTurn(layer.clock, turnAt, this.#policies);
+        isUsed = !stalls.hasMissed(turnAt);
         if (isUsed) return slot;
         void slot.cancel();
-        [slot, turnAt, hasMissed] = [undefined, Infinity, true];
+        [slot, turnAt, misses] = [undefined, Infinity, misses + 1];
       }
     } finally {
       if (!isUsed) void slot?.cancel();

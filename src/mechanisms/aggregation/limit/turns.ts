@@ -1,39 +1,65 @@
 /**
- * Decides whether a wait that has woken may still use its turn.
+ * Decides whether a wait may still use its turn.
  *
- * Turns can come in clumps. Each waiter then wakes only after the work of those before it. That time
- * does not count as lateness, because it would cost most of the clump their turns.
+ * The rule: a wait asks again if its process stalls while the request is in flight, or until more
+ * than the tolerance after the turn.
+ *
+ * A stall is a time longer than the tolerance in which no wait gets to run. So a slow backend is no
+ * stall. Nor is the short work of many waiters whose turns come together.
  */
 import type { Clock } from "../../../base/ports/clock.ts";
-import type { RatedPolicy } from "./policy.ts";
+import type { CommitmentLayer } from "../../../contract/layer.ts";
+import { lru } from "../../kit/lru.ts";
+import type { Policy } from "./rules.ts";
 
-/** A wait that is later than this, and than a share of the period, runs too close to the next turns. */
-const [LATE_MS, LATE_SHARE] = [250, 0.05];
-/** A turn belongs to a clump if it comes at most this long after the clump woke. */
-const CLUMP_MS = 250;
+const TOLERANCE_MS_MIN = 250;
+/** Above that minimum, the calls that run late together are at most this share of the burst. */
+const BURST_SHARE = 0.05;
 
-interface Clump {
-  /** When a waiter last woke in time for a turn that had not been due before. */
-  wokeAt: number;
-  /** When the event loop turned after the latest waiter. Infinity until it has. */
-  busyUntil: number;
+class Stalls {
+  readonly #clock: Clock;
+  readonly #toleranceMs: number;
+  #ranAt = -Infinity;
+  /** When the latest stall ended. Idle time counts as a stall too, but it ends at the next turn. */
+  #endedAt = -Infinity;
+
+  constructor(clock: Clock, toleranceMs: number) {
+    this.#clock = clock;
+    this.#toleranceMs = toleranceMs;
+  }
+
+  /** Reports whether the process has stalled until more than the tolerance after `at`. */
+  hasMissed(at: number): boolean {
+    this.#noteRunning();
+    return this.#endedAt - at > this.#toleranceMs;
+  }
+
+  /** Returns the result of `request`, and whether the process stalled meanwhile. */
+  async during<T>(request: () => Promise<T>): Promise<readonly [T, boolean]> {
+    const askedAt = this.#clock.monotonicMs();
+    let cancel = (): void => {};
+    const beat = (): void => {
+      this.#noteRunning();
+      cancel = this.#clock.after(this.#toleranceMs / 5, beat, { idle: true });
+    };
+    beat();
+    try {
+      return [await request(), this.hasMissed(askedAt)];
+    } finally {
+      cancel();
+    }
+  }
+
+  #noteRunning(): void {
+    const now = this.#clock.monotonicMs();
+    if (now - this.#ranAt > this.#toleranceMs) this.#endedAt = now;
+    this.#ranAt = now;
+  }
 }
 
-/** The waiters of all limits share one event loop. */
-const CLUMPS = new WeakMap<Clock, Clump>();
-
-/** Returns false if a wait that has slept until now has missed its turn. */
-export function takeTurn(clock: Clock, turnAt: number, policies: readonly RatedPolicy[]): boolean {
-  const now = clock.monotonicMs();
-  const periodMs = Math.min(...policies.map((policy) => policy.periodMs));
-  const lateMsMax = Math.max(LATE_MS, LATE_SHARE * periodMs);
-  const clump = CLUMPS.get(clock) ?? { wokeAt: -Infinity, busyUntil: -Infinity };
-  CLUMPS.set(clock, clump);
-  if (now - turnAt > lateMsMax) {
-    const lateMs = Math.max(clump.wokeAt - turnAt, now - clump.busyUntil);
-    if (turnAt > clump.wokeAt + CLUMP_MS || lateMs > lateMsMax) return false;
-  } else if (turnAt > clump.wokeAt) clump.wokeAt = now;
-  clump.busyUntil = Infinity;
-  clock.soon(() => (clump.busyUntil = clock.monotonicMs()));
-  return true;
+/** Returns the record of stalls. The limits of a connection share it if their tolerance is equal. */
+export function stallsOf(layer: CommitmentLayer, policies: readonly Policy[]): Stalls {
+  const refills = policies.map((each) => each.periodMs * Math.min(1, each.burst / each.count));
+  const toleranceMs = Math.max(TOLERANCE_MS_MIN, BURST_SHARE * Math.min(...refills));
+  return lru(layer.keyspace, `limit stalls ${toleranceMs}`, new Stalls(layer.clock, toleranceMs));
 }

@@ -264,3 +264,11 @@ for (const ending of ["recovery", "abort"])
     backend.isHung = false;
     assert.ok(!next.ok && next.retryAfterMs <= 3_600_000);
   });
+
+test("[LIM-6] a slow backend does not make a wait ask again", async (t) => {
+  const { clock, layer, backend } = await setUp(t);
+  const calls = limit({ commitment: layer }, "calls", { rate: "10/s", onOutage: "closed" });
+  backend.latencyMs = 600;
+  assert.ok((await clock.runUntil(calls.wait("k"))).ok);
+  assert.equal(backend.requests, 1);
+});

@@ -7,6 +7,9 @@ import { virtual } from "../../../../src/testing/index.ts";
 
 const onOutage = "closed";
 const times = <T>(count: number, make: () => T): T[] => Array.from({ length: count }, make);
+/** Returns the most turns that lie within `spanMs`. */
+const peakOf = (turns: readonly number[], spanMs: number): number =>
+  Math.max(...turns.map((from) => turns.filter((at) => at >= from && at < from + spanMs).length));
 
 for (const ending of ["abort", "early abort", "close"])
   test(`[LIM-7] 50 waits give their room back: ${ending}`, async () => {
@@ -157,7 +160,7 @@ test("[LIM-6] a wait that is longer than the longest timer does not poll", async
   assert.ok(timers < 20, `${timers} timers`);
 });
 
-for (const workMs of [20, 300])
+for (const workMs of [20, 200])
   test(`[LIM-6] waits keep their turns while earlier ones of their clump work for ${workMs} ms`, async () => {
     await using world = await virtual();
     const pod = await world.another("pod");
@@ -210,3 +213,52 @@ for (const [lateMs, isKept] of [
     await world.clock.runUntil(first);
     assert.equal(world.clock.elapsedMs < 70_000, isKept);
   });
+
+test("[LIM-6] a pause before the reply is read does not shift turns into those of others", async () => {
+  await using world = await virtual();
+  const pod = await world.another("pod");
+  const { keyspace } = pod.q.commitment;
+  const run = keyspace.run.bind(keyspace);
+  keyspace.run = async (procedure, args, call) => {
+    keyspace.run = run;
+    const reply = await run(procedure, args, call);
+    pod.pause(2_000);
+    await pod.sleep(0);
+    return reply;
+  };
+  const turns: number[] = [];
+  const waits: Promise<unknown>[] = [];
+  for (const { q } of [pod, world]) {
+    const l = q.limit("l", { rate: "5/s", algorithm: "sliding-log", onOutage });
+    waits.push(...times(10, () => l.wait("k").then(() => turns.push(world.clock.elapsedMs))));
+    await world.clock.settle();
+  }
+  await world.clock.runUntil(Promise.all(waits));
+  assert.equal(peakOf(turns, 900), 5, turns.join());
+});
+
+test("[LIM-6] after a pause, a small burst lets only the turns of 250 ms run together", async () => {
+  await using world = await virtual();
+  const pod = await world.another("pod");
+  const l = pod.q.limit("l", { rate: "600/min", burst: 1, onOutage });
+  const turns: number[] = [];
+  const waits = times(60, () => l.wait("k").then(() => turns.push(world.clock.elapsedMs)));
+  await world.clock.advance(1_050);
+  pod.pause(2_900);
+  await world.clock.runUntil(Promise.all(waits));
+  assert.ok(peakOf(turns, 1) <= 3, turns.join());
+});
+
+test("[LIM-6] a stall inside a clump does not join it with the next clump", async () => {
+  await using world = await virtual();
+  const pod = await world.another("pod");
+  const l = pod.q.limit("l", { rate: "10/2s", algorithm: "sliding-log", onOutage });
+  await l.allow("k", { cost: 10 });
+  const turns: number[] = [];
+  const waits = times(30, async () => {
+    await l.wait("k");
+    if (turns.push(world.clock.elapsedMs) === 1) pod.pause(1_950);
+  });
+  await world.clock.runUntil(Promise.all(waits));
+  assert.ok(peakOf(turns, 1_000) <= 10, turns.join());
+});
