@@ -40,9 +40,10 @@ interface Rule {
 /** Delays are rounded up to whole milliseconds. */
 const ROUNDING_MS = 2;
 
-/** A wait gets a new turn "if it is late by more than 250 ms and by more than 5 % of the period". */
+/** "The tolerance is 5 % of the period, and at least 250 ms. A `burst` below the rate shortens it". */
 function lateMsOf(options: Options): number {
-  return Math.max(250, Math.min(...rulesOf(options, []).map(({ periodMs }) => periodMs)) / 20);
+  const refillMs = (rule: Rule): number => rule.periodMs * Math.min(1, rule.burst / rule.count);
+  return Math.max(250, Math.min(...rulesOf(options, []).map(refillMs)) / 20);
 }
 
 function rulesOf(options: Options, calls: readonly Call[]): Rule[] {
