@@ -4,7 +4,7 @@ import type { CommitmentLayer } from "../../../contract/layer.ts";
 import { warn } from "../../kit/warn.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { decideLocally } from "./local.ts";
-import { OutageDetector } from "./outage.ts";
+import { type LastReply, OutageDetector } from "./outage.ts";
 import type { LimitOptions } from "./policy.ts";
 import type { Reply } from "./admission.ts";
 import type { TakeStep } from "./procedures.ts";
@@ -34,6 +34,7 @@ interface Waiter {
 /** Handles may be created per request, so this state belongs to the connection. */
 interface Shared {
   readonly detector: OutageDetector;
+  readonly lastReply: LastReply;
   readonly refusals: Refusals;
   /** The limits for which the current outage or overload has been logged. */
   readonly logged: Map<string, PrimitiveObject>;
@@ -44,8 +45,10 @@ const SHARED = new WeakMap<Keyspace, Shared>();
 function sharedBy({ keyspace, clock }: CommitmentLayer): Shared {
   let shared = SHARED.get(keyspace);
   if (shared === undefined) {
+    const lastReply = { at: -Infinity };
     shared = {
-      detector: new OutageDetector(keyspace, clock),
+      detector: new OutageDetector(keyspace, clock, lastReply),
+      lastReply,
       refusals: new Refusals(),
       logged: new Map(),
     };
@@ -63,9 +66,10 @@ export async function decideCall(
   waiter?: Waiter,
 ): Promise<Decision> {
   const { keyspace, clock } = on.layer;
-  const { detector: shared, refusals, logged } = sharedBy(on.layer);
+  const { detector: shared, lastReply, refusals, logged } = sharedBy(on.layer);
   // A detector has a timer and a probe, which would end with the request that started them.
-  const detector = keyspace.spansRequests === true ? new OutageDetector(keyspace, clock) : shared;
+  const detector =
+    keyspace.spansRequests === true ? new OutageDetector(keyspace, clock, lastReply) : shared;
   let isFinal = false;
   const onLate = waiter && ((late: Reply): void => (isFinal ? undefined : waiter.refund(late)));
   const outcome = await detector.send(on, step, timeoutMs, signal, onLate);

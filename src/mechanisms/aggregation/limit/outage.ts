@@ -54,9 +54,15 @@ interface Group {
   size: number;
 }
 
+/** When a connection last got a reply. It is plain data, so the requests of an edge runtime can share it. */
+export interface LastReply {
+  at: number;
+}
+
 export class OutageDetector {
   readonly #keyspace: Keyspace;
   readonly #clock: Clock;
+  readonly #lastReply: LastReply;
   readonly #groups = new Map<number, Group>();
   /** A group that ended without giving up. Creating a signal costs more than a call does. */
   #spare: Group | undefined;
@@ -70,9 +76,10 @@ export class OutageDetector {
   #isProbing = false;
   #wantsProbe = false;
 
-  constructor(keyspace: Keyspace, clock: Clock) {
+  constructor(keyspace: Keyspace, clock: Clock, lastReply: LastReply) {
     this.#keyspace = keyspace;
     this.#clock = clock;
+    this.#lastReply = lastReply;
   }
 
   /**
@@ -107,6 +114,7 @@ export class OutageDetector {
         return this.#onSilence(on, step, timeoutMs);
       }
       const reply = unpackReply(packed);
+      this.#lastReply.at = this.#clock.monotonicMs();
       this.#endSilence();
       return { is: "reply", reply };
     } catch (error) {
@@ -143,6 +151,7 @@ export class OutageDetector {
   #scheduleTick(): void {
     this.#countedAt = this.#clock.monotonicMs();
     this.#cancelTick = this.#clock.after(TICK_MS, () => {
+      if (this.#lastReply.at > this.#countedAt) this.#endSilence();
       const elapsedMs = this.#clock.monotonicMs() - this.#countedAt;
       const isExcused = elapsedMs > 2 * TICK_MS && ++this.#blocks <= BLOCKS_EXCUSED;
       this.#silentMs += isExcused ? 2 * TICK_MS : elapsedMs;

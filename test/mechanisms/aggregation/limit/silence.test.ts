@@ -272,3 +272,16 @@ test("[LIM-6] a slow backend does not make a wait ask again", async (t) => {
   assert.ok((await clock.runUntil(calls.wait("k"))).ok);
   assert.equal(backend.requests, 1);
 });
+
+test("[LIM-15] on an edge runtime, calls that queue behind other calls see no outage", async (t) => {
+  const { clock, layer, lines, flood } = await setUp(t);
+  Object.assign(layer.keyspace, { spansRequests: true });
+  const run = layer.keyspace.run.bind(layer.keyspace);
+  let requests = 0;
+  layer.keyspace.run = async (procedure, args, call) => {
+    await sleep(layer.clock, 53 * ++requests, call?.signal);
+    return await run(procedure, args, call);
+  };
+  assert.equal(await clock.runUntil(flood(40)), 5);
+  assert.deepEqual(lines, []);
+});
