@@ -16,6 +16,7 @@
  * - I3 The detector forgets an outage when no call or probe is pending, because it could not see the end.
  * - I4 At most one probe is in flight. Probing stops when no more calls arrive.
  * - I5 At most one health check is in flight. A backend that replies promptly gets none.
+ * - I6 A request that was shed is sent again. It neither ends the silence nor begins an outage.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
@@ -41,6 +42,8 @@ const CHECK_MS_MAX = 250;
 const PROBE_TIMEOUT_MS = 5_000;
 /** Calls are answered without the backend until a probe succeeds, so the pauses stay short. */
 const PROBE_BACKOFF = { minMs: 250, maxMs: 1_000 };
+/** These pauses count as silence, so several must fit into the default `timeoutMs`. */
+const RESEND_BACKOFF = { minMs: 20, maxMs: 250 };
 
 /** "overload" means that the call ran out of time, although the backend was not silent. */
 type Outcome =
@@ -93,6 +96,7 @@ export class OutageDetector {
     timeoutMs: number,
     signal: AbortSignal | undefined,
     onLate?: (reply: Reply) => void,
+    resent?: { readonly beganAt: number; readonly backoff: Backoff },
   ): Promise<Outcome> {
     const isAborted = (): boolean => signal?.aborted === true;
     if (this.#silentMs >= timeoutMs && !isAborted() && !on.layer.closing.aborted) {
@@ -101,12 +105,15 @@ export class OutageDetector {
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
       return outcome;
     }
-    const beganAt = this.#clock.monotonicMs();
+    const now = this.#clock.monotonicMs();
+    const beganAt = resent?.beganAt ?? now;
+    const leftMs = timeoutMs + DELAY_MS_MAX - (now - beganAt);
+    if (resent !== undefined && leftMs < 1) return { is: "overload" };
     const group = this.#join(timeoutMs);
     const either = signal && on.layer.anySignal([signal, group.giveUp.signal]);
+    const giveUp = (either ?? group.giveUp).signal;
     try {
-      const giveUp = (either ?? group.giveUp).signal;
-      const call = { signal: onLate ? signal : giveUp, timeoutMs: timeoutMs + DELAY_MS_MAX };
+      const call = { signal: onLate ? signal : giveUp, timeoutMs: leftMs };
       const sent = batcherFor(on.layer, take).call(step, call);
       const packed = await (onLate ? unlessAborted(sent, group.giveUp.signal) : sent);
       if (packed === undefined) {
@@ -122,6 +129,11 @@ export class OutageDetector {
       if (error.code === "ABORTED" && !isAborted()) return this.#onSilence(on, step, timeoutMs);
       if (error.code === "TIMEOUT" && this.#clock.monotonicMs() - beganAt > timeoutMs)
         return { is: "overload" };
+      if (isShed(error)) {
+        const backoff = resent?.backoff ?? new Backoff(on.layer, RESEND_BACKOFF);
+        await backoff.pause(giveUp);
+        return await this.send(on, step, timeoutMs, signal, onLate, { beganAt, backoff });
+      }
       if (!isOutage(error)) throw attachObjectName(on, error);
       // The store has replied. A full one still counts the keys that it knows.
       if (isRefusal(error)) this.#endSilence();
@@ -225,6 +237,11 @@ function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | un
 function isOutage(error: unknown): boolean {
   if (!QuorateError.is(error) || error.code === "ABORTED") return false;
   return error.retry !== "never" || error.outcome === "indefinite" || isRefusal(error);
+}
+
+/** Reports whether a request had no effect because there were too many. */
+function isShed({ code, outcome }: QuorateError): boolean {
+  return (code === "OVERLOADED" || code === "CONTENTION") && outcome === "definite";
 }
 
 /** Reports whether the store is full, has lost its data, or is closed by a move. */

@@ -1,6 +1,7 @@
 /** Tests, in virtual time, what counts as an outage and what a limit knows during one. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
+import { fail } from "../../../../src/base/errors.ts";
 import { sleep } from "../../../../src/base/ports/clock.ts";
 import type { CommitmentLayer } from "../../../../src/contract/layer.ts";
 import { Refusals } from "../../../../src/mechanisms/aggregation/limit/refusals.ts";
@@ -284,4 +285,28 @@ test("[LIM-15] on an edge runtime, calls that queue behind other calls see no ou
   };
   assert.equal(await clock.runUntil(flood(40)), 5);
   assert.deepEqual(lines, []);
+});
+
+/** Makes the next `count` requests fail with OVERLOADED. */
+function shed({ keyspace }: CommitmentLayer, count: number): void {
+  const run = keyspace.run.bind(keyspace);
+  const error = fail("OVERLOADED", { object: "gateway", what: "is busy", remedy: "Send less." });
+  let requests = 0;
+  keyspace.run = (procedure, args, call) =>
+    ++requests <= count ? Promise.reject(error) : run(procedure, args, call);
+}
+
+test("[LIM-14] a request that is shed does not open the limit", async (t) => {
+  const { clock, layer, lines, flood } = await setUp(t);
+  shed(layer, 1);
+  assert.equal(await clock.runUntil(flood(20)), 5);
+  assert.deepEqual(lines, []);
+});
+
+test("[LIM-14] a backend that sheds every request has an outage after timeoutMs", async (t) => {
+  const { clock, layer, ask } = await setUp(t);
+  shed(layer, Infinity);
+  const from = clock.elapsedMs;
+  assert.equal(await ask("ann"), "open");
+  assert.equal(Math.round((clock.elapsedMs - from) / 100), 10);
 });
