@@ -21,16 +21,23 @@ export function decideLocally(
     const left = [{ free: 0, resetMs: 0, mark: [] }];
     return { ok, delayMs, refusedBy: 0, taken: 0, blockedMs: 0, left };
   }
-  const policies = step.policies.map((policy) => {
-    const burst = Math.max(step.cost, Math.floor(policy.burst * OUTAGE_SHARE));
+  const now = clock.monotonicMs();
+  const held = step.keys.map((key) =>
+    lru(keyspace, `limit outage ${prefix}${key}`, { state: [] as State, cost: 1 }),
+  );
+  // A smaller burst would cut off the bookings of costly calls, so it stays until they have expired.
+  const costs = held.map((old) => Math.max(step.cost, (old.state[0] ?? 0) > now ? old.cost : 1));
+  const policies = step.policies.map((policy, i) => {
+    const burst = Math.max(costs[i] ?? 1, Math.floor(policy.burst * OUTAGE_SHARE));
     const count = policy.count * OUTAGE_SHARE;
     return { ...policy, algorithm: "token-bucket" as const, count, burst };
   });
-  const held = step.keys.map((key) =>
-    lru(keyspace, `limit outage ${prefix}${key}`, { state: [] as State }),
-  );
   const found = held.map(({ state }) => state);
-  const { reply, states = found } = decide(found, { ...step, policies }, clock.monotonicMs());
-  for (const [i, each] of held.entries()) each.state = states[i] ?? [];
+  const { reply, states } = decide(found, { ...step, policies }, now);
+  if (states === undefined) return reply;
+  for (const [i, each] of held.entries()) {
+    each.state = states[i] ?? [];
+    each.cost = costs[i] ?? 1;
+  }
   return reply;
 }

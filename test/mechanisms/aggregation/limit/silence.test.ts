@@ -310,3 +310,20 @@ test("[LIM-14] a backend that sheds every request has an outage after timeoutMs"
   assert.equal(await ask("ann"), "open");
   assert.equal(Math.round((clock.elapsedMs - from) / 100), 10);
 });
+
+test("[LIM-14] with local-share, a cheap call does not erase the booking of a costly one", async (t) => {
+  const { clock, layer, backend, ask } = await setUp(t);
+  const options = { rate: "1000/min", burst: 100, onOutage: "local-share" } as const;
+  const calls = limit({ commitment: layer }, "calls", options);
+  backend.isHung = true;
+  await ask("ann");
+  const from = clock.elapsedMs;
+  for (const cost of [100, 100, 1, 100]) {
+    const turn = await clock.runUntil(calls.reserve("k", { cost, waitMs: Infinity }));
+    assert.ok(turn.ok);
+    await clock.advance(turn.delayMs);
+  }
+  backend.isHung = false;
+  // After the first call, 201 units refill at 100 a minute.
+  assert.ok(clock.elapsedMs - from >= 120_000, `${clock.elapsedMs - from} ms`);
+});
