@@ -84,7 +84,7 @@ export interface LimitHandle {
    * Waits until the rate allows the call. A later call never delays a waiter. Returns `limited`
    * immediately if the wait would exceed `waitMs` (default: no limit). `timeoutMs` means the same as
    * in `allow`, and does not end the wait. If a paused process misses the turn, the call asks for a
-   * new one within the rest of `waitMs`.
+   * new one within the rest of `waitMs`. A request in flight can outlast `waitMs`.
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /**
@@ -181,6 +181,7 @@ class Limit implements LimitHandle {
     const { waitMs = Infinity, signal } = call ?? {};
     const { layer } = this.#object;
     const endsAt = layer.clock.monotonicMs() + waitMs;
+    const leftMs = (): number => Math.max(0, endsAt - layer.clock.monotonicMs());
     const stalls = stallsOf(layer, this.#policies);
     const following = layer.anySignal([signal, layer.closing]);
     // A connection that closes waits for this call, and so for its refund.
@@ -189,11 +190,10 @@ class Limit implements LimitHandle {
     let [turnAt, isUsed, misses] = [Infinity, false, 0];
     try {
       for (;;) {
-        const leftMs = Math.max(0, endsAt - layer.clock.monotonicMs());
         const hasSlot: boolean = slot !== undefined;
         const waiting = { hasSlot, hasMissed: misses > 0 };
         const [result, hasStalled] = await stalls.during(() =>
-          this.#reserve(key, { ...call, waitMs: leftMs }, waiting),
+          this.#reserve(key, { ...call, waitMs: leftMs() }, waiting),
         );
         // The delay counts from the backend's decision, which may have been before the stall.
         if (result.ok && !result.outage && hasStalled && misses < MISSES_MAX) {
@@ -206,10 +206,10 @@ class Limit implements LimitHandle {
           // The backend's slot replaces a local one.
           void slot?.cancel();
           [slot, turnAt] = [result, now + result.delayMs];
-        } else if (result.reason === "limited" || (leftMs === 0 && !hasSlot)) return result;
+        } else if (result.reason === "limited" || (leftMs() === 0 && !hasSlot)) return result;
         const delayMs = result.ok ? result.delayMs : turnAt - now;
         const isFinal = slot?.outage === false || delayMs <= ASK_AGAIN_MS;
-        const retryMs = result.ok || hasSlot ? Infinity : Math.min(leftMs, result.retryAfterMs);
+        const retryMs = result.ok || hasSlot ? Infinity : Math.min(leftMs(), result.retryAfterMs);
         const pauseMs = isFinal ? delayMs : Math.min(retryMs, ASK_AGAIN_MS);
         if (pauseMs > 0) await sleep(layer.clock, pauseMs, following.signal);
         // A timer can fire a little early, and a very long one is cut short.

@@ -327,3 +327,12 @@ test("[LIM-14] with local-share, a cheap call does not erase the booking of a co
   // After the first call, 201 units refill at 100 a minute.
   assert.ok(clock.elapsedMs - from >= 120_000, `${clock.elapsedMs - from} ms`);
 });
+
+test("[LIM-14] a wait ends with the request that outlasts its waitMs", async (t) => {
+  const { clock, layer, backend } = await setUp(t);
+  const calls = limit({ commitment: layer }, "calls", { rate: "10/s", onOutage: "closed" });
+  backend.isHung = true;
+  const from = clock.elapsedMs;
+  const { ok } = await clock.runUntil(calls.wait("k", { waitMs: 500 }));
+  assert.deepEqual([ok, Math.round((clock.elapsedMs - from) / 100)], [false, 10]);
+});
