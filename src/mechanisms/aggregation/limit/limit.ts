@@ -9,6 +9,7 @@
  *   own reason, because it is not the caller's fault.
  */
 import { utf8 } from "../../../base/bytes.ts";
+import { QuorateError } from "../../../base/errors.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
@@ -51,7 +52,7 @@ export interface Reservation extends Admitted {
   readonly delayMs: number;
   /**
    * Cancels an unused reservation and refunds its capacity. Capacity that has already refilled is
-   * not refunded again. Never throws.
+   * not refunded again. Never throws. If it certainly had no effect, another call tries again.
    */
   cancel(): Promise<Accepted | Refused<"outage">>;
 }
@@ -170,7 +171,8 @@ class Limit implements LimitHandle {
     let cancelling: ReturnType<Reservation["cancel"]> | undefined;
     const cancel: Reservation["cancel"] = async () => {
       const duplicate = cancelling !== undefined;
-      const first = await (cancelling ??= this.#refund(step, decision));
+      const allowRetry = (): void => void (cancelling = undefined);
+      const first = await (cancelling ??= this.#refund(step, decision, allowRetry));
       return first.ok ? { ok: true, duplicate } : first;
     };
     return { ...result, delayMs: decision[0].delayMs, cancel };
@@ -334,7 +336,11 @@ class Limit implements LimitHandle {
   }
 
   /** Gives back what `step` has taken, to the backend or to the local count. Never throws. */
-  async #refund(step: TakeStep, [back, isOutage]: Decision): ReturnType<Reservation["cancel"]> {
+  async #refund(
+    step: TakeStep,
+    [back, isOutage]: Decision,
+    onDefiniteError?: () => void,
+  ): ReturnType<Reservation["cancel"]> {
     const { layer, object } = this.#object;
     const refund = { ...step, cost: 0, back };
     const untrack = layer.trackCallback(object);
@@ -346,6 +352,7 @@ class Limit implements LimitHandle {
       }
       return { ok: true, duplicate: false };
     } catch (error) {
+      if (QuorateError.is(error) && error.outcome === "definite") onDefiniteError?.();
       // If the refund is lost, the capacity still refills over time.
       return { ok: false, reason: "outage", why: String(error) };
     } finally {

@@ -336,3 +336,13 @@ test("[LIM-14] a wait ends with the request that outlasts its waitMs", async (t)
   const { ok } = await clock.runUntil(calls.wait("k", { waitMs: 500 }));
   assert.deepEqual([ok, Math.round((clock.elapsedMs - from) / 100)], [false, 10]);
 });
+
+test("[LIM-5] a cancel that certainly had no effect can be repeated", async (t) => {
+  const { clock, layer, login } = await setUp(t);
+  const reserved = await clock.runUntil(login.reserve("ann"));
+  assert.ok(reserved.ok);
+  shed(layer, 1);
+  assert.equal((await clock.runUntil(reserved.cancel())).ok, false);
+  assert.deepEqual(await clock.runUntil(reserved.cancel()), { ok: true, duplicate: false });
+  assert.equal((await clock.runUntil(login.get("ann"))).remaining, 5);
+});
