@@ -85,7 +85,8 @@ export interface LimitHandle {
    * Waits until the rate allows the call. A later call never delays a waiter. Returns `limited`
    * immediately if the wait would exceed `waitMs` (default: no limit). `timeoutMs` means the same as
    * in `allow`, and does not end the wait. If a paused process misses the turn, the call asks for a
-   * new one within the rest of `waitMs`. A request in flight can outlast `waitMs`.
+   * new one within the rest of `waitMs`. A request in flight can outlast `waitMs`. `remaining` and
+   * `headers` describe the time at which the turn was booked.
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /**
@@ -224,7 +225,8 @@ class Limit implements LimitHandle {
         if (following.signal.aborted) throw interruptionError(this.#object, signal);
         if (!isFinal || slot === undefined) continue;
         isUsed = !stalls.hasMissed(turnAt);
-        if (isUsed) return slot;
+        const { remaining, outage, headers }: Admitted = slot;
+        if (isUsed) return { ok: true, remaining, outage, headers };
         void slot.cancel();
         [slot, turnAt, misses] = [undefined, Infinity, misses + 1];
       }

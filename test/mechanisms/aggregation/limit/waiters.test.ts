@@ -262,3 +262,9 @@ test("[LIM-6] a stall inside a clump does not join it with the next clump", asyn
   await world.clock.runUntil(Promise.all(waits));
   assert.ok(peakOf(turns, 1_000) <= 10, turns.join());
 });
+
+test("[LIM-6] a wait returns the same fields as allow", async () => {
+  await using world = await virtual();
+  const l = world.q.limit("l", { rate: "2/s", onOutage });
+  assert.deepEqual(Object.keys(await l.wait("k")), Object.keys(await l.allow("k")));
+});
