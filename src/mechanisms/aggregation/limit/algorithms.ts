@@ -29,7 +29,7 @@ function add(state: State, now: number, cost: number, end: number): State {
  * for at most `periods` before that time.
  */
 function windowRules(until: (at: number, periodMs: number) => number, periods = 1): Rules {
-  /** Finds the first time from `from` after which at most `most` is used while a call would count. */
+  /** Finds the earliest time from `from` at which a new call overlaps a usage of at most `most`. */
   const search = (state: State, from: number, { periodMs }: Policy, most: number) => {
     const all = usageFrom(state, from);
     let [at, used, peak, ended] = [from, 0, 0, 0];

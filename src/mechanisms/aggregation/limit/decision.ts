@@ -25,7 +25,7 @@ export type Decision = readonly [reply: Reply, isOutage: boolean];
 
 /** A caller that asks again during an outage. */
 interface Waiter {
-  /** True if it has a local slot already, so that only the backend can give it another. */
+  /** True if the caller already has a local slot. The `onOutage` policy then gives it no second one. */
   readonly hasSlot: boolean;
   /** Refunds a request whose reply came after the timeout. The caller sends a new request. */
   refund(late: Reply): void;
@@ -67,7 +67,7 @@ export async function decideCall(
 ): Promise<Decision> {
   const { keyspace, clock } = on.layer;
   const { detector: shared, lastReply, refusals, logged } = sharedBy(on.layer);
-  // A detector has a timer and a probe, which would end with the request that started them.
+  // Edge runtimes stop a request's timers when it ends, so calls there cannot share a detector.
   const detector =
     keyspace.spansRequests === true ? new OutageDetector(keyspace, clock, lastReply) : shared;
   let isFinal = false;

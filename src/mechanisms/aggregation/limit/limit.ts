@@ -164,7 +164,7 @@ class Limit implements LimitHandle {
     waiting: { readonly hasSlot: boolean; readonly hasMissed: boolean } | undefined,
   ): Promise<Reservation | NotAdmitted> {
     const step = { ...this.#step(key, call), mayRefund: true };
-    // A missed turn is not the key's fault.
+    // A refusal after a missed turn starts no block, because the key has not exceeded its rate.
     if (waiting?.hasMissed === true) step.blockMs = undefined;
     const decision = await this.#book(step, waiting, call);
     const result = this.#result(key, decision);

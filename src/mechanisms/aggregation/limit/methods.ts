@@ -78,7 +78,7 @@ const keyInUse = {
 const handle = (at: Target, options: Omit<LimitOptions, "onOutage">): LimitHandle =>
   limit(at, at.name, { ...options, onOutage: "closed" });
 
-/** The handle's default of 1 s suits a policy for outages. It is too short for an error. */
+/** Here an outage throws, so use the general timeout instead of the handle's 1 s. */
 const patient = ({ options }: Target): Target["options"] => ({
   ...options,
   timeoutMs: options.timeoutMs ?? TIMEOUT_MS,

@@ -67,7 +67,7 @@ export class OutageDetector {
   readonly #clock: Clock;
   readonly #lastReply: LastReply;
   readonly #groups = new Map<number, Group>();
-  /** A group that ended without giving up. Creating a signal costs more than a call does. */
+  /** An empty group whose signal was not aborted. It is reused, because creating a signal is costly. */
   #spare: Group | undefined;
   #silentMs = 0;
   #blocks = 0;

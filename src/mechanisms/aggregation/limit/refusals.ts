@@ -16,7 +16,7 @@ const KEYS_MAX = 10_000;
 const COSTS_MAX = 8;
 
 interface Refusal {
-  /** The refusal says nothing about a call that costs less. */
+  /** The refusal applies to calls of this cost or more. */
   readonly cost: number;
   readonly endsAt: number;
 }
@@ -27,7 +27,7 @@ interface Known {
   refusals: readonly Refusal[];
 }
 
-/** A caller of the protocol chooses the names in a key. */
+/** Hashes long keys, because a remote caller controls their length. */
 const keyOf = ({ prefix, sha256 }: CommitmentLayer, key: string): string =>
   boundedKey(prefix + key, sha256);
 

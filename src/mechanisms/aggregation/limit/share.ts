@@ -80,7 +80,7 @@ class Share {
           reply.taken - cost,
           now + lastsMs,
         ];
-        // The delay lets the next call of a busy process carry the refund.
+        // Delay the refund, so that a busy process can send it with its next renewal.
         if (this.#available > 0) this.#refundAfter(2 * lastsMs, backend);
       }
       return [reply, isOutage];

@@ -104,8 +104,8 @@ function levelAfter(level: Level, booking: Booking, policy: Policy): Level {
 /** Returns the bucket at `now`. Bookings that have ended by then are part of its level. */
 function bucketAt(state: State, now: number, policy: Policy): Bucket {
   const at = state[1] ?? 0;
-  // A level from a higher rate could take many periods to refill at this one. So the part above the
-  // burst ends when the entry expires. The bound has no effect while the rate stays the same.
+  // After a change to a lower rate, the level can exceed the burst. Cap it, so that the excess is
+  // gone when the entry expires. The bound has no effect while the rate stays the same.
   const bound = policy.burst + tokensIn((state[0] ?? 0) - at, policy);
   let level = { at, taken: Math.min(state[2] ?? 0, bound) };
   const bookings: Booking[] = [];
@@ -164,7 +164,7 @@ function refilledAt(level: Level, from: number, policy: Policy, cost: number): n
 }
 
 /**
- * Returns the number of a series' calls after which the level has sunk enough for a call of `cost`.
+ * Returns how many calls of the series must run before a call of `cost` fits between two of them.
  * If later bookings keep the call out of that gap, they keep it out of all later gaps too.
  */
 function firstGapIn(series: Booking, before: Level, policy: Policy, cost: number): number {
