@@ -3,6 +3,10 @@ import type { Descriptor } from "../../kit/descriptor.ts";
 import type { LimitExplanation } from "./explanation.ts";
 import { limit, LIMIT } from "./limit.ts";
 
+/** Returns a key in the form that the CLI accepts. A string is a single part, even with a "/". */
+const formatKey = (parts: readonly string[]): string =>
+  parts.length > 1 ? JSON.stringify(parts) : parts.join("");
+
 export const limitDescriptor: Descriptor = {
   ...LIMIT,
   mechanism: "aggregation",
@@ -37,7 +41,7 @@ export const limitDescriptor: Descriptor = {
   handle: limit,
   tables: ({ limited }: LimitExplanation) => [
     limited.map(({ key, isGroup, rate, retryAt }) => ({
-      "at the limit": [...key, ...(isGroup ? ["*"] : [])].join("/"),
+      "at the limit": formatKey(isGroup ? [...key, "*"] : key),
       rate,
       until: retryAt?.toISOString(),
     })),

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { limitDescriptor } from "../../../../src/mechanisms/aggregation/limit/descriptor.ts";
 import { limitApi } from "../../../../src/mechanisms/aggregation/limit/methods.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { take, times } from "../../../support/shorthands.ts";
@@ -48,4 +49,13 @@ test("[LIM-4] a reset returns not-found although the rates in use cannot be read
     reason: "not-found",
     why: "there is no key ann for the rate 5/min (token-bucket)",
   });
+});
+
+test("[HIS-66] the CLI shows a key with parts in the form that it accepts", async () => {
+  await using world = await virtual();
+  const api = world.q.limit("api", { rate: "1/h", onOutage: "closed" });
+  for (const key of [["acme", "ann"], "acme/bob"]) await api.allow(key);
+  const rows = limitDescriptor.tables?.((await api.explain()) as never)[0] ?? [];
+  const shown = new Set(rows.map((row) => row["at the limit"]));
+  assert.deepEqual(shown, new Set(['["acme","ann"]', "acme/bob"]));
 });
