@@ -7,6 +7,7 @@
  *   indefinite.
  * - I2 A read is repeated until its timeout, and its errors are definite.
  * - I3 A call that timed out or was aborted is cancelled, and never sent later.
+ * - I4 No request waits longer than `SILENCE_MS` for its reply, whatever the call's timeout is.
  *
  * Cost: one round trip per call, plus one to connect.
  */
@@ -42,6 +43,9 @@ import { brokenRequest } from "./errors.ts";
 import { Link, type LinkOptions, type Received } from "./link.ts";
 import { sqlOverHttp } from "./sql.ts";
 import { HttpWatch } from "./watch.ts";
+
+/** The route replies within `CALL_MS_MAX`. After a longer silence, the reply is lost. */
+const SILENCE_MS = CALL_MS_MAX + 5_000;
 
 export interface HttpOptions extends LinkOptions {
   /** The most calls in flight. With `Infinity`, no call ever waits for another. */
@@ -185,7 +189,8 @@ class Http implements keyspace.Keyspace {
     const body = encodeCall(request, Math.min(leftMs, CALL_MS_MAX), this.label);
     if (typeof body !== "string") return { kind: "failed", failure: body };
     state.sent = true;
-    return await this.#link.ask(body, signal, { isLatest: showsLatest(request) });
+    const isLatest = showsLatest(request);
+    return await this.#link.ask(body, signal, { isLatest, silenceMs: SILENCE_MS });
   }
 
   async run<A, R>(

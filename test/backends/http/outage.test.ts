@@ -81,3 +81,16 @@ test("[HTB-4] a silent watch is opened again at its next revision", async () => 
   const starts = sent.flatMap((each) => (each.kind === "watch" ? each.request.startRevision : []));
   assert.deepEqual(starts, [0, 8]);
 });
+
+test("[HTB-2] a write without a time limit fails as indefinite if its reply never arrives", async () => {
+  const { keyspace, sent, runUntil } = await connected((_, signal) => hang(signal));
+  const errors: string[] = [];
+  keyspace
+    .call({ kind: "put", key, value: key }, { timeoutMs: Infinity })
+    .catch((error: unknown) => errors.push(String(error)));
+  await runUntil(wire.CALL_MS_MAX);
+  assert.equal(errors.join(), "");
+  await runUntil(66_000);
+  assert.match(errors.join(), /UNAVAILABLE \(indefinite\)/);
+  assert.equal(sent.length, 1);
+});
