@@ -9,10 +9,10 @@ import type { CommitmentLayer, Session } from "../../contract/layer.ts";
 
 const WAIT_MS_MAX = 1_000;
 /**
- * The longest time after which a backend might still apply an unanswered request. etcd drops a
- * request after 5 s plus two election timeouts, which is 7 s by default.
+ * The pauses between the undos of an unanswered request. The first covers etcd, which drops a
+ * request after 7 s by default. An HTTP proxy can deliver one minutes later.
  */
-const IN_FLIGHT_MS_MAX = 10_000;
+const UNDO_PAUSES_MS = [10_000, 10_000, 20_000, 40_000, 80_000, 160_000, 320_000];
 
 export interface RetryPolicy {
   readonly clock: Clock;
@@ -77,9 +77,9 @@ export function undoLateJoin(
 }
 
 /**
- * Undoes a request that may still be in flight. Runs `attempt` twice: now, and when it is too late
- * for the backend to apply the request. Each run is retried until it succeeds or the policy's
- * signal aborts. Never rejects.
+ * Undoes a request that may still be in flight. Runs `attempt` now, and again after each of
+ * `UNDO_PAUSES_MS`. Each run is retried until it succeeds or the policy's signal aborts. Never
+ * rejects.
  */
 export async function undoLateRequest(
   policy: RetryPolicy,
@@ -87,8 +87,10 @@ export async function undoLateRequest(
 ): Promise<void> {
   const { clock, signal } = policy;
   const first = repeatUntilConfirmed(policy, attempt);
-  await sleep(idle(clock), IN_FLIGHT_MS_MAX, signal);
-  if (!signal.aborted) await repeatUntilConfirmed(policy, attempt);
+  for (const pauseMs of UNDO_PAUSES_MS) {
+    await sleep(idle(clock), pauseMs, signal);
+    if (!signal.aborted) await repeatUntilConfirmed(policy, attempt);
+  }
   await first;
 }
 

@@ -28,13 +28,13 @@ function noReplyError(code: ErrorCode = "TIMEOUT"): QuorateError {
   return fail(code, { object: "run", what, remedy: "", outcome: "indefinite" });
 }
 
-/** Wraps `keyspace` so that the first procedure call times out, but is applied after `LATE_MS`. */
-function delayFirstRun(keyspace: Keyspace, machine: SimMachine): Keyspace {
+/** Wraps `keyspace` so that the first procedure call times out, but is applied after `lateMs`. */
+function delayFirstRun(keyspace: Keyspace, machine: SimMachine, lateMs = LATE_MS): Keyspace {
   let isFirst = true;
   const run: Keyspace["run"] = (procedure, args, given) => {
     if (!isFirst) return keyspace.run(procedure, args, given);
     isFirst = false;
-    machine.clock.after(LATE_MS, () => void keyspace.run(procedure, args, given));
+    machine.clock.after(lateMs, () => void keyspace.run(procedure, args, given));
     return Promise.reject(noReplyError());
   };
   return { ...keyspace, run };
@@ -67,6 +67,19 @@ for (const [primitive, { join, present }] of Object.entries(PRIMITIVES))
     await machine.pass(LATE_MS + 500);
     assert.equal(await machine.until(present(ann)), 1, "the late request must have been applied");
     await machine.pass(30_000);
+    assert.equal(await machine.until(present(ann)), 0);
+  });
+
+for (const [primitive, { join, present }] of Object.entries(PRIMITIVES))
+  test(`[SEL-34] ${primitive}: a request that a proxy delivers after 25 s is undone`, async () => {
+    const machine = new SimMachine();
+    const { keyspace } = await machine.start();
+    const ann = machine.client(keyspace, "ann");
+    const bob = machine.client(delayFirstRun(keyspace, machine, 25_000), "bob", 600_000);
+    await machine.until(assert.rejects(join(bob), { code: "TIMEOUT", outcome: "indefinite" }));
+    await machine.pass(25_500);
+    assert.equal(await machine.until(present(ann)), 1, "the late request must have been applied");
+    await machine.pass(20_000);
     assert.equal(await machine.until(present(ann)), 0);
   });
 
