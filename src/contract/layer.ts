@@ -100,6 +100,8 @@ export interface CommitmentLayer {
   onLost(listener: (reason: unknown) => void): () => void;
   /** Aborts when the connection is closed. */
   readonly closing: AbortSignal;
+  /** Aborts after `closing`, when the connection no longer waits for callbacks. */
+  readonly drained?: AbortSignal | undefined;
   /** Keeps the process alive until the returned function is called. */
   keepProcessAlive(): () => void;
   /**

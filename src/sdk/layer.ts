@@ -120,6 +120,7 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
       return () => lostListeners.delete(listener);
     },
     closing: closing.signal,
+    drained: callbacks.drained,
     keepProcessAlive: alive.retain,
     trackCallback: callbacks.begin,
     workers: new Set(),
@@ -146,12 +147,16 @@ interface Callbacks {
    * the callbacks that still run.
    */
   readonly ended: () => Promise<readonly string[]>;
+  /** Aborts at the moment when `ended` stops waiting, so that no callback can begin in between. */
+  readonly drained: AbortSignal;
 }
 
 function trackCallbacks(clock: Clock): Callbacks {
   const running = new Set<{ readonly what: string }>();
+  const drained = new AbortController();
   let onNone = (): void => {};
   return {
+    drained: drained.signal,
     begin: (what = "a callback") => {
       const callback = { what };
       running.add(callback);
@@ -161,9 +166,9 @@ function trackCallbacks(clock: Clock): Callbacks {
       };
     },
     ended: async () => {
-      const none = new AbortController();
-      onNone = () => none.abort();
-      if (running.size > 0) await sleep(clock, CALLBACKS_END_MS, none.signal);
+      onNone = () => drained.abort();
+      if (running.size > 0) await sleep(clock, CALLBACKS_END_MS, drained.signal);
+      drained.abort();
       return Array.from(running, ({ what }) => what);
     },
   };

@@ -10,7 +10,7 @@
  * - I2 A waiter that aborts leaves the queue at once. One that dies leaves when its session ends.
  * - I3 A lease whose id the caller does not get is released.
  * - I4 Closing the connection waits up to `GRACE_MS` for each grant or release that is under way.
- * - I5 Closing does not stop a call that begins later, because `close()` waits for running handlers.
+ * - I5 A call that begins while `close()` waits for running handlers can still lease a free lock.
  */
 import { utf8 } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
@@ -147,7 +147,7 @@ async function leaseIfFree(
 ): Promise<LockLease | NotHeld> {
   const id = newId(on);
   const ticket = new Ticket(on, id);
-  const closing = on.layer.closing.aborted ? undefined : on.layer.closing; // I5
+  const closing = on.layer.closing.aborted ? on.layer.drained : on.layer.closing; // I5
   const result = await requestGrant(ticket, { ttlMs, signal, closing }, time, (call) =>
     ticket.join(claim, { lease: "0", queue: false, ttlMs }, call),
   );

@@ -134,3 +134,13 @@ for (const delayMs of [1, 2_000])
     assert.equal(reasonOf(await world.q.lock("x").tryAcquire()), "held");
     await assert.rejects(q.lock("y").lease(LONG), { code: "CLOSED" });
   });
+
+test("[LEA-4] a lease call is refused once close() no longer waits for handlers", async () => {
+  await using world = await virtual();
+  const { q } = await world.another("leaving");
+  const closed = q.close();
+  const refused = assert.rejects(q.lock("x").lease(LONG), { code: "CLOSED", outcome: "definite" });
+  await world.clock.runUntil(Promise.all([refused, closed]));
+  await world.clock.advance(1_000);
+  assert.equal((await world.q.lock("x").explain()).summary, "free");
+});
