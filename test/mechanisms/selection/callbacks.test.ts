@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Acquirable } from "../../../src/mechanisms/selection/contention/api.ts";
+import { lockApi } from "../../../src/mechanisms/selection/lock/methods.ts";
 import type { Leadership, Quorate } from "../../../src/sdk/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import { faultyConnection } from "../faulty-connection.ts";
@@ -152,4 +153,9 @@ test("[SEL-38] a revocation reaches a holder whose watch was refused for a while
   assert.equal((await world.q.lock("a").revoke({ reason: "deploy" })).ok, true);
   await world.clock.advance(2_000);
   assert.match(String(held.signal.reason), /REVOKED/);
+});
+
+test("[SEL-38] the protocol does not call revoke idempotent, because a repeat stops the next holder", () => {
+  const { idempotent } = lockApi.methods["revoke"] ?? assert.fail("no such method");
+  assert.equal(idempotent, undefined);
 });

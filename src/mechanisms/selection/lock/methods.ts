@@ -26,7 +26,6 @@ export const lockApi: Api = {
     }),
     revoke: write({
       summary: "ask the holder to release it",
-      idempotent: true,
       input: { reason: z.string().max(1_000).describe("what the holder is told") },
       result: z.union([
         is.ok({ holder: z.string() }),
