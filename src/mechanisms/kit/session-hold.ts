@@ -121,6 +121,22 @@ export class Held implements AsyncDisposable {
     return isStopped || session.signal.aborted || layer.closing.aborted;
   }
 
+  /**
+   * Returns the reason that stopped the work of `held`, or undefined if `error` is the work's own.
+   * Nested calls and `assertHeld` report a lost session or `close()` with errors of their own.
+   * @internal
+   */
+  static whyStopped(held: Held, error: unknown): unknown {
+    const { signal } = held;
+    if (isCausedByAbort(error, signal)) return signal.reason;
+    if (!signal.aborted || RELEASES.has(signal.reason as Error)) return undefined;
+    const { session, layer } = held.#init;
+    const lost: unknown = session.signal.reason;
+    if (QuorateError.is(lost) && hasCause(error, (each) => QuorateError.is(each, lost.code)))
+      return held.#lostError(lost);
+    return hasCause(error, (each) => each === layer.closing.reason) ? signal.reason : undefined;
+  }
+
   /** Aborts `held.signal` with `reason`, without ending the hold. */
   static requestStop(held: Held, reason: QuorateError): void {
     held.#stopReason ??= reason;
@@ -252,8 +268,14 @@ export class Held implements AsyncDisposable {
 export function isCausedByAbort(error: unknown, signal: AbortSignal): boolean {
   if (!signal.aborted) return false;
   const isReleased = RELEASES.has(signal.reason as Error);
+  const isAbortError = ({ name }: Error): boolean => name === "AbortError" && !isReleased;
+  return hasCause(error, (each) => each === signal.reason || isAbortError(each));
+}
+
+/** Reports whether `error` or one of its causes matches. */
+function hasCause(error: unknown, matches: (each: Error) => boolean): boolean {
   for (let each = error, left = 8; each instanceof Error && left > 0; each = each.cause, left--)
-    if (each === signal.reason || (each.name === "AbortError" && !isReleased)) return true;
+    if (matches(each)) return true;
   return false;
 }
 

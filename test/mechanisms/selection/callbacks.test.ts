@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Acquirable } from "../../../src/mechanisms/selection/contention/api.ts";
 import { lockApi } from "../../../src/mechanisms/selection/lock/methods.ts";
-import type { Leadership, Quorate } from "../../../src/sdk/index.ts";
+import type { Held, Leadership, Quorate } from "../../../src/sdk/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import { faultyConnection } from "../faulty-connection.ts";
 
@@ -158,4 +158,56 @@ test("[SEL-38] a revocation reaches a holder whose watch was refused for a while
 test("[SEL-38] the protocol does not call revoke idempotent, because a repeat stops the next holder", () => {
   const { idempotent } = lockApi.methods["revoke"] ?? assert.fail("no such method");
   assert.equal(idempotent, undefined);
+});
+
+type Work = (q: Quorate, held: Held, pause: () => Promise<void>) => Promise<unknown>;
+
+/** Each work fails with another error than the reason of its signal. The lock `taken` is held. */
+const INDIRECT: Readonly<Record<string, Work>> = {
+  "a nested wait": (q, held) => q.lock("taken").acquire({ signal: held.signal, within: held }),
+  "a nested run": (q, _, pause) =>
+    q.lock("inner").run(async ({ signal }) => {
+      await pause();
+      signal.throwIfAborted();
+    }),
+  "assertHeld after a revocation": async (q, held, pause) => {
+    const { signal } = held;
+    await q.lock("a").revoke({ reason: "deploy" });
+    await pause();
+    assert.match(String(signal.reason), /REVOKED/);
+    held.assertHeld();
+  },
+};
+
+for (const [how, fails] of Object.entries(INDIRECT))
+  test(`[SEL-27] run and tryRun recognise a lost session that ${how} reports`, async () => {
+    for (const method of ["run", "tryRun"] as const) {
+      await using world = await virtual();
+      const paused = await world.another("paused");
+      await world.q.lock("taken").acquire();
+      const work = (held: Held): Promise<unknown> =>
+        fails(paused.q, held, () => paused.sleep(1_000));
+      const [handle, options] = [paused.q.lock("a"), { revocable: true }];
+      const call: Promise<unknown> =
+        method === "run" ? handle.run(work, options) : handle.tryRun(work, options);
+      const ended = call.then((result) => JSON.stringify(result), String);
+      await world.clock.advance(100);
+      paused.pause(15_000);
+      const outcome = await world.clock.runUntil(ended);
+      assert.match(outcome, /(LOST|EXPIRED) \(indefinite\) lock a: /);
+      assert.equal(outcome.includes('"reason":"lost"'), method === "tryRun");
+    }
+  });
+
+test("[ELE-3] lead returns if close() stops a run that is nested in its work", async () => {
+  await using world = await virtual();
+  const { q } = await world.another("leader");
+  const work = (): Promise<void> =>
+    q.lock("inner").run(async ({ signal }) => {
+      await world.clock.sleep(1_000);
+      signal.throwIfAborted();
+    });
+  const leading = q.election("e").lead(work, { signal: new AbortController().signal });
+  await world.clock.advance(100);
+  await world.clock.runUntil(Promise.all([leading, q.close()]));
 });

@@ -28,7 +28,7 @@ import { subjectOf } from "../../kit/diagnostics.ts";
 import { attachObjectName } from "../../kit/object.ts";
 import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
 import { asIndefinite, retryWhileWaiting } from "../../kit/retry-waiting.ts";
-import { Held, isCausedByAbort } from "../../kit/session-hold.ts";
+import { Held } from "../../kit/session-hold.ts";
 import { retryAcrossSessions } from "../../kit/sessions.ts";
 import { fencingToken } from "../../kit/token.ts";
 import { toSessionError } from "../../membership/session/session-error.ts";
@@ -104,8 +104,9 @@ async function run<H extends Held, C, T>(
     try {
       return await work(held);
     } catch (error) {
+      const reason = Held.whyStopped(held, error);
       // The work has begun, so a part of it may have happened.
-      throw isCausedByAbort(error, held.signal) ? asIndefinite(held.signal.reason) : error;
+      throw reason === undefined ? error : asIndefinite(reason);
     }
   } finally {
     await held.release();
@@ -128,8 +129,9 @@ async function tryRun<H extends Held, C, T>(
     if (Held.isAborted(held)) return lost(held.signal.reason);
     return { ok: true, value: await work(held), token: held.token };
   } catch (error) {
-    if (!isCausedByAbort(error, held.signal)) throw error;
-    return lost(asIndefinite(held.signal.reason));
+    const reason = Held.whyStopped(held, error);
+    if (reason === undefined) throw error;
+    return lost(asIndefinite(reason));
   } finally {
     await held.release();
     done();

@@ -252,7 +252,7 @@ async function leadOnce(
     await work(leadership(on, held));
     return !held.signal.aborted || held.wasGivenUp;
   } catch (error) {
-    if (isCausedByAbort(error, held.signal) || isCausedByAbort(error, signal))
+    if (Held.whyStopped(held, error) !== undefined || isCausedByAbort(error, signal))
       return held.wasGivenUp;
     if (held.remainingMs() > 0 || held.wasGivenUp) throw error;
     on.layer.logger?.warn(
