@@ -211,3 +211,12 @@ test("[ELE-3] lead returns if close() stops a run that is nested in its work", a
   await world.clock.advance(100);
   await world.clock.runUntil(Promise.all([leading, q.close()]));
 });
+
+test("[SEL-39] close() ends a handover that waits", async () => {
+  await using world = await virtual();
+  const { q } = await world.another("leaving");
+  const ended = q.lock("a").run((held) => held.handover({ waitMs: Infinity }).catch(String));
+  await world.clock.advance(100);
+  await world.clock.runUntil(q.close(), { withinMs: 2_000 });
+  assert.match(JSON.stringify(await ended), /CLOSED \(definite\)/);
+});

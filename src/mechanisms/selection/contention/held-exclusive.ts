@@ -45,8 +45,8 @@ export class HeldExclusive extends Held {
    * within `waitMs`. The waiter may leave just before the release, and the lock is then free or
    * goes to a later waiter.
    *
-   * Throws like `assertHeld` if the hold has ended. Every error is definite: the call has not
-   * released the lock.
+   * Throws like `assertHeld` if the hold has ended, and CLOSED instead of waiting during `close()`.
+   * Every error is definite: the call has not released the lock.
    *
    * Cost: one round trip to find the waiter, then that of `release`.
    */
@@ -74,7 +74,8 @@ export class HeldExclusive extends Held {
         return { ok: true, to };
       }
       if (time.waitMs > 0) {
-        const stopping = layer.anySignal([this.ending, this.session.signal, signal]);
+        if (layer.closing.aborted) throw layer.closing.reason;
+        const stopping = layer.anySignal([this.ending, this.session.signal, layer.closing, signal]);
         const wait = limitWait(layer, stopping.signal, time.waitMs);
         await waitForEvents(layer, { ...joins, startRevision: revision + 1 }, wait.signal, backoff);
         wait.stop();
