@@ -252,8 +252,20 @@ async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H |
     // Leave the queue (I2). Once timeoutMs has passed, the caller does not wait for the reply.
     const left = retryRelease(layer, session, release);
     if (!time.hasTimedOut) await left;
+    if (QuorateError.is(error, "LOST") && !session.signal.aborted) await checkSession(attempt);
     throw error;
   }
+}
+
+/**
+ * Ends the session if its lease is gone, so that the call joins again. A waiter can find its key
+ * deleted before the heartbeat notices that.
+ */
+async function checkSession({ ticket, session, signal, time }: Attempt): Promise<void> {
+  const request = { kind: "leaseTimeToLive", id: session.lease } as const;
+  const options = { signal, timeoutMs: Math.min(session.ttlMs, time.requestTimeoutMs) };
+  const lease = await ticket.on.layer.keyspace.call(request, options).catch(() => undefined);
+  if (lease !== undefined && lease.ttlMs < 0) session.markExpired();
 }
 
 /** After a shorter wait, the time of the join counts as the start of the hold. */

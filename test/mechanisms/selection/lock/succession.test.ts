@@ -129,7 +129,7 @@ test("[SEL-37] a waiter keeps waiting if the holder left, but its predecessor ha
 });
 
 for (const how of ["key", "lease", "queue"])
-  test(`[SEL-37] a waiter does not take the lock after its ${how} was deleted`, async () => {
+  test(`[SEL-37] a waiter does not take the lock with its old key after its ${how} was deleted`, async () => {
     await using x = await heldLock();
     const resume = x.delayEvents();
     const waiter = await x.join(lock(x.view, "x").acquire());
@@ -142,7 +142,10 @@ for (const how of ["key", "lease", "queue"])
       await keyspace.call({ kind: "deleteRange", ...(how === "key" ? { key: own.key } : queue) });
     await x.holder.release();
     await resume();
-    assert.equal(waiter.error?.code, "LOST");
+    if (how !== "lease") return assert.equal(waiter.error?.code, "LOST");
+    // The call outlasts its session (SEL-35), so it has joined again with a new key.
+    await x.settle();
+    assert.notEqual(waiter.held?.key ?? own.key, own.key);
   });
 
 test("[SEL-37] a waiter does not take the lock if its own key is deleted after the holder's, in one revision", async () => {
