@@ -262,8 +262,8 @@ export class Held implements AsyncDisposable {
 
 /**
  * Reports whether aborting `signal` caused `error`. Searches the error and its causes for the abort
- * reason or an AbortError. After a release, only the reason counts: work often releases in a
- * `finally`, when it has already failed with the AbortError of another signal.
+ * reason or an AbortError. After a release, an AbortError does not count. It may come from another
+ * signal, if the work released the lock in a `finally` block.
  */
 export function isCausedByAbort(error: unknown, signal: AbortSignal): boolean {
   if (!signal.aborted) return false;

@@ -9,8 +9,8 @@
  * - I3 A lost session never recovers. The next call opens a new session.
  * - I4 A session ends when the store has lost writes that its client had seen. Its keys may be
  *   missing, and keys that it has released may be back.
- * - I5 A lost session revokes its lease once no work runs under it. A backend that returns gives each
- *   lease its full TTL again, so others would wait for a holder that has given up.
+ * - I5 A lost session revokes its lease once no work runs under it. After an outage, the backend
+ *   restarts each lease's TTL. Without the revocation, waiters would wait for that TTL.
  *
  * Assumes: the drift between the client's and the backend's monotonic clocks is smaller than the
  * margin.
@@ -96,9 +96,9 @@ class Heartbeat implements OwnedSession {
   readonly #cancelTurns: Cancel | undefined;
   #renewing = false;
   #retained = 0;
-  /** Set while a lost session's lease may still exist. It has the removals that are not confirmed. */
+  /** The unconfirmed removals. Defined only while a lost session's lease may still exist. */
   #removals: Set<() => Promise<unknown>> | undefined;
-  /** Aborted when the clean-up of a lost session gets something to remove. */
+  /** Wakes `#cleanUp` when a removal is added or the last work ends. */
   #cleanUpPause: AbortController | undefined;
 
   constructor(

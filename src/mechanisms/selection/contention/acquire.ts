@@ -244,7 +244,7 @@ async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H |
     const { keys } = ticket;
     const acquired = { layer, object, session, keys, created, token, release, claim };
     const hold = await recipe.newHold(acquired, attempt);
-    // The grant of a lease stores its time, and a raw value has no time.
+    // A lease needs no stamp, because `detach` stores its start. A raw value has no field for it.
     if (hold instanceof Held && claim.raw === undefined)
       cancelStamp = stampLater(ticket, created, joinedAt);
     return hold;
@@ -270,7 +270,7 @@ async function checkSession({ ticket, session, signal, time }: Attempt): Promise
 
 /** After a shorter wait, the time of the join counts as the start of the hold. */
 const LONG_WAIT_MS = 1_000;
-/** A shorter hold records no start, so that a lock that changes hands quickly costs no more. */
+/** A shorter hold does not write its start time. This saves a write on busy locks. */
 const LONG_HOLD_MS = 100;
 
 /**

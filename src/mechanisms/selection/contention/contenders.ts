@@ -18,8 +18,8 @@ export type Stored = Pick<KeyValue, "key" | "value" | "createRevision">;
 /** A caller's position in the queues of its locks, as `enter` and `check` return it. */
 export interface QueuePosition extends Partial<Blocked> {
   /**
-   * `refused`: the contender did not join. `absent`: its key was deleted. `waits` without a
-   * `holder`: a queue was not read, so the contender may also be a holder.
+   * `refused`: the contender did not join. `absent`: its key was deleted. If the state is
+   * `waits` and `holder` is missing, a queue was not read. The caller may already hold the lock.
    */
   readonly state: "owns" | "waits" | "refused" | "absent";
   /** The create revision of the contender's keys. */

@@ -60,7 +60,7 @@ interface Node extends Contender {
   readonly after: readonly (Place & { readonly rule: Rule })[];
 }
 
-/** A queue that the search has not read yet. */
+/** A queue that the search has not read yet. Queues with a lower `rank` are read first (I4). */
 interface Lead {
   readonly prefix: string;
   readonly rule: Rule;

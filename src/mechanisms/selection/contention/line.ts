@@ -22,8 +22,8 @@ import { isTooHeavy } from "./rules.ts";
 import { FINISHED, waitForEvents } from "./wake-up.ts";
 
 /**
- * A line that has waited behind more contenders than this reads the queue again. That is cheaper
- * than about two events for each of them.
+ * If more contenders than this were ahead, the line reads the queue again. Replaying the events
+ * would cost about two for each contender.
  */
 export const AHEAD_MAX = 16;
 

@@ -48,8 +48,8 @@ export function storePermits(tx: Tx, prefix: Bytes, { permits, kept = 0 }: Permi
 
 /**
  * Deletes the stored number of permits if `leaving` is the last holder or waiter, so that an unused
- * semaphore leaves no key behind. In a long queue it first looks behind `leaving`, because a read
- * from the front has to skip every key that the same commit deletes.
+ * semaphore leaves no key behind. In a long queue, it first reads the keys that sort after
+ * `leaving`. A read from the start would have to skip all keys that this commit has deleted.
  */
 export function deleteUnusedPermits(tx: Tx, prefix: Bytes, leaving: Bytes, isLong = false): void {
   for (const from of isLong && leaving.startsWith(prefix) ? [leaving, prefix] : [prefix]) {

@@ -114,7 +114,7 @@ const enterArgs = is.shape({
   etcdName: is.optional(is.flag),
   /** If true, the caller has a copy of each queue, so the result need not list the keys. */
   hasCopies: is.optional(is.flag),
-  /** If true, a call with `queue` reads only its own keys, as it does in a long queue. */
+  /** If true, a call with `queue` skips reading the queues. A watch tells it its position. */
   skipsQueues: is.optional(is.flag),
 });
 export type EnterArgs = is.Read<typeof enterArgs>;
@@ -159,7 +159,10 @@ function storedOf({ key, value, createRevision }: Stored): Stored {
   return { key, value, createRevision };
 }
 
-/** Describes the first queue that is known to block the caller. `joining` counts as its last waiter. */
+/**
+ * Describes the first queue that blocks the caller. Skips queues that were not read completely.
+ * `joining` is a caller whose key is not stored yet.
+ */
 function findBlocked(
   places: readonly Found[],
   rule: Rule,

@@ -1,4 +1,4 @@
-/** A call that waits in the line of each of its locks, and collects their news. */
+/** A waiting call. It joins one `Line` for each of its locks, and receives their notifications. */
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { CallTime } from "../../kit/call-time.ts";
 import { type Blocked, holderOf, type QueuePosition } from "./contenders.ts";
@@ -59,14 +59,14 @@ export class Waiter {
   }
 
   /**
-   * Reports whether `position` can stand in for a read of the whole queue. It does so in a crowd,
-   * which would otherwise read the queue once for each waiter whose time is up.
+   * True if the caller may use `position` instead of reading the queue. With many local waiters,
+   * this saves one read for each waiter that times out.
    */
   get isCurrent(): boolean {
     return this.#blocked(true) !== undefined || this.#isBehind;
   }
 
-  /** True while a line with a crowd has not seen the call join. */
+  /** True if a queue has many local waiters and its copy does not yet include this call's key. */
   get #isBehind(): boolean {
     const created = Number(this.#joined.created);
     return this.#lines.some(({ isCrowded, copy }) => isCrowded && (copy?.revision ?? 0) < created);
