@@ -16,13 +16,16 @@ type Body = Readonly<Record<string, unknown>>;
 
 const TENANT = { access: "write", namespace: "acme", quotaBytes: 50_000 } as const;
 
-async function setUp(t: TestContext, authorize: Authorize = () => TENANT) {
+const WRITER: Authorize = () => ({ access: "write" });
+
+async function setUp(t: TestContext, authorize: Authorize = () => TENANT, redact: string[] = []) {
   const world = await virtual();
   t.after(() => world.close());
   const { q, clock } = world;
   const log: string[] = [];
   const logger = { warn: (line: string) => void log.push(line) };
-  const { fetch } = protocolHandler({ commitment: { ...q.commitment, logger } }, { authorize });
+  const commitment = { ...q.commitment, logger };
+  const { fetch } = protocolHandler({ commitment }, { authorize, redact });
   const ask = (path: string, body?: Body, key?: string): Promise<Body> => {
     const headers = { "content-type": "application/json", ...(key && { "idempotency-key": key }) };
     const init = body && { method: "POST", body: JSON.stringify(body), headers };
@@ -31,6 +34,17 @@ async function setUp(t: TestContext, authorize: Authorize = () => TENANT) {
   };
   return { q, clock, log, ask };
 }
+
+test("[HIS-64] an edit of a config keeps the values that are hidden", async (t) => {
+  const { q, ask } = await setUp(t, WRITER, ["password"]);
+  await q.config("db").set({ pool: 0, password: "sesame" });
+  for (const [pool, changeTypes] of [false, true].entries()) {
+    const value = { ...((await ask("config/get", { name: "db" }))["value"] as Body), pool };
+    assert.equal((await ask("config/set", { name: "db", value, changeTypes }))["ok"], true);
+    assert.deepEqual((await q.config("db").get()).value, { pool, password: "sesame" });
+    assert.equal((await ask("config/set", { name: "copy", value }))["code"], "INVALID");
+  }
+});
 
 test("[PRO-5] a worker that sends a key with each claim stays within its quota", async (t) => {
   const { ask, clock } = await setUp(t);

@@ -9,7 +9,7 @@ export function hasMask(value: unknown): boolean {
 }
 
 /** Replaces each mask by the stored value at its path. Throws INVALID if that may be another value. */
-export function unmask(edited: unknown, stored: unknown): unknown {
+export function unmask(edited: unknown, stored: unknown, root = "payload"): unknown {
   let masks = 0;
   const visit = (value: unknown, old: unknown, path: string): unknown => {
     if (value === MASK) return (masks++, old === undefined ? refuse(path) : old);
@@ -30,7 +30,7 @@ export function unmask(edited: unknown, stored: unknown): unknown {
       refuse(path);
     return entries.map(([, each]) => each);
   };
-  return visit(edited, stored, "payload");
+  return visit(edited, stored, root);
 }
 
 function refuse(object: string): never {

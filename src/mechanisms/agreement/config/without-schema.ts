@@ -5,6 +5,7 @@
  */
 import { fail } from "../../../base/errors.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
+import { hasMask, unmask } from "../../kit/mask.ts";
 import type { Name } from "../../kit/name.ts";
 import {
   config,
@@ -21,16 +22,24 @@ interface HandleWithoutSchema extends ConfigHandle {
 
 export function withoutSchema(on: OnCommitment, name: Name): HandleWithoutSchema {
   const handle = config(on, name);
+  const requireSameTypes = (before: unknown, after: unknown): void => {
+    const what = typeChange(before, after, "value");
+    if (what === undefined) return;
+    const remedy =
+      "Use another value. If every process accepts this one, give changeTypes (--change-types).";
+    throw fail("INVALID", { object: `config ${handle.name}`, what, remedy });
+  };
   return {
     ...handle,
-    set: async (value, { changeTypes, ...options }: SetOptions = {}) => {
-      const { signal, timeoutMs } = options;
-      const current = changeTypes === true ? undefined : await handle.get({ signal, timeoutMs });
-      const what = typeChange(current?.value, value, "value");
-      if (what === undefined) return await handle.set(value, options);
-      const remedy =
-        "Correct the value. If every process accepts it, give changeTypes (--change-types).";
-      throw fail("INVALID", { object: `config ${handle.name}`, what, remedy });
+    set: async (given, { changeTypes, ...options }: SetOptions = {}) => {
+      const isMasked = hasMask(given);
+      if (changeTypes === true && !isMasked) return await handle.set(given, options);
+      const current = await handle.get({ signal: options.signal, timeoutMs: options.timeoutMs });
+      const value = isMasked ? unmask(given, current.value, "value") : given;
+      if (changeTypes !== true) requireSameTypes(current.value, value);
+      // Without this condition, an old secret could replace one that was written meanwhile.
+      const conditional = isMasked ? { ifRevision: current.revision, ...options } : options;
+      return await handle.set(value, conditional);
     },
   };
 }
