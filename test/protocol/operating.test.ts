@@ -46,6 +46,17 @@ test("[HIS-64] an edit of a config keeps the values that are hidden", async (t) 
   }
 });
 
+test("[CFG-11] a rollback that removes a field needs changeTypes", async (t) => {
+  const { q, ask } = await setUp(t, WRITER);
+  const { revision } = await ask("config/set", { name: "a", value: { max: 1 } });
+  await q.config("a").set({ max: 2, region: "eu" });
+  const { code, remedy } = await ask("config/rollback", { name: "a", revision });
+  assert.equal(code, "INVALID");
+  assert.match(String(remedy), /changeTypes/);
+  await ask("config/rollback", { name: "a", revision, changeTypes: true });
+  assert.deepEqual((await q.config("a").get()).value, { max: 1 });
+});
+
 test("[PRO-5] a worker that sends a key with each claim stays within its quota", async (t) => {
   const { ask, clock } = await setUp(t);
   const add = (key?: string): Promise<Body> => ask("counter/add", { name: "a", by: 1 }, key);

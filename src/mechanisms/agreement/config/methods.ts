@@ -30,6 +30,10 @@ const version = {
 const ifRevision = is.count
   .optional()
   .describe("write only if this is the current revision; 0 if nothing is stored");
+const changeTypes = z
+  .boolean()
+  .optional()
+  .describe("allow a value that removes a field or changes its type");
 const conflict = is.refused(["conflict"], {
   current: is.object({ value: is.userValue.optional(), revision }),
 });
@@ -68,28 +72,23 @@ export const configApi: Api = {
       creates: true,
       cost: "2 round trips, 1 flush",
       positional: ["value"],
-      input: {
-        value: is.userValue,
-        ifRevision,
-        changeTypes: z
-          .boolean()
-          .optional()
-          .describe("allow a value that removes a field or changes its type"),
-      },
+      input: { value: is.userValue, ifRevision, changeTypes },
       result: z.union([is.ok({ revision }), conflict]),
       call: (at, { value, ifRevision, changeTypes }) =>
         withoutSchema(at, at.name).set(value, { changeTypes, ...conditional(at, ifRevision) }),
     }),
     rollback: write({
       summary: "write an earlier value as a new version",
-      cost: "3 round trips, 1 flush",
+      cost: "6 round trips, 1 flush",
       room: "quota",
       storesBytes: VALUE_BYTES_MAX,
       positional: ["revision"],
-      input: { revision: is.positive.describe("the revision to restore"), ifRevision },
+      input: { revision: is.positive.describe("the revision to restore"), ifRevision, changeTypes },
       result: z.union([is.ok({ revision }), conflict, is.refused(["not-found"])]),
-      call: (at, { revision, ifRevision }) =>
-        config(at, at.name).rollback(revision, conditional(at, ifRevision)),
+      call: (at, { revision, ifRevision, changeTypes }) => {
+        const options = { changeTypes, ...conditional(at, ifRevision) };
+        return withoutSchema(at, at.name).rollback(revision, options);
+      },
     }),
     history: read({
       summary: "list the last 50 versions, newest first",

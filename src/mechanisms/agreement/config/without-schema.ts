@@ -1,7 +1,7 @@
 /**
  * The handle for the protocol and the CLI, which have no schema. A value that
- * the followers' schema refuses keeps new processes from starting. So `set` uses the current value
- * as a stand-in for the schema.
+ * the followers' schema refuses keeps new processes from starting. So `set` and `rollback` use the
+ * current value as a stand-in for the schema.
  */
 import { fail } from "../../../base/errors.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
@@ -13,11 +13,14 @@ import {
   type ConfigWriteOptions,
   type ConfigWritten,
 } from "./config.ts";
+import { readDefinition } from "./definition.ts";
+import { ConfigDocument } from "./document.ts";
 
 type SetOptions = ConfigWriteOptions & { readonly changeTypes?: boolean | undefined };
 
 interface HandleWithoutSchema extends ConfigHandle {
   set(value: unknown, options?: SetOptions): Promise<ConfigWritten<unknown>>;
+  rollback(revision: number, options?: SetOptions): ReturnType<ConfigHandle["rollback"]>;
 }
 
 export function withoutSchema(on: OnCommitment, name: Name): HandleWithoutSchema {
@@ -40,6 +43,14 @@ export function withoutSchema(on: OnCommitment, name: Name): HandleWithoutSchema
       // Without this condition, an old secret could replace one that was written meanwhile.
       const conditional = isMasked ? { ifRevision: current.revision, ...options } : options;
       return await handle.set(value, conditional);
+    },
+    rollback: async (revision, { changeTypes, ...options }: SetOptions = {}) => {
+      if (changeTypes !== true) {
+        const call = { signal: options.signal, timeoutMs: options.timeoutMs };
+        const past = await new ConfigDocument(on, readDefinition(name)).readVersion(revision, call);
+        if (past !== undefined) requireSameTypes((await handle.get(call)).value, past.value);
+      }
+      return await handle.rollback(revision, options);
     },
   };
 }
