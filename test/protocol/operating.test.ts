@@ -57,6 +57,17 @@ test("[CFG-11] a rollback that removes a field needs changeTypes", async (t) => 
   assert.deepEqual((await q.config("a").get()).value, { max: 1 });
 });
 
+test("[TOP-7] a read refuses a position that the topic has not reached", async (t) => {
+  const { q, ask } = await setUp(t, WRITER);
+  for (const payload of [1, 2]) await q.topic("a").publish(payload);
+  const next = { name: "a", from: (await ask("topic/read", { name: "a" }))["nextPosition"] };
+  assert.deepEqual(await ask("topic/read", next), { ok: true, events: [], nextPosition: 2 });
+  await q.topic("a").delete();
+  assert.equal((await ask("topic/read", next))["code"], "INVALID");
+  await q.topic("a").publish(3);
+  assert.equal((await ask("topic/read", next))["code"], "INVALID");
+});
+
 test("[PRO-5] a worker that sends a key with each claim stays within its quota", async (t) => {
   const { ask, clock } = await setUp(t);
   const add = (key?: string): Promise<Body> => ask("counter/add", { name: "a", by: 1 }, key);

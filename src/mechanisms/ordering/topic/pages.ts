@@ -22,14 +22,22 @@ interface PageOptions extends WaitOptions {
 
 /**
  * Returns the next events of a partition, and the position after them. If there are none, it waits
- * for at most `waitMs`.
+ * for at most `waitMs`. Throws INVALID for a position that the partition has not reached.
  */
 export async function readPage(
   on: PrimitiveObject,
   { partition, from, limit, waitMs, signal, timeoutMs }: PageOptions,
 ): Promise<{ readonly events: readonly TopicEvent[]; readonly nextPosition: number }> {
   const time = new CallTime(on.layer.clock, { waitMs, timeoutMs }, Infinity);
-  const positions = await findStart(on, {}, { partition, from, signal, timeoutMs });
+  const state = await readState(on, { partition, signal, timeoutMs });
+  const positions = await findStart(on, {}, { partition, from, signal, timeoutMs }, state);
+  const end = state.heads.get(partition)?.next ?? 0;
+  // Waiting for that position would skip the events before it.
+  if (typeof from === "number" && from > end)
+    throw on.invalid(
+      `from is ${from}, but the next event of partition ${partition} gets position ${end}`,
+      'If the topic was deleted or the store has lost writes, read from "beginning" or from a time.',
+    );
   const events: TopicEvent[] = [];
   let [next, characters] = [positions.get(partition) ?? 0, 0];
   const read = { partition, positions, wanted: limit, signal, timeoutMs };

@@ -88,9 +88,10 @@ export async function findStart(
   on: PrimitiveObject,
   definition: Pick<TopicDefinition, "partitions">,
   options: ReplayOptions,
+  known?: TopicState,
 ): Promise<Map<number, number>> {
   const { partition, from = "beginning", signal, timeoutMs } = options;
-  const state = await readState(on, options);
+  const state = known ?? (await readState(on, options));
   const { settings } = state;
   const partitions = settings
     ? partitionsOf(on.object, definition, settings)
