@@ -105,10 +105,11 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     bytes + keyBytesOf(commitment.prefix, name, input as object, result);
   // A payload is new data, also if it replaces another.
   const room = "payload" in input ? "quota" : method.room;
+  const isStored = () => method.isStored?.({ commitment, name, options: {} }, input);
   const withRoom = (): Promise<object> =>
     room === "none" || load.ledger === undefined
       ? run()
-      : load.ledger.run(growth, room, grant.tenant?.quotaBytes, run);
+      : load.ledger.run(growth, room, grant.tenant?.quotaBytes, run, isStored);
   const isRead = method.access === "read";
   const readJobId = () => jobIdOf(call.kind, { commitment, name }, input);
   const action = { kind: call.kind, name, action: call.name, input, readJobId };

@@ -56,13 +56,18 @@ export class Ledger {
     this.#layer = layer;
   }
 
-  /** Runs a call. Throws QUOTA (definite) if what it stores does not fit. */
+  /**
+   * Runs a call. Throws QUOTA (definite) if what it stores does not fit. A call is not new data if
+   * `isStored` finds its record.
+   */
   async run<T>(
     growth: Growth<T>,
-    room: keyof typeof ROOMS,
+    usualRoom: keyof typeof ROOMS,
     given: number | undefined,
     call: () => Promise<T>,
+    isStored?: () => Promise<boolean> | undefined,
   ): Promise<T> {
+    let room = usualRoom;
     const bytes = growth();
     const quota = (): number => given ?? this.#defaultQuota;
     const stored = (): number => this.#counted + this.#pending;
@@ -72,6 +77,7 @@ export class Ledger {
     // A count that is under way drops nothing, so it can take a second one.
     for (let counts = 0; counts < 2 && !fits() && fits(this.#history); counts++)
       await this.#countOnce(quota, "without history");
+    if (!fits() && room === "quota" && (await isStored?.()) === true) room = "reserve";
     if (!fits()) {
       const what = `stores ${stored()} bytes, and ${bytes} more would exceed its quota of ${quota()}`;
       const { prefix, logger = this.#layer.standardError } = this.#layer;

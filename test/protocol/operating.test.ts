@@ -68,6 +68,26 @@ test("[TOP-7] a read refuses a position that the topic has not reached", async (
   assert.equal((await ask("topic/read", next))["code"], "INVALID");
 });
 
+test("[PRO-16] at its quota, a tenant can use its stored records, but not add others", async (t) => {
+  const { q, ask } = await setUp(t);
+  const acme = q.namespace("acme");
+  const once = { keepMs: 60_000, onUnknown: "hold" } as const;
+  const room = { admit: "1/min", inside: 1 } as const;
+  await acme.once("a", once).run("old", () => 7, { payload: 1 });
+  await acme.waitingRoom("a", room).enter("old");
+  await acme.counter("old").add(5);
+  await acme.config("large").set("x".repeat(TENANT.quotaBytes));
+  for (const id of ["old", "new"])
+    for (const [path, body] of Object.entries({
+      "once/begin": { name: "a", key: id, payload: 1, ...once },
+      "waiting-room/enter": { name: "a", visitor: id, ...room },
+      "counter/add": { name: id, by: -1 },
+    }))
+      assert.equal((await ask(path, body))["code"], id === "old" ? undefined : "QUOTA", path);
+  assert.equal((await ask("guard/admit", { name: "a", token: 1, holder: "ann" }))["ok"], true);
+  assert.equal((await ask("latch/countDown", { name: "a", count: 2 }))["ok"], true);
+});
+
 test("[PRO-5] a worker that sends a key with each claim stays within its quota", async (t) => {
   const { ask, clock } = await setUp(t);
   const add = (key?: string): Promise<Body> => ask("counter/add", { name: "a", by: 1 }, key);

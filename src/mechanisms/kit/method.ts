@@ -76,6 +76,8 @@ export interface Method extends Traits<string> {
   readonly input: z.ZodObject;
   /** An object with `ok`, or a union of such objects. */
   readonly result: z.ZodType;
+  /** Reports whether the call's record exists. A tenant at its quota may then use the reserve. */
+  isStored?(target: Target, input: Readonly<Record<string, unknown>>): Promise<boolean>;
   /** `input` must be an output of the schema `input`. */
   call(target: Target, input: Readonly<Record<string, unknown>>): Promise<{ readonly ok: boolean }>;
 }
@@ -85,6 +87,7 @@ interface Typed<Input extends z.ZodRawShape, Result extends z.ZodType> extends T
 > {
   readonly input: Input;
   readonly result: Result;
+  isStored?(target: Target, input: z.output<z.ZodObject<Input>>): Promise<boolean>;
   call(
     target: Target,
     input: z.output<z.ZodObject<Input>>,

@@ -21,6 +21,7 @@ export const counterApi: Api = {
       positional: ["by"],
       input: { by: value.describe("the number to add"), ...bounds },
       result: z.union([is.ok({ value }), is.refused(["max", "min"], { value })]),
+      isStored: async (at) => (await counter(at, at.name).get(at.options)) !== 0,
       call: (at, { by, ...options }) => counter(at, at.name, options).add(by, at.options),
     }),
     get: read({

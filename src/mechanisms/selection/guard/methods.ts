@@ -29,6 +29,7 @@ export const guardApi: Api = {
       summary: "admit a token, or fail with STALE_TOKEN",
       cost: "1 round trip; 1 flush if the token is higher",
       creates: true,
+      room: "reserve",
       idempotent: true,
       input: { token, holder },
       result: is.ok(),

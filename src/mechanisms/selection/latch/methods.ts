@@ -28,6 +28,7 @@ export const latchApi: Api = {
     countDown: write({
       summary: "count down",
       creates: true,
+      room: "reserve",
       input: { count, by: is.positive.optional().describe("how much to subtract; default 1") },
       result: is.ok({ count: remaining }),
       call: async (at, { count, by }) => ({

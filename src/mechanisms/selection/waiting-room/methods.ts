@@ -1,11 +1,14 @@
 /** The methods of the waiting room in the protocol and the CLI. */
 import * as z from "zod";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { ID_LENGTH_MAX, YEAR_MS } from "../../kit/arguments.ts";
 import * as is from "../../kit/method-schemas.ts";
 import { type Api, explains, stream, type Target, write } from "../../kit/method.ts";
+import { objectOf } from "../../kit/object.ts";
 import type { Rate } from "../../kit/rate.ts";
 import { waitingRoomDescriptor } from "./descriptor.ts";
 import {
+  WAITING_ROOM,
   waitingRoom,
   type WaitingRoomExplanation,
   type WaitingRoomHandle,
@@ -57,6 +60,11 @@ export const waitingRoomApi: Api = {
           retryAfterMs: is.durationMs.describe("when to ask again"),
         }),
       ]),
+      isStored: async (at, { visitor }) => {
+        const room = objectOf(at, WAITING_ROOM, at.name);
+        const { kv } = await room.read((room.prefix + utf8(`v/${visitor}`)) as Bytes, at.options);
+        return kv !== undefined;
+      },
       call: (at, { visitor, admit, ...options }) =>
         waitingRoom(at, at.name, { ...options, admit: admit as Rate }).enter(visitor, at.options),
     }),

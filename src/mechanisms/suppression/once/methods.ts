@@ -82,6 +82,7 @@ export const onceApi: Api = {
           retryAfterMs: is.durationMs.optional(),
         }),
       ]),
+      isStored: async (at, { key }) => (await handle(at).get(key, at.options)) !== undefined,
       call: (at, { key, payload, waitMs, ...policy }) =>
         once(at, at.name, policy).begin(key, { payload, waitMs, ...at.options }),
     }),
