@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
 import { fail } from "../../src/base/errors.ts";
+import { calls } from "../../src/protocol/calls.ts";
 import { runOnce } from "../../src/protocol/idempotency.ts";
 import { type Authorize, protocolHandler } from "../../src/protocol/index.ts";
 import { openApiDocument } from "../../src/protocol/openapi.ts";
@@ -86,6 +87,12 @@ test("[PRO-16] at its quota, a tenant can use its stored records, but not add ot
       assert.equal((await ask(path, body))["code"], id === "old" ? undefined : "QUOTA", path);
   assert.equal((await ask("guard/admit", { name: "a", token: 1, holder: "ann" }))["ok"], true);
   assert.equal((await ask("latch/countDown", { name: "a", count: 2 }))["ok"], true);
+});
+
+test("[PRO-5] resolve is not described as idempotent, because a late rerun allows another attempt", () => {
+  const resolve = calls.find(({ kind, name }) => kind === "once" && name === "resolve");
+  assert.equal(resolve?.method.access, "write");
+  assert.equal(resolve?.method.idempotent, undefined);
 });
 
 test("[PRO-5] a worker that sends a key with each claim stays within its quota", async (t) => {

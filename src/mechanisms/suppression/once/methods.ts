@@ -150,7 +150,6 @@ export const onceApi: Api = {
       summary: "decide a key whose outcome is unknown",
       cost: "2 round trips, 1 flush",
       positional: ["key", "decision"],
-      idempotent: true,
       destructive: true,
       room: "reserve",
       preview: "get",
