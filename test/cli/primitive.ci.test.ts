@@ -229,6 +229,11 @@ describe("generated commands for primitives", { timeout: 480_000 }, () => {
     assert.deepEqual(await q.explain("email"), []);
   });
 
+  test("[CLI-37] a counter that has returned to 0 shows its value", async () => {
+    for (const by of [1, -1]) await run(`counter balance add ${by}`);
+    assert.deepEqual(await run("counter balance get", {}, "json"), [0, '{"ok":true,"value":0}']);
+  });
+
   test("[API-20] a listing that fills a page prints the --after cursor for the next page", async () => {
     await run("inventory hall stock A1,A2");
     const [, page] = await run("inventory hall units", { state: "free", limit: "1" });

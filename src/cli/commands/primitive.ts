@@ -143,10 +143,14 @@ async function noteTenant(context: Context, q: Primitives, call: Call): Promise<
   return EXIT.ok;
 }
 
-/** Locks and barriers exist only while they are in use, and a call may wait for any object. */
+/**
+ * Locks and barriers exist only while they are in use, and a counter only while it is not 0. A call
+ * may wait for any object.
+ */
 function needsObject({ api, method, input }: Call<Method>): boolean {
   const waits = method.waits === true && input["waitMs"] !== 0;
-  return api.descriptor.session !== true && method.creates !== true && !waits;
+  const { session, name } = api.descriptor;
+  return session !== true && name !== "counter" && method.creates !== true && !waits;
 }
 
 function targetOf(context: Context, q: Primitives, { name, method, input }: Call): Target {
