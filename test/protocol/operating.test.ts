@@ -95,6 +95,19 @@ test("[PRO-5] resolve is not described as idempotent, because a late rerun allow
   assert.equal(resolve?.method.idempotent, undefined);
 });
 
+test("an election refuses slowMs, because its candidates may wait for ever", async (t) => {
+  const { ask } = await setUp(t, WRITER);
+  const lease = { name: "a", ttlMs: 1_000, slowMs: 50 };
+  assert.equal((await ask("election/lease", lease))["code"], "INVALID");
+  assert.equal((await ask("lock/lease", lease))["ok"], true);
+});
+
+test("a topic that is created with an empty retention keeps its events for ever", async (t) => {
+  const { ask } = await setUp(t, WRITER);
+  const { policy } = await ask("topic/create", { name: "a", partitions: 1, retention: {} });
+  assert.deepEqual((policy as Body | undefined)?.["retention"], {});
+});
+
 test("[PRO-5] a worker that sends a key with each claim stays within its quota", async (t) => {
   const { ask, clock } = await setUp(t);
   const add = (key?: string): Promise<Body> => ask("counter/add", { name: "a", by: 1 }, key);

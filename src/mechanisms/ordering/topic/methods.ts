@@ -156,7 +156,12 @@ export const topicApi: Api = {
       idempotent: true,
       input: { partitions, retention: retention.optional().describe("default: 7 days") },
       result: is.ok({ policy }),
-      call: (at, options) => handle(at, options).create(at.options),
+      call: (at, { partitions, retention: stated }) => {
+        // JSON has no Infinity, so an empty retention means "for ever".
+        const isEmpty = stated !== undefined && Object.keys(stated).length === 0;
+        const retention = isEmpty ? { ageMs: Infinity } : stated;
+        return handle(at, { partitions, retention }).create(at.options);
+      },
     }),
     setPolicy: write({
       summary: "change which events it keeps, whether they need a key, or what is slow",

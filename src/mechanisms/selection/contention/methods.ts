@@ -70,8 +70,8 @@ const leaseInput = {
   ttlMs: ttlMs.describe("how long to hold it, from the moment it is granted"),
   waitMs: waitIfAsked,
   label,
-  slowMs: is.slowMs.describe("a longer wait is trouble; default 5 minutes"),
 };
+const slowMs = is.slowMs.describe("a longer wait is trouble; default 5 minutes");
 
 interface Leasing<Own extends z.ZodRawShape, Named extends z.ZodRawShape> {
   readonly summary: string;
@@ -79,6 +79,8 @@ interface Leasing<Own extends z.ZodRawShape, Named extends z.ZodRawShape> {
   readonly input: Own;
   /** Input fields of all three methods, which name further objects. */
   readonly named?: Named;
+  /** True if no wait is trouble. `lease` then has no `slowMs`. */
+  readonly hasStandbys?: true;
   lease(
     at: Target,
     input: z.output<z.ZodObject<Own & Named>> & ContenderOptions,
@@ -94,6 +96,7 @@ export function leaseMethods<
   Named extends z.ZodRawShape = Record<never, never>,
 >(leasing: Leasing<Own, Named>): Readonly<Record<keyof Leasable, Method>> {
   const named = { ...leasing.named } as Record<never, never>;
+  const slow = leasing.hasStandbys ? {} : { slowMs };
   const handle = (at: Target, input: object): Omit<Leasable, "lease"> =>
     leasing.handle(at, input as z.output<z.ZodObject<Named>>);
   return {
@@ -103,7 +106,7 @@ export function leaseMethods<
       waits: true,
       creates: true,
       room: "reserve",
-      input: { ...leaseInput, ...leasing.input, ...named } as typeof leaseInput,
+      input: { ...leaseInput, ...slow, ...leasing.input, ...named } as typeof leaseInput,
       result: z.union([
         is.ok({ id, token: z.int().describe("the fencing token"), expiresAt }),
         is.refused(["held", "timeout"], {

@@ -16,6 +16,7 @@ export const electionApi: Api = {
     ...leaseMethods({
       summary: "lead until a deadline",
       input: { value },
+      hasStandbys: true,
       lease: (at, { label, value }, options) => handle(at, label).lease({ value, ...options }),
       handle: (at) => handle(at),
     }),
