@@ -17,11 +17,17 @@ export function redacting(fields: readonly string[]): Serialize {
   return (result, schema) => {
     const carriers = known.get(schema) ?? fieldsWithUserValues(schema);
     known.set(schema, carriers);
+    // A user's value can have the shape of an explanation.
+    const ofUsers = new Set<unknown>();
+    const mark = (_: string, value: unknown): unknown => {
+      if (typeof value === "object") ofUsers.add(value);
+      return value;
+    };
     return JSON.stringify(result, function (this: { kind?: unknown }, name, value: unknown) {
-      if (this.kind === "limit" && name === "limited" && Array.isArray(value))
+      if (this.kind === "limit" && name === "limited" && Array.isArray(value) && !ofUsers.has(this))
         return value.map(withMaskedKey);
       return carriers.has(name) && typeof value === "object"
-        ? (JSON.parse(JSON.stringify(value, hide)) as unknown)
+        ? (JSON.parse(JSON.stringify(value, hide), mark) as unknown)
         : value;
     });
   };

@@ -108,6 +108,17 @@ test("a topic that is created with an empty retention keeps its events for ever"
   assert.deepEqual((policy as Body | undefined)?.["retention"], {});
 });
 
+test("[PRO-13] a user's value that looks like the explanation of a limit is not masked", async (t) => {
+  const { q, ask } = await setUp(t, WRITER, ["email"]);
+  const value = { kind: "limit", limited: [{ key: "sku-1" }] };
+  await q.config("a").set(value);
+  assert.deepEqual((await ask("config/get", { name: "a" }))["value"], value);
+  assert.deepEqual(((await ask("config?name=a"))["object"] as Body)["value"], value);
+  const limit = q.limit("a", { rate: "1/h", onOutage: "closed" });
+  await limit.allow("sesame");
+  assert.match(JSON.stringify(await ask("limit?name=a")), /"key":\["\[redacted\] /);
+});
+
 test("[PRO-5] a worker that sends a key with each claim stays within its quota", async (t) => {
   const { ask, clock } = await setUp(t);
   const add = (key?: string): Promise<Body> => ask("counter/add", { name: "a", by: 1 }, key);
