@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - I1 Only keys with the exact form of a history key are deleted.
- * - I2 The search reads about one page of each object, however many items the object has.
+ * - I2 The search reads about two pages of each object, however many items the object has.
  */
 import { after, type Bytes } from "../base/bytes.ts";
 import type { Clock } from "../base/ports/clock.ts";
@@ -17,6 +17,8 @@ const HISTORY_KEY =
 /** Matches the namespaces, and then either an object past its history, or a kind that has none. */
 const WITHOUT_HISTORY =
   /^(?:ns\/[^/]*\/)*(?:(?:q|outbox|saga|t)\/[^/]*\/(?=[^\0-H])|(?!(?:ns|q|outbox|saga|t|schedule)\/)[^/]*\/)/;
+/** Matches the namespaces and an object, in a key that sorts before the object's history. */
+const BEFORE_HISTORY = /^(?:ns\/[^/]*\/)*(?:q|outbox|saga|t)\/[^/]*\/(?=[\0-G])/;
 /** One transaction deletes the history keys of a page. */
 const PAGE_KEYS = 128;
 const REST_MS_MIN = 1_000;
@@ -38,7 +40,9 @@ export async function dropHistory(keyspace: Pick<Keyspace, "call">, prefix = "")
     const last = kvs.at(-1)?.key;
     if (!more || last === undefined) return;
     const [skipped] = WITHOUT_HISTORY.exec(last) ?? [];
-    key = skipped === undefined ? after(last) : afterAllIn(skipped);
+    const [object] = BEFORE_HISTORY.exec(last) ?? [];
+    if (object !== undefined) key = `${object}H` as Bytes;
+    else key = skipped === undefined ? after(last) : afterAllIn(skipped);
   }
 }
 

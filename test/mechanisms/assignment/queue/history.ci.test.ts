@@ -2,6 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
+import type { Keyspace } from "../../../../src/contract/keyspace.ts";
+import { dropHistory } from "../../../../src/contract/object-history.ts";
 import { define, type Primitives, type QueueHandle, steps } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { fill, isQuota, withSmallStore } from "../../../store/capacity/small-store.ts";
@@ -192,6 +194,21 @@ test("[HIS-8] a nearly full store drops the history, and counts again when it ha
     await idle.add(0);
     assert.equal(totalOf(await idle.stats()).added, 1);
   }));
+
+test("[HIS-8] a drop passes over the keys that sort before the history of an object", async () => {
+  await using world = await virtual();
+  const { q } = world;
+  await Promise.all(upTo(600).map((at) => q.kv.put(`q/jobs/F${at}`, "")));
+  await q.kv.put("q/jobs/Hcp", "");
+  let pages = 0;
+  const call: Keyspace["call"] = (request, options) => {
+    if (request.kind === "range") pages++;
+    return q.commitment.keyspace.call(request, options);
+  };
+  await dropHistory({ call });
+  assert.equal(await q.kv.get("q/jobs/Hcp"), undefined);
+  assert.equal(pages, 2);
+});
 
 test("[HIS-8] a large write that is refused before room is scarce drops the history too", () =>
   withSmallStore(1 << 20, async ({ connect, clock }) => {
