@@ -3,7 +3,8 @@
  *
  * Invariants:
  * - I1 It writes nothing, and returns no payload, input or result.
- * - I2 Its work is bounded, and does not depend on the number of items in an object.
+ * - I2 Its work does not depend on the number of items in an object. The exception is the scan of
+ *   held locks, which only its time bounds.
  * - I3 `skipped` is empty only if every object was searched.
  */
 import { utf8 } from "../base/bytes.ts";
