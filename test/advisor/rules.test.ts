@@ -63,6 +63,17 @@ test("[ADV-2] no program repeats work of unknown outcome, or forgets a key witho
   }
 });
 
+test("[ADV-2] each program shows the steps that make its pattern safe", () => {
+  assert.match(RECIPES["fenced-lock"].code, /admit\(held\); \/\/ before you read/);
+  assert.match(RECIPES.dispatch.code, /await offer\.complete\(\)/);
+  assert.match(RECIPES.outbox.code, /Return the response of fetch, or throw/);
+  assert.match(RECIPES.once.code, /if \(!paid\.ok\) throw/);
+  for (const { use, code } of Object.values(RECIPES)) {
+    assert.equal(code.includes('"begin"'), code.includes('"rollback"'), use);
+    assert.equal(code.includes("create temp"), code.includes("create a real table"), use);
+  }
+});
+
 test("[ADV-3] only questions that can change the advice are asked", () => {
   assert.equal(nextQuestion({})?.id, "what");
   assert.deepEqual(

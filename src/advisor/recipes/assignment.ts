@@ -53,9 +53,14 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
       const receipts = q.queue<{ order: number }>("receipts");
 
       await db.query("begin");
-      // Insert the order here.
-      await receipts.add({ order: 17 }, { tx: db });
-      await db.query("commit");
+      try {
+        // Insert the order here.
+        await receipts.add({ order: 17 }, { tx: db });
+        await db.query("commit");
+      } catch (error) {
+        await db.query("rollback");
+        throw error;
+      }
 
       const stop = new AbortController();
       await receipts.work(

@@ -29,7 +29,7 @@ export const LOCKS: Record<Name, Recipe> = {
     level: "layered",
     state: "holds",
     failure:
-      "A holder can still be paused between admit and its write. To close that gap, let the storage compare the token as it writes.",
+      "A holder can still be paused between admit and its write. To close that gap, record the token in the storage before you read, and let the storage compare it as it writes.",
     run: "ttl-lock",
     guide: "guide/guards.md",
     code: withQuorate(`
@@ -40,9 +40,15 @@ export const LOCKS: Record<Name, Recipe> = {
         return text; // write it here
       }
 
+      async function edit(held: Held) {
+        await q.guard("report").admit(held); // before you read, so that earlier holders are refused
+        // Read here.
+        return await write(held, "new");
+      }
+
       const lock = q.lock("report");
       const old = await lock.run(async (held) => held);
-      console.log(await lock.run((held) => write(held, "new"))); // new
+      console.log(await lock.run(edit)); // new
       console.log(await write(old, "late").catch((error) => error.code)); // STALE_TOKEN`),
   },
   "guarded-row": {
@@ -85,7 +91,7 @@ export const LOCKS: Record<Name, Recipe> = {
     level: "layered",
     state: "holds",
     failure:
-      "A holder that is paused past its session still believes that it holds the locks. Each resource must check the token.",
+      "A holder that is paused past its session still believes that it holds the locks. Each resource must record the token before you read, and check it at each write.",
     run: "ttl-lock",
     guide: "guide/guards.md",
     code: withQuorate(`
@@ -101,7 +107,7 @@ export const LOCKS: Record<Name, Recipe> = {
     level: "layered",
     state: "holds",
     failure:
-      "A holder that is paused past its session still believes that it holds the lock. The resource must check the token of a writer.",
+      "A holder that is paused past its session still believes that it holds the lock. The resource must record a writer's token before that writer reads, and check it at each write.",
     run: "ttl-lock",
     guide: "guide/guards.md",
     code: withQuorate(`
@@ -131,7 +137,8 @@ export const LOCKS: Record<Name, Recipe> = {
     bridge: "fencing token",
     level: "layered",
     state: "holds",
-    failure: "A paused leader still believes that it leads. Its storage must refuse an old token.",
+    failure:
+      "A paused leader still believes that it leads. Its storage must record the token before the leader reads, and refuse an older one.",
     run: "bully",
     guide: "guide/locks.md",
     code: withQuorate(`

@@ -30,9 +30,13 @@ export interface Recipe {
   readonly code: string;
 }
 
-/** Returns a program without the indentation that it has in a recipe. */
+const TEMP_NOTE =
+  "// Other connections cannot see a temp table. In your service, create a real table in a migration.";
+
+/** Returns a program without the indentation that it has in a recipe, and explains its temp table. */
 export function program(text: string): string {
-  return `${text.replaceAll(/^ {6}/gm, "").trim()}\n`;
+  const code = text.replaceAll(/^ {6}/gm, "").trim();
+  return `${code.replace(/^.*create temp table/m, `${TEMP_NOTE}\n$&`)}\n`;
 }
 
 /** Moves the imports of `body` to the top, and puts the rest between `open` and `close`. */

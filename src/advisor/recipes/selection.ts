@@ -28,12 +28,13 @@ export const SELECTION: Record<Name, Recipe> = {
   },
   dispatch: {
     use: "q.dispatch",
-    why: "An offer reserves one candidate until a deadline. No job gets two takers, and no taker two jobs.",
+    why: "An offer reserves one candidate until a deadline. No job has two takers at a time, and no taker two jobs.",
     layer: "layered",
     bridge: "TTL",
     level: "layered",
     state: "records",
-    failure: "Each candidate who is offline delays the job by respondMs.",
+    failure:
+      "Each candidate who is offline delays the job by respondMs. A job that is not completed or extended within holdMs, one hour by default, goes to the next candidate.",
     run: "rides",
     guide: "guide/dispatch.md",
     code: withQuorate(`
@@ -41,7 +42,12 @@ export const SELECTION: Record<Name, Recipe> = {
       const search = rides.offer("ride-17", { to: ["ann", "bob"], respondMs: 60_000 });
 
       // In the process that serves Ann's phone:
-      for await (const offer of rides.offersFor("ann")) if ((await offer.accept()).ok) break;
+      for await (const offer of rides.offersFor("ann")) {
+        if (!(await offer.accept()).ok) continue;
+        // Drive here.
+        await offer.complete(); // this ends the job, and frees Ann for the next one
+        break;
+      }
 
       const ride = await search;
       console.log(ride.ok ? ride.taker : ride.why); // ann`),

@@ -19,10 +19,12 @@ export const SUPPRESSION: Record<Name, Recipe> = {
       const payments = q.once("payments", { keepMs: 30 * 86_400_000, onUnknown: "hold" });
 
       const charges: string[] = [];
-      const pay = (requestId: string) =>
-        payments.run(requestId, async ({ effectKey }) => {
+      async function pay(requestId: string) {
+        const paid = await payments.run(requestId, async ({ effectKey }) => {
           charges.push(effectKey); // call the provider here, with this as its idempotency key
         });
+        if (!paid.ok) throw new Error(paid.why); // for example, an earlier outcome is unknown
+      }
       await Promise.all([pay("request-17"), pay("request-17")]);
       console.log(charges.length); // 1`),
   },
@@ -40,14 +42,20 @@ export const SUPPRESSION: Record<Name, Recipe> = {
       const hooks = q.outbox<{ order: number }>("hooks");
 
       await db.query("begin");
-      // Insert the order here.
-      await hooks.publish({ order: 17 }, { tx: db });
-      await db.query("commit");
+      try {
+        // Insert the order here.
+        await hooks.publish({ order: 17 }, { tx: db });
+        await db.query("commit");
+      } catch (error) {
+        await db.query("rollback");
+        throw error;
+      }
 
       const stop = new AbortController();
       await hooks.relay(
-        ({ payload }) => {
+        async ({ payload }) => {
           // Send it here, with the message's id as its idempotency key.
+          // Return the response of fetch, or throw if sending fails. Otherwise it counts as sent.
           console.log("sending order", payload.order); // sending order 17
           stop.abort();
         },

@@ -39,9 +39,14 @@ export const WITHOUT_QUORATE: Record<Name, Recipe> = {
       await db.query("create temp table accounts as select 1 as id, 100 as cents");
 
       await db.query("begin");
-      const { rows } = await db.query("select cents from accounts where id = 1 for update");
-      await db.query("update accounts set cents = $1 where id = 1", [rows[0].cents - 30]);
-      await db.query("commit");
+      try {
+        const { rows } = await db.query("select cents from accounts where id = 1 for update");
+        await db.query("update accounts set cents = $1 where id = 1", [rows[0].cents - 30]);
+        await db.query("commit");
+      } catch (error) {
+        await db.query("rollback");
+        throw error;
+      }
       console.log((await db.query("select cents from accounts")).rows[0].cents); // 70`),
   },
   "conditional-update": {
@@ -94,12 +99,17 @@ export const WITHOUT_QUORATE: Record<Name, Recipe> = {
 
       // Each worker repeats this.
       await db.query("begin");
-      const { rows } = await db.query("select * from jobs order by id limit 1 for update skip locked");
-      for (const job of rows) {
-        console.log(job.task); // close order 17
-        await db.query("delete from jobs where id = $1", [job.id]);
-      }
-      await db.query("commit");`),
+      try {
+        const { rows } = await db.query("select * from jobs order by id limit 1 for update skip locked");
+        for (const job of rows) {
+          console.log(job.task); // close order 17
+          await db.query("delete from jobs where id = $1", [job.id]);
+        }
+        await db.query("commit");
+      } catch (error) {
+        await db.query("rollback");
+        throw error;
+      }`),
   },
   "counter-row": {
     use: "a counter row in your transaction",
@@ -115,9 +125,14 @@ export const WITHOUT_QUORATE: Record<Name, Recipe> = {
       await db.query("create temp table last_invoice as select 0 as number");
 
       await db.query("begin");
-      const { rows } = await db.query("update last_invoice set number = number + 1 returning number");
-      // Insert the invoice here.
-      await db.query("commit");
-      console.log(rows[0].number); // 1`),
+      try {
+        const { rows } = await db.query("update last_invoice set number = number + 1 returning number");
+        // Insert the invoice here.
+        console.log(rows[0].number); // 1
+        await db.query("commit");
+      } catch (error) {
+        await db.query("rollback");
+        throw error;
+      }`),
   },
 };
