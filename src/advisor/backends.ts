@@ -139,6 +139,10 @@ export const WARNINGS: readonly (readonly [Conditions<Outcome>, string])[] = [
     "No other machine can take over this state. For that, ask again with --who machines.",
   ],
   [
+    { backend: "file" },
+    "Give all processes the same absolute path. With a relative one, each working directory has a store of its own.",
+  ],
+  [
     { backend: "etcd" },
     "Your hosts' clocks measure deadlines, so keep them synchronized. etcd must compact its history, or it fills up and refuses all writes.",
   ],

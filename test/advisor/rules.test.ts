@@ -74,6 +74,14 @@ test("[ADV-2] each program shows the steps that make its pattern safe", () => {
   }
 });
 
+test("[ADV-6] a program touches no object of the user, because its names begin with advice-", () => {
+  const name = /(?:\b(?:q|define)\.[\w.]+(?:<.*>)?\(\[?|\(q, )"([^"]*)"/g;
+  for (const { use, code } of Object.values(RECIPES))
+    for (const [, each = ""] of code.matchAll(name)) assert.match(each, /^advice-/, use);
+  const { warnings } = advise({ how: "exclusive", who: "machine" });
+  assert.match(warnings.join(), /same absolute path/);
+});
+
 test("[ADV-3] only questions that can change the advice are asked", () => {
   assert.equal(nextQuestion({})?.id, "what");
   assert.deepEqual(

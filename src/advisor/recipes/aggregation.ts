@@ -23,7 +23,7 @@ export const AGGREGATION: Record<Name, Recipe> = {
     run: "cap",
     guide: "guide/rate-limit.md",
     code: withQuorate(`
-      const api = q.limit("api", { rate: "100/h", burst: 1, share: true, onOutage: "open" });
+      const api = q.limit("advice-api", { rate: "100/h", burst: 1, share: true, onOutage: "open" });
       console.log((await api.allow("ann")).ok); // true
       console.log((await api.allow("ann")).ok); // false`),
   },
@@ -37,7 +37,7 @@ export const AGGREGATION: Record<Name, Recipe> = {
     run: "cap",
     guide: "guide/rate-limit.md",
     code: withQuorate(`
-      const calls = q.limit("supplier", { rate: "1/h", algorithm: "sliding-log", onOutage: "closed" });
+      const calls = q.limit("advice-supplier", { rate: "1/h", algorithm: "sliding-log", onOutage: "closed" });
       console.log((await calls.allow("prices")).ok); // true
       console.log((await calls.allow("prices")).ok); // false`),
   },
@@ -52,7 +52,7 @@ export const AGGREGATION: Record<Name, Recipe> = {
     run: "idempotent-producer",
     guide: "reference/primitives/counter.md",
     code: withQuorate(`
-      const coupons = q.counter("coupons", { max: 2 });
+      const coupons = q.counter("advice-coupons", { max: 2 });
       await Promise.all([coupons.add(1), coupons.add(1), coupons.add(1)]);
       console.log(await coupons.get()); // 2`),
   },
@@ -111,8 +111,8 @@ export const AGGREGATION: Record<Name, Recipe> = {
     run: "clicks",
     guide: "guide/windows.md",
     code: withQuorate(`
-      const Clicks = define.topic<{ page: string; at: string }>("clicks");
-      const PerMinute = define.windows("clicks-per-minute", {
+      const Clicks = define.topic<{ page: string; at: string }>("advice-clicks");
+      const PerMinute = define.windows("advice-clicks-per-minute", {
         source: Clicks,
         window: { type: "tumbling", sizeMs: 60_000 },
         key: (click) => click.page,

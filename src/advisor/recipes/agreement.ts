@@ -17,7 +17,7 @@ export const AGREEMENT: Record<Name, Recipe> = {
     guide: "guide/saga.md",
     code: withQuorate(`
       const reserved = new Set<string>(); // in the warehouse's system
-      const Order = define.saga("order");
+      const Order = define.saga("advice-order");
       const order = steps(Order)
         .step("reserve", {
           run: ({ key }) => void reserved.add(key),
@@ -44,7 +44,7 @@ export const AGREEMENT: Record<Name, Recipe> = {
     run: "saga",
     guide: "guide/saga-guard.md",
     code: withQuorate(`
-      const charges = q.sagaGuard("charges", { keepMs: 30 * 86_400_000 });
+      const charges = q.sagaGuard("advice-charges", { keepMs: 30 * 86_400_000 });
 
       // The charge was slow, so its refund arrives first. Both have the key of the saga's step.
       await charges.compensate("order-17/charge", async () => "refunded");
@@ -70,7 +70,7 @@ export const AGREEMENT: Record<Name, Recipe> = {
       // Give each pool the URL of its own database.
       const east = new pg.Pool({ connectionString: process.env.DATABASE_URL });
       const west = new pg.Pool({ connectionString: process.env.DATABASE_URL });
-      const bank = q.twoPhase("bank", {
+      const bank = q.twoPhase("advice-bank", {
         participants: { east: postgresParticipant(east), west: postgresParticipant(west) },
       });
       const recovering = bank.keepRecovering(); // finishes the transactions of dead processes
@@ -97,15 +97,15 @@ export const AGREEMENT: Record<Name, Recipe> = {
     run: "rides",
     guide: "guide/several-keys.md",
     code: withQuorate(`
-      await q.kv.put("credits/ann", "100");
+      await q.kv.put("advice-credits/ann", "100");
 
       const spend = (amount: number) =>
         q.transact(async (tx) => {
-          const left = Number((await tx.get("credits/ann"))?.value) - amount;
-          if (left >= 0) tx.put("credits/ann", String(left));
+          const left = Number((await tx.get("advice-credits/ann"))?.value) - amount;
+          if (left >= 0) tx.put("advice-credits/ann", String(left));
         });
       await Promise.all([spend(70), spend(70)]);
-      console.log((await q.kv.get("credits/ann"))?.value); // 30`),
+      console.log((await q.kv.get("advice-credits/ann"))?.value); // 30`),
   },
   config: {
     use: "q.config",
@@ -120,7 +120,7 @@ export const AGREEMENT: Record<Name, Recipe> = {
     run: "cap",
     guide: "guide/config.md",
     code: withQuorate(`
-      const config = q.config("flags", { default: { checkout: false } });
+      const config = q.config("advice-flags", { default: { checkout: false } });
       const flags = await config.follow(); // in each process
       console.log(flags.value.checkout); // false
 

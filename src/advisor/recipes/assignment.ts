@@ -23,7 +23,7 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
     run: "crawler",
     guide: "guide/queue.md",
     code: withQuorate(`
-      const pages = q.queue<{ site: string; path: string }>("pages", {
+      const pages = q.queue<{ site: string; path: string }>("advice-pages", {
         key: (page) => page.site, // one job at a time for each site
         retry: { attempts: 5 },
       });
@@ -50,7 +50,7 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
     run: "idempotent-producer",
     guide: "guide/transactions.md",
     code: withBoth(`
-      const receipts = q.queue<{ order: number }>("receipts");
+      const receipts = q.queue<{ order: number }>("advice-receipts");
 
       await db.query("begin");
       try {
@@ -83,7 +83,7 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
     guide: "guide/cron.md",
     code: withQuorate(`
       // Every second. For each night at 02:00, use "0 2 * * *".
-      const report = q.schedule("report", { cron: "* * * * * *", timeZone: "Europe/Berlin" });
+      const report = q.schedule("advice-report", { cron: "* * * * * *", timeZone: "Europe/Berlin" });
       const stop = new AbortController();
       await report.work(
         () => {
@@ -109,7 +109,7 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
 
       const stop = new AbortController();
       const owned = new Set<number>();
-      await q.group("pollers", { partitions: 4 }).work(
+      await q.group("advice-pollers", { partitions: 4 }).work(
         async ({ partition, signal }) => {
           const released = once(signal, "abort");
           if (owned.add(partition).size === 4) stop.abort();
@@ -134,7 +134,7 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
     code: withQuorate(`
       import { setTimeout as sleep } from "node:timers/promises";
 
-      const carts = q.shards("carts", { by: "key" });
+      const carts = q.shards("advice-carts", { by: "key" });
       const owner = carts.work(({ serve }) => serve(), { address: "10.0.0.4:8080" }); // in each node
 
       const router = await carts.router(); // in each caller

@@ -23,13 +23,13 @@ export const CONVERGENCE: Record<Name, Recipe> = {
       const server = new Server({ extensions: [quorateExtension(q)] });
 
       // This stands in for an editor. Its edit is stored before it is confirmed.
-      const editor = await server.hocuspocus.openDirectConnection("notes");
+      const editor = await server.hocuspocus.openDirectConnection("advice-notes");
       await editor.transact((doc) => doc.getText("text").insert(0, "tea"));
       await editor.disconnect();
 
-      const stored = await yjsDocument(q, "notes").read();
+      const stored = await yjsDocument(q, "advice-notes").read();
       console.log(stored.getText("text").toString()); // tea
-      console.log((await q.document("notes").explain()).position); // 1`),
+      console.log((await q.document("advice-notes").explain()).position); // 1`),
   },
   "operational-transformation": {
     use: "otServer and otClient",
@@ -46,7 +46,7 @@ export const CONVERGENCE: Record<Name, Recipe> = {
       import { otClient } from "quorate/structures";
 
       // In a real program, send and the loop cross a WebSocket.
-      const server = otServer(q, "draft");
+      const server = otServer(q, "advice-draft");
       const state = await server.open({ initial: "cart" });
       const sent: Promise<unknown>[] = [];
       const join = () => otClient(state, { send: (edit) => void sent.push(server.submit(edit)) });

@@ -15,7 +15,7 @@ export const LOCKS: Record<Name, Recipe> = {
     run: "ttl-lock",
     guide: "guide/locks.md",
     code: withQuorate(`
-      const report = await q.lock("report").tryRun(async ({ signal }) => {
+      const report = await q.lock("advice-report").tryRun(async ({ signal }) => {
         signal.throwIfAborted(); // pass it to fetch and to queries: it aborts if the lock is lost
         return "42 pages";
       });
@@ -36,17 +36,17 @@ export const LOCKS: Record<Name, Recipe> = {
       import type { Held } from "quorate";
 
       async function write(held: Held, text: string) {
-        await q.guard("report").admit(held); // throws if a later holder has been admitted
+        await q.guard("advice-report").admit(held); // throws if a later holder has been admitted
         return text; // write it here
       }
 
       async function edit(held: Held) {
-        await q.guard("report").admit(held); // before you read, so that earlier holders are refused
+        await q.guard("advice-report").admit(held); // before you read, so that earlier holders are refused
         // Read here.
         return await write(held, "new");
       }
 
-      const lock = q.lock("report");
+      const lock = q.lock("advice-report");
       const old = await lock.run(async (held) => held);
       console.log(await lock.run(edit)); // new
       console.log(await write(old, "late").catch((error) => error.code)); // STALE_TOKEN`),
@@ -72,7 +72,7 @@ export const LOCKS: Record<Name, Recipe> = {
       await db.query(guardColumnsSql("reports")); // once, in a migration
 
       const edit = () =>
-        q.lock(["report", 42]).run(async (owner) => {
+        q.lock(["advice-report", 42]).run(async (owner) => {
           const row = guardedRow(db, { table: "reports", key: { id: 42 }, owner });
           await row.claim(); // from now on, earlier holders are refused
           await row.update({ body: "edited" });
@@ -95,7 +95,7 @@ export const LOCKS: Record<Name, Recipe> = {
     run: "ttl-lock",
     guide: "guide/guards.md",
     code: withQuorate(`
-      await q.locks(["room-1", "room-2"]).run(async ({ token }) => {
+      await q.locks(["advice-room-1", "advice-room-2"]).run(async ({ token }) => {
         console.log("holding both, with a token:", token > 0); // holding both, with a token: true
       });`),
   },
@@ -111,7 +111,7 @@ export const LOCKS: Record<Name, Recipe> = {
     run: "ttl-lock",
     guide: "guide/guards.md",
     code: withQuorate(`
-      const index = q.rwlock("index");
+      const index = q.rwlock("advice-index");
       console.log(await index.run(async () => "searched", { mode: "read" })); // searched
       console.log(await index.run(async () => "rebuilt", { mode: "write" })); // rebuilt`),
   },
@@ -126,7 +126,7 @@ export const LOCKS: Record<Name, Recipe> = {
     run: "ttl-lock",
     guide: "guide/locks.md",
     code: withQuorate(`
-      const exports = q.semaphore("exports", { permits: 2 });
+      const exports = q.semaphore("advice-exports", { permits: 2 });
       const files = ["a", "b", "c"].map((name) => exports.run(async () => name + ".csv"));
       console.log((await Promise.all(files)).join()); // a.csv,b.csv,c.csv`),
   },
@@ -143,7 +143,7 @@ export const LOCKS: Record<Name, Recipe> = {
     guide: "guide/locks.md",
     code: withQuorate(`
       const shutdown = new AbortController();
-      await q.election("mailbox").lead(
+      await q.election("advice-mailbox").lead(
         async ({ token }) => {
           // Work here until the signal of this callback aborts. Send the token with each write.
           console.log("leading, with a token:", token > 0); // leading, with a token: true

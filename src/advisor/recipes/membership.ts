@@ -17,7 +17,7 @@ export const MEMBERSHIP: Record<Name, Recipe> = {
     run: "heartbeats",
     guide: "guide/registry.md",
     code: withQuorate(`
-      const search = q.registry<{ zone: string }>("search");
+      const search = q.registry<{ zone: string }>("advice-search");
       await search.join({ address: "10.0.0.4:8080", meta: { zone: "a" } }); // in each instance
 
       // In each caller. The loop gets the current view, and then each change.

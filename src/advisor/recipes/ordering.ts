@@ -16,7 +16,7 @@ export const ORDERING: Record<Name, Recipe> = {
     run: "total-order",
     guide: "guide/consumers.md",
     code: withQuorate(`
-      const orders = q.topic<{ customer: string; cents: number }>("orders", {
+      const orders = q.topic<{ customer: string; cents: number }>("advice-orders", {
         partitions: 4,
         key: (order) => order.customer,
       });
@@ -42,7 +42,7 @@ export const ORDERING: Record<Name, Recipe> = {
     run: "idempotent-producer",
     guide: "guide/sequences.md",
     code: withQuorate(`
-      const invoices = q.sequence("invoices");
+      const invoices = q.sequence("advice-invoices");
       console.log((await invoices.next("order-17")).number); // 1
       console.log((await invoices.next("order-18")).number); // 2
       console.log((await invoices.next("order-17")).number); // 1`),
@@ -59,7 +59,7 @@ export const ORDERING: Record<Name, Recipe> = {
     run: "total-order",
     guide: "guide/sequences.md",
     code: withQuorate(`
-      const users = q.blockSequence("users");
+      const users = q.blockSequence("advice-users");
       console.log(await users.next(), await users.next()); // 1 2`),
   },
   uuid: {
@@ -88,7 +88,7 @@ export const ORDERING: Record<Name, Recipe> = {
     run: "truetime",
     guide: "guide/sequences.md",
     code: withQuorate(`
-      const ids = q.snowflake("events");
+      const ids = q.snowflake("advice-events");
       const [first, second] = [await ids.next(), await ids.next()];
       console.log(typeof first, first < second); // bigint true`),
   },

@@ -16,7 +16,7 @@ export const SELECTION: Record<Name, Recipe> = {
     run: "ticketing",
     guide: "guide/sell-tickets.md",
     code: withQuorate(`
-      const concert = q.inventory("concert", { holdMs: 300_000 });
+      const concert = q.inventory("advice-concert", { holdMs: 300_000 });
       await concert.stock(["A1", "A2"]);
 
       const ann = await concert.hold(["A1"], { for: "ann" });
@@ -38,7 +38,7 @@ export const SELECTION: Record<Name, Recipe> = {
     run: "rides",
     guide: "guide/dispatch.md",
     code: withQuorate(`
-      const rides = q.dispatch("rides");
+      const rides = q.dispatch("advice-rides");
       const search = rides.offer("ride-17", { to: ["ann", "bob"], respondMs: 60_000 });
 
       // In the process that serves Ann's phone:
@@ -63,7 +63,7 @@ export const SELECTION: Record<Name, Recipe> = {
     run: "ticketing",
     guide: "guide/waiting-room.md",
     code: withQuorate(`
-      const room = q.waitingRoom("concert", { admit: "200/min", inside: 1 });
+      const room = q.waitingRoom("advice-concert", { admit: "200/min", inside: 1 });
       console.log((await room.enter("ann")).ok); // true
 
       const bob = await room.enter("bob"); // his browser repeats this call
@@ -80,7 +80,7 @@ export const SELECTION: Record<Name, Recipe> = {
     run: "idempotent-producer",
     guide: "reference/primitives/latch.md",
     code: withQuorate(`
-      const imported = q.latch("imported", { count: 2 });
+      const imported = q.latch("advice-imported", { count: 2 });
       await imported.countDown(); // in each importer
       await imported.countDown();
       console.log((await imported.wait({ waitMs: 60_000 })).ok); // true`),
@@ -96,7 +96,7 @@ export const SELECTION: Record<Name, Recipe> = {
     guide: "reference/primitives/barrier.md",
     code: withQuorate(`
       // Each party would be a process.
-      const party = () => q.barrier("load-test", { parties: 2 }).arrive({ waitMs: 60_000 });
+      const party = () => q.barrier("advice-load-test", { parties: 2 }).arrive({ waitMs: 60_000 });
       const arrivals = await Promise.all([party(), party()]);
       console.log(arrivals.every(({ ok }) => ok)); // true`),
   },
@@ -112,7 +112,7 @@ export const SELECTION: Record<Name, Recipe> = {
     code: withQuorate(`
       // Each party would be a process.
       async function party() {
-        const entry = await q.doubleBarrier("round", { parties: 2 }).enter({ waitMs: 60_000 });
+        const entry = await q.doubleBarrier("advice-round", { parties: 2 }).enter({ waitMs: 60_000 });
         if (!entry.ok) throw new Error(entry.why);
         // Work here.
         return (await entry.leave()).ok;

@@ -16,7 +16,7 @@ export const SUPPRESSION: Record<Name, Recipe> = {
     run: "payments",
     guide: "guide/webhook-twice.md",
     code: withQuorate(`
-      const payments = q.once("payments", { keepMs: 30 * 86_400_000, onUnknown: "hold" });
+      const payments = q.once("advice-payments", { keepMs: 30 * 86_400_000, onUnknown: "hold" });
 
       const charges: string[] = [];
       async function pay(requestId: string) {
@@ -39,7 +39,7 @@ export const SUPPRESSION: Record<Name, Recipe> = {
     run: "idempotent-producer",
     guide: "guide/outbox.md",
     code: withBoth(`
-      const hooks = q.outbox<{ order: number }>("hooks");
+      const hooks = q.outbox<{ order: number }>("advice-hooks");
 
       await db.query("begin");
       try {
@@ -79,7 +79,7 @@ export const SUPPRESSION: Record<Name, Recipe> = {
         await db.query("begin");
         try {
           const book = () => db.query("insert into entries values (500)");
-          const { duplicate } = await q.inbox("shop").receive(id, book, { tx: db });
+          const { duplicate } = await q.inbox("advice-shop").receive(id, book, { tx: db });
           await db.query("commit");
           return duplicate;
         } catch (error) {
