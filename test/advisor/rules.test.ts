@@ -82,6 +82,20 @@ test("[ADV-6] a program touches no object of the user, because its names begin w
   assert.match(warnings.join(), /same absolute path/);
 });
 
+test("[ADV-2] an advice names the defaults that limit its guarantee", () => {
+  for (const [name, limit] of [
+    ["schedule", /misfire: "all".*overlap: "wait"/],
+    ["queue", /last attempt.*14 days/],
+    ["queue-in-transaction", /last attempt.*14 days/],
+    ["saga", /After keepMs/],
+    ["saga-guard", /compensation can run twice/],
+    ["strict-limit", /1,000.*sliding-counter/],
+    ["shards", /paused owner/],
+    ["transact", /indefinite/],
+  ] as const)
+    assert.match(RECIPES[name].failure, limit);
+});
+
 test("[ADV-3] only questions that can change the advice are asked", () => {
   assert.equal(nextQuestion({})?.id, "what");
   assert.deepEqual(

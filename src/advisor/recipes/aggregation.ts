@@ -33,7 +33,8 @@ export const AGGREGATION: Record<Name, Recipe> = {
     layer: "commitment",
     level: "infrastructure",
     state: "records",
-    failure: "While the backend is unavailable, every call is refused.",
+    failure:
+      'While the backend is unavailable, every call is refused. The rate can be at most 1,000 calls in a period. Above that, "sliding-counter" comes close.',
     run: "cap",
     guide: "guide/rate-limit.md",
     code: withQuorate(`

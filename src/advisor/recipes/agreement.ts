@@ -12,7 +12,7 @@ export const AGREEMENT: Record<Name, Recipe> = {
     level: "layered",
     state: "stream",
     failure:
-      "Others see a step before it is undone. A step can run twice or arrive late, so its receiver needs q.sagaGuard.",
+      "Others see a step before it is undone. A step can run twice or arrive late, so its receiver needs q.sagaGuard. After keepMs, 24 hours by default, the id of a finished run starts a new one.",
     run: "orders",
     guide: "guide/saga.md",
     code: withQuorate(`
@@ -24,6 +24,7 @@ export const AGREEMENT: Record<Name, Recipe> = {
           compensate: ({ key }) => void reserved.delete(key),
         })
         .pivot("charge", {
+          // Give retry: false only if the attempt had no effect.
           run: () => Promise.reject(new JobError("card declined", { retry: false })),
         });
       q.saga(Order).work(order, { onError: () => {} }); // in any number of processes
@@ -40,7 +41,7 @@ export const AGREEMENT: Record<Name, Recipe> = {
     level: "layered",
     state: "stream",
     failure:
-      "Without { tx }, which needs PostgreSQL, a step whose process dies may be half done. It is not repeated, so its compensation must undo it by key. After keepMs, a late step runs as a new one.",
+      "Without { tx }, which needs PostgreSQL, a step whose process dies may be half done. It is not repeated, so its compensation must undo it by key. A compensation can run twice, so make it safe to repeat. After keepMs, a late step runs as a new one.",
     run: "saga",
     guide: "guide/saga-guard.md",
     code: withQuorate(`
@@ -93,7 +94,7 @@ export const AGREEMENT: Record<Name, Recipe> = {
     level: "infrastructure",
     state: "records",
     failure:
-      "The function can run several times, so it must have no other effects. Many writers of one key cause retries.",
+      "The function can run several times, so it must have no other effects. Many writers of one key cause retries. After an indefinite error, the commit may have happened.",
     run: "rides",
     guide: "guide/several-keys.md",
     code: withQuorate(`

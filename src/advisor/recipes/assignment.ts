@@ -19,7 +19,7 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
     level: "layered",
     state: "stream",
     failure:
-      "If a worker dies after the effect, the job runs again. Use its effectKey as an idempotency key.",
+      "If a worker dies after the effect, the job runs again. Use its effectKey as an idempotency key. After its last attempt a job fails, later jobs of its key pass it, and it is deleted after 14 days.",
     run: "crawler",
     guide: "guide/queue.md",
     code: withQuorate(`
@@ -46,7 +46,7 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
     level: "layered",
     state: "postgres",
     failure:
-      "If a worker dies after the effect, the job runs again. Use its effectKey as an idempotency key.",
+      "If a worker dies after the effect, the job runs again. Use its effectKey as an idempotency key. After its last attempt a job fails, and it is deleted after 14 days.",
     run: "idempotent-producer",
     guide: "guide/transactions.md",
     code: withBoth(`
@@ -73,12 +73,13 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
   },
   schedule: {
     use: "q.schedule",
-    why: "Every process may run a worker, and one of them claims each planned time.",
+    why: "Every process may run a worker, and one of them claims each run.",
     layer: "layered",
     bridge: "TTL",
     level: "layered",
     state: "records",
-    failure: "If a process dies during a run, another one repeats it. Make the work idempotent.",
+    failure:
+      'If a process dies during a run, another one repeats it. Make the work idempotent. After downtime only the latest missed time runs, and times during a slow run are skipped. To run them all, give misfire: "all" and overlap: "wait".',
     run: "scheduler",
     guide: "guide/cron.md",
     code: withQuorate(`
@@ -128,7 +129,7 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
     state: "records",
     isLocal: true,
     failure:
-      "Quorate moves the ownership, and you move the data. A shard takes no requests while it moves.",
+      "Quorate moves the ownership, and you move the data. A shard takes no requests while it moves. A paused owner can write late, so its storage must check the token.",
     run: "sharded-store",
     guide: "guide/shards.md",
     code: withQuorate(`
