@@ -134,7 +134,7 @@ export function advise(given: Answers): Advice {
     recipe: name,
     backend: backendName,
     state,
-    layer,
+    layer: recipe.layer,
     isLocal,
   };
   const flags = QUESTIONS.flatMap(({ id }) => (id in answers ? [`--${id} ${answers[id]}`] : []));

@@ -130,6 +130,7 @@ test("[ADV-5] an advice says what it cannot give, and where another library is f
   assert.match(notes({ how: "reserve", runs: "redis" }), /Do not use your Redis/);
   assert.match(notes({ how: "request", runs: "redis" }), /Redis is enough if .* appendfsync/);
   assert.match(notes({ how: "reserve", failure: "continue" }), /cut off .* can change nothing/);
+  assert.match(notes({ how: "jobs", undo: "yes", failure: "continue", runs: "redis" }), /cut off/);
   assert.match(notes({ how: "reserve", speed: "local" }), /still takes a round trip/);
   assert.match(notes({ how: "estimate", undo: "no" }), /can be wrong for a moment/);
   assert.match(notes({ how: "send", runs: "redis" }), /only on PostgreSQL/);
