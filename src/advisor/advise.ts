@@ -29,7 +29,10 @@ export interface Advice extends Pick<
   readonly mechanism: Mechanism;
   readonly backend: Backend & { readonly name: BackendName; readonly why: string };
   readonly warnings: readonly string[];
-  /** The shell commands that run `code` as `advice.mts`: first in memory, if it can run there. */
+  /**
+   * Shell commands that install the packages and run `code` as `advice.mts`. If the program reads
+   * QUORATE_URL, the first run uses `memory:`.
+   */
   readonly setup: readonly string[];
   readonly run: Run;
   /** The path of a page, relative to `docs/`. */
@@ -157,7 +160,7 @@ export function advise(given: Answers): Advice {
 
 const INTENT = { layer: "intent", bridge: undefined } as const;
 
-/** On Node 20, npm would choose an older version. */
+/** Pins Hocuspocus 4. Without the version, npm on Node 20 installs an older one. */
 const HOCUSPOCUS = "@hocuspocus/server@4 yjs y-protocols";
 
 function setupOf(code: string, { url, driver }: Backend): readonly string[] {

@@ -94,7 +94,7 @@ const REDIS = ["redis", "durable-redis"] as const;
 const STORES = ["sql", "postgres", "etcd", ...REDIS, ...OWN] as const;
 const LOCKS = ["lock", "fenced-lock", "guarded-row", "locks", "rwlock", "semaphore"] as const;
 
-/** Every row whose conditions hold applies. A question without an answer matches no condition. */
+/** An advice has every warning that matches. One that depends on an open question is left out. */
 export const WARNINGS: readonly (readonly [Conditions<Outcome>, string])[] = [
   [
     { failure: "continue", backend: STORES, layer: ["commitment", "layered"] },

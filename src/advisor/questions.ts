@@ -1,8 +1,8 @@
 /**
  * The advisor's questions, in the order in which it asks them. The id of a question is its flag.
  *
- * Six of them describe any coordination problem: what, how, who, shape, failure and speed. `undo`
- * decides the layer. `work` and `runs` show whether the user's own database is enough.
+ * `what`, `how`, `who`, `shape`, `failure` and `speed` describe the problem. `undo` says whether
+ * lost or repeated work is acceptable. `work` and `runs` show whether the user's database is enough.
  */
 
 const MECHANISMS = {

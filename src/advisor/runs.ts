@@ -1,7 +1,7 @@
-/** The runs that show a failure: scenarios of the lab, and examples of the repository. */
+/** Commands that demonstrate a failure: lab scenarios and repository examples. */
 
 export interface Run {
-  /** It runs without the safeguard. Without `--unsafe`, the same run keeps its invariant. */
+  /** A command with `--unsafe`, which shows the failure. It succeeds without that flag. */
   readonly command: string;
   readonly shows: string;
 }

@@ -6,7 +6,7 @@ type Name = "lock" | "fenced-lock" | "guarded-row" | "locks" | "rwlock" | "semap
 export const LOCKS: Record<Name, Recipe> = {
   lock: {
     use: "q.lock",
-    why: "It keeps others from repeating the work. With run in place of tryRun, they wait for their turn.",
+    why: "It keeps others from doing the work at the same time. With run in place of tryRun, they wait for their turn.",
     layer: "commitment",
     level: "infrastructure",
     state: "holds",

@@ -1,4 +1,4 @@
-/** What the advisor knows about one solution, and the frames of its programs. */
+/** The `Recipe` type, and helpers that add imports and connection code to a recipe's program. */
 import type { RunName } from "../runs.ts";
 
 export interface Recipe {
@@ -18,7 +18,8 @@ export interface Recipe {
   readonly level: "infrastructure" | "application" | "layered";
   /**
    * What it stores, which limits the backends. `holds` matter only while the processes run,
-   * `records` last, and a `stream` also grows with the traffic. The others name their only place.
+   * `records` last, and a `stream` also grows with the traffic. Each other value allows
+   * only one backend.
    */
   readonly state: "none" | "mesh" | "sql" | "postgres" | "holds" | "records" | "stream";
   /** Set if it has a backend, but most calls need no round trip. */
@@ -26,7 +27,7 @@ export interface Recipe {
   readonly failure: string;
   readonly run: RunName;
   readonly guide: string;
-  /** A whole program. On an empty store, each `console.log` prints the comment after it. */
+  /** A whole program. The comment after each `console.log` is its output on an empty store. */
   readonly code: string;
 }
 

@@ -141,7 +141,7 @@ function cutValue(value: unknown, budget: { left: number }, depth = 0): unknown 
   const kept: [string, unknown][] = [];
   for (const [name, each] of Object.entries(value)) {
     // A small object keeps all its fields, because its schema may require them.
-    // A nested one may only overdraw the budget once, so that a deep value stays short.
+    // Nested objects may exceed the budget by about `VALUE_LENGTH`, so that a deep value stays short.
     const isSmall = kept.length < 12 && (depth <= 1 || budget.left > -VALUE_LENGTH);
     if (budget.left <= 0 && (Array.isArray(value) || !isSmall)) break;
     budget.left -= name.length;

@@ -114,7 +114,7 @@ export const attempt: {
 
 export const wait = object({ longestMs: durationMs, slowMs: durationMs })
   .optional()
-  .describe("the longest present wait, and from when on that is trouble");
+  .describe("the longest current wait, and the threshold above which it is trouble");
 
 export const activity = object({
   addedPerMin: z.number().describe("the mean of about 5 minutes"),

@@ -53,7 +53,7 @@ interface Traits<Field extends string> {
   /** True if the method can create the object. The CLI refuses other writes on an unknown name. */
   readonly creates?: true | undefined;
   /**
-   * The room that a tenant needs for the call: within its `quota`, within the `reserve` beyond that,
+   * Which storage limit applies to a tenant's call: its `quota`, the `reserve` (twice the quota),
    * or `none`. Default: `quota` with `creates`, `none` with `destructive`, and otherwise `reserve`.
    */
   readonly room?: "quota" | "reserve" | "none" | undefined;

@@ -1,8 +1,8 @@
 /**
  * The methods of the rate limit in the protocol and the CLI.
  *
- * There is no `onOutage` here: an outage is an error, and the caller applies its own policy. It
- * needs one anyway, for the case that it cannot reach this process.
+ * There is no `onOutage` here: an outage is an error, and the caller applies its own policy. The
+ * caller needs that policy anyway, because this server can be unreachable too.
  */
 import * as z from "zod";
 import { fail } from "../../../base/errors.ts";
@@ -24,7 +24,7 @@ const rate = is.word
   .describe("calls per period, such as 100/min or 5/15min") as unknown as z.ZodType<Rate, string>;
 const burst = is.positive.optional().describe("calls allowed at once after an idle period");
 
-/** Each call brings its own rate. Each period and algorithm counts apart. */
+/** Each call states its rate. Usage is counted separately for each period and algorithm. */
 const ofKey = {
   key: z
     .union([
@@ -78,7 +78,7 @@ const keyInUse = {
 const handle = (at: Target, options: Omit<LimitOptions, "onOutage">): LimitHandle =>
   limit(at, at.name, { ...options, onOutage: "closed" });
 
-/** Here an outage throws, so use the general timeout instead of the handle's 1 s. */
+/** The SDK applies `onOutage` after 1 s. Here a timeout is an error, so the usual one applies. */
 const patient = ({ options }: Target): Target["options"] => ({
   ...options,
   timeoutMs: options.timeoutMs ?? TIMEOUT_MS,

@@ -50,7 +50,7 @@ const item = {
 const isProvisional = z
   .boolean()
   .optional()
-  .describe("it is done, but an ancestor can still turn back");
+  .describe("it is done, but will be compensated if an ancestor is");
 const step = is.object({
   name: z.string(),
   kind: z.enum(STEP_KINDS),
@@ -91,7 +91,7 @@ const runOutline = {
   dueAt: is.instant.optional().describe("when its time limit ends"),
   parent: is.object({ ...link, step: z.string(), index: is.count.optional() }).optional(),
   isProvisional,
-  cause: is.object(stepError).optional().describe("why the run has turned back"),
+  cause: is.object(stepError).optional().describe("why the run began to compensate"),
   signals: z.array(z.string()).optional().describe("the signals that no step has taken yet"),
 };
 const run = {

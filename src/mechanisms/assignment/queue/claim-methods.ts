@@ -16,7 +16,7 @@ const claimMs = durationMs
   .min(CLAIM_MS_MIN)
   .optional()
   .describe(
-    "how long the claim lasts from now; default: that of the policy, or its first length if longer",
+    "how long the claim lasts from now; default: the policy's claimMs, or the claim's original one if that is longer",
   );
 
 export const claimInput: Readonly<Record<"limit" | "claimMs" | "waitMs", Optional<z.ZodNumber>>> = {

@@ -93,7 +93,7 @@ const toggled = z.union([is.accepted, is.refused(["not-found"])]);
 
 const handle = (at: Target): ScheduleHandle => schedule(at, at.name);
 
-/** Request quotas do not cover the jobs that a schedule adds. So a tenant's schedule has one open job at most. */
+/** A schedule's jobs bypass the quota check. So a tenant's schedule has only one unfinished job. */
 function bounded<T extends { overlap?: unknown; everyMs?: number | undefined }>(
   at: Target,
   options: T,
@@ -137,7 +137,7 @@ export const scheduleApi: Api = {
       // The handle checks that exactly one of the timing options is given.
       call: async (at, { queue, payload, key, tenant, ...options }) => {
         const defined = schedule(at, at.name, bounded(at, options) as ScheduleOptions);
-        // An HTTP or CLI call has no process that keeps its definition alive, so it always replaces.
+        // A request is not a deployment, so it always replaces the stored schedule.
         return (await defined.addTo(queue, payload, {
           key,
           tenant,
