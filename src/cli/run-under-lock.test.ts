@@ -1,9 +1,10 @@
 /** Tests `runHolding` with real processes and a simulated lock. */
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { after, describe, test } from "node:test";
+import { after, describe, test, type TestContext } from "node:test";
 import { setTimeout as wait } from "node:timers/promises";
 import { recordingTerminal } from "../../test/support/terminal.ts";
 import { until } from "../../test/support/until.ts";
@@ -12,6 +13,12 @@ import { runHolding } from "./run-under-lock.ts";
 
 const lost = (): QuorateError =>
   fail("LOST", { object: "lock a", what: "renewal stopped", remedy: "Acquire again." });
+
+function pretendTerminal(t: TestContext): void {
+  const { isTTY } = process.stdin;
+  process.stdin.isTTY = true;
+  t.after(() => void (process.stdin.isTTY = isTTY));
+}
 
 describe("running a command while holding a lock", () => {
   const directory = mkdtempSync(join(tmpdir(), "quorate-held-"));
@@ -87,5 +94,21 @@ describe("running a command while holding a lock", () => {
     await waitForFile("ready");
     interruption.abort();
     assert.equal(await ended, 9);
+  });
+
+  test("[CLI-14] in a terminal, a loss also stops the children of the command", async (t) => {
+    if (spawnSync("ps").error !== undefined) return t.skip("ps (procps) is not installed");
+    pretendTerminal(t);
+    const context = { terminal, environment, interrupt: never };
+    const loss = new AbortController();
+    const command = script(`sh -c 'trap "" TERM; echo $$ >nested; exec sleep 120' & wait`);
+    const ended = runHolding(context, "a", { token: 1, signal: loss.signal }, command, 50);
+    const child = Number(await waitForFile("nested"));
+    loss.abort(lost());
+    assert.equal(await ended, 5);
+    await until(
+      () => !isAlive(child),
+      () => "the child still runs",
+    );
   });
 });

@@ -3,17 +3,17 @@
  *
  * Invariants:
  * - I1 If the lock is lost, the command gets SIGTERM, then SIGKILL. After a loss or an interrupt, so do
- *   the processes that it leaves in its group.
+ *   the processes that it has started.
  * - I2 The call resolves only after the command has exited. If a second signal stops this process
  *   earlier, the command is killed first.
  * - I3 The result is the command's exit code, or 128 + n if signal n killed it. If the lock was
  *   lost, the result is always 5.
  *
  * Without a terminal, the command gets its own process group, so that signals also reach its
- * children. In a terminal, it stays in the terminal's group, and only the command itself is
- * signalled.
+ * children. In a terminal, it must stay in the terminal's group, so `ps` finds its descendants
+ * before each signal.
  */
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { constants } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import { fail } from "../base/errors.ts";
@@ -48,10 +48,13 @@ export async function runHolding(
   };
   const [program = "", ...rest] = command;
   const child = spawn(program, rest, { stdio: "inherit", env: environment, detached: hasOwnGroup });
+  const targets = new Set<number>();
+  if (child.pid !== undefined) targets.add(hasOwnGroup ? -child.pid : child.pid);
   let wasSignalled = false;
   const kill = (signal: NodeJS.Signals): void => {
     wasSignalled = true;
-    send(child, hasOwnGroup, signal);
+    if (!hasOwnGroup) addDescendants(targets);
+    send(targets, signal);
   };
   let killTimer: NodeJS.Timeout | undefined;
   const onLoss = (): void => {
@@ -72,7 +75,7 @@ export async function runHolding(
   if (context.interrupt.aborted) onInterrupt();
   try {
     const code = await ended;
-    if (wasSignalled && hasOwnGroup) await emptyGroup(child, killAfterMs);
+    if (wasSignalled && !(await endsWithin(targets, killAfterMs))) kill("SIGKILL");
     if (!held.signal.aborted) return code;
     await report(context, held.signal.reason);
     return EXIT.lost;
@@ -103,19 +106,37 @@ async function waitForExit(child: ChildProcess, program: string): Promise<ExitCo
   });
 }
 
-/** Gives the processes that the command has left `graceMs` to end, and then kills them. */
-async function emptyGroup(child: ChildProcess, graceMs: number): Promise<void> {
+/** Reports whether all of `targets` end within `graceMs`. */
+async function endsWithin(targets: Set<number>, graceMs: number): Promise<boolean> {
   const endMs = performance.now() + graceMs;
-  while (send(child, true, 0) && performance.now() < endMs) await delay(GROUP_POLL_MS);
-  send(child, true, "SIGKILL");
+  while (send(targets, 0)) {
+    if (performance.now() >= endMs) return false;
+    await delay(GROUP_POLL_MS);
+  }
+  return true;
 }
 
-/** Returns false if there is no such process any more. The signal 0 only checks that. */
-function send(child: ChildProcess, group: boolean, signal: NodeJS.Signals | 0): boolean {
-  if (child.pid === undefined) return false;
-  try {
-    return process.kill(group ? -child.pid : child.pid, signal);
-  } catch {
-    return false;
+/** Adds nothing on a system without `ps`. */
+function addDescendants(pids: Set<number>): void {
+  const { stdout, error } = spawnSync("ps", ["-A", "-o", "pid=", "-o", "ppid="]);
+  if (error !== undefined) return;
+  const rows = [...String(stdout).matchAll(/(\d+) +(\d+)/g)];
+  // The loop also visits the ids that it adds.
+  for (const parent of pids)
+    for (const [, pid, ppid] of rows) if (Number(ppid) === parent) pids.add(Number(pid));
+}
+
+/**
+ * Signals each process, or each group for a negative id. Removes those that have ended, and reports
+ * whether any is left. The signal 0 only checks that.
+ */
+function send(targets: Set<number>, signal: NodeJS.Signals | 0): boolean {
+  for (const target of targets) {
+    try {
+      process.kill(target, signal);
+    } catch {
+      targets.delete(target);
+    }
   }
+  return targets.size > 0;
 }
