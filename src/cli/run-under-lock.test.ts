@@ -1,7 +1,7 @@
 /** Tests `runHolding` with real processes and a simulated lock. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test, type TestContext } from "node:test";
@@ -110,5 +110,17 @@ describe("running a command while holding a lock", () => {
       () => !isAlive(child),
       () => "the child still runs",
     );
+  });
+
+  test("[CLI-13] in a terminal, ^C is not forwarded, because the command has received it", async (t) => {
+    pretendTerminal(t);
+    const interruption = new AbortController();
+    const context = { terminal, environment, interrupt: interruption.signal };
+    const command = script("echo on >typed; until [ -e cleaned ]; do sleep 0.02; done");
+    const ended = runHolding(context, "a", { token: 1, signal: never }, command, 50);
+    await waitForFile("typed");
+    interruption.abort("SIGINT");
+    writeFileSync(join(directory, "cleaned"), "");
+    assert.equal(await ended, 0);
   });
 });

@@ -51,7 +51,7 @@ export async function runHolding(
   const targets = new Set<number>();
   if (child.pid !== undefined) targets.add(hasOwnGroup ? -child.pid : child.pid);
   let wasSignalled = false;
-  const kill = (signal: NodeJS.Signals): void => {
+  const kill = (signal: NodeJS.Signals | 0): void => {
     wasSignalled = true;
     if (!hasOwnGroup) addDescendants(targets);
     send(targets, signal);
@@ -61,7 +61,9 @@ export async function runHolding(
     kill("SIGTERM");
     killTimer = setTimeout(() => kill("SIGKILL"), killAfterMs);
   };
-  const onInterrupt = (): void => kill("SIGTERM");
+  // A terminal sends ^C to its whole group. Many programs skip their cleanup at a second signal.
+  const onInterrupt = (): void =>
+    kill(!hasOwnGroup && context.interrupt.reason === "SIGINT" ? 0 : "SIGTERM");
   // A second signal exits this process immediately. The command must not outlive the lock.
   const onExit = (): void => kill("SIGKILL");
   const ended = waitForExit(child, program);
@@ -72,7 +74,7 @@ export async function runHolding(
   const relayed = hasOwnGroup ? (["SIGHUP", "SIGQUIT"] as const) : [];
   for (const signal of relayed) process.on(signal, onInterrupt);
   if (held.signal.aborted) onLoss();
-  if (context.interrupt.aborted) onInterrupt();
+  if (context.interrupt.aborted) kill("SIGTERM");
   try {
     const code = await ended;
     if (wasSignalled && !(await endsWithin(targets, killAfterMs))) kill("SIGKILL");
