@@ -5,7 +5,7 @@
  * - I1 If the lock is lost, the command gets SIGTERM, then SIGKILL. After a loss or an interrupt, so do
  *   the processes that it has started.
  * - I2 The call resolves only after the command has exited. If a second signal stops this process
- *   earlier, the command is killed first.
+ *   earlier, the command is killed first. If this process is killed, a watchdog kills the command.
  * - I3 The result is the command's exit code, or 128 + n if signal n killed it. If the lock was
  *   lost, the result is always 5.
  *
@@ -19,6 +19,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { fail } from "../base/errors.ts";
 import { type Context, report } from "./context.ts";
 import { EXIT, type ExitCode } from "./exit-codes.ts";
+import { startWatchdog } from "./watchdog.ts";
 
 const GROUP_POLL_MS = 20;
 
@@ -50,6 +51,7 @@ export async function runHolding(
   const child = spawn(program, rest, { stdio: "inherit", env: environment, detached: hasOwnGroup });
   const targets = new Set<number>();
   if (child.pid !== undefined) targets.add(hasOwnGroup ? -child.pid : child.pid);
+  const [watchdog] = [...targets].map((target) => startWatchdog("KILL", target));
   let wasSignalled = false;
   const kill = (signal: NodeJS.Signals | 0): void => {
     wasSignalled = true;
@@ -82,6 +84,7 @@ export async function runHolding(
     await report(context, held.signal.reason);
     return EXIT.lost;
   } finally {
+    watchdog?.kill("SIGKILL");
     clearTimeout(killTimer);
     process.removeListener("exit", onExit);
     for (const signal of relayed) process.removeListener(signal, onInterrupt);

@@ -119,6 +119,15 @@ describe("locks, semaphores and elections from a shell", () => {
     assert.equal((await shell.run("quorate lock rude --wait-ms 0 -- true")).code, 1);
   });
 
+  test("[CLI-14] the command and its children end when `quorate lock` is killed", async () => {
+    const command = `'(sleep 1; echo on; sleep 20; echo survived) & wait'`;
+    const holder = shell.start(`quorate lock orphan -- sh -c ${command}`);
+    await holder.until(/^on$/m);
+    process.kill(-holder.pid, "SIGKILL");
+    // The command shares the CLI's stdout, so `ended` resolves only after both have exited.
+    assert.equal((await holder.ended).stdout, "on\n");
+  });
+
   test("[CLI-15] the next candidate becomes leader when the first resigns", async () => {
     const first = shell.start("quorate elect chief one");
     await first.until(/leading chief/);

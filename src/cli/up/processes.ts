@@ -7,6 +7,7 @@
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { fileURLToPath } from "node:url";
+import { startWatchdog } from "../watchdog.ts";
 import { argumentsOf, type MemberPlan } from "./plan.ts";
 
 /** How long a member may take to shut down gracefully before it is killed. */
@@ -89,7 +90,7 @@ export class MemberProcess {
 
   pause(): void {
     if (this.pid === undefined || this.#watchdog !== undefined) return;
-    this.#watchdog = startWatchdog(this.pid);
+    this.#watchdog = startWatchdog("CONT", this.pid);
     this.#child?.kill("SIGSTOP");
   }
 
@@ -110,18 +111,4 @@ export class MemberProcess {
     await this.#exited;
     clearTimeout(killTimer);
   }
-}
-
-/**
- * Starts a process that resumes `pid` when this process exits, even by SIGKILL. It has its own
- * process group, so that ^C in the terminal does not end it.
- */
-function startWatchdog(pid: number): ChildProcess {
-  const script = `read line; kill -CONT ${pid}`;
-  const watchdog = spawn("/bin/sh", ["-c", script], {
-    stdio: ["pipe", "ignore", "ignore"],
-    detached: true,
-  });
-  // Without a shell, the pause still works.
-  return watchdog.on("error", () => {});
 }
