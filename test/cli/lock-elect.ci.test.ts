@@ -88,9 +88,16 @@ describe("locks, semaphores and elections from a shell", () => {
     assert.match((await shell.run("quorate lock typo --hold 1h")).stdout, /^typo is locked until /);
     const { code, stderr } = await shell.run("quorate lock long --hold 1s -- sleep 60");
     assert.equal(code, 5);
-    assert.match(stderr, /^EXPIRED .* lock long: the --hold time expired/);
+    assert.match(stderr, /^EXPIRED .* lock long: .* the --hold time was about to expire/);
     assert.equal((await shell.run("quorate lock x --hold 1h --wait-ms 5")).code, 2);
     assert.equal((await shell.run("quorate lock x --hold 25d")).code, 2);
+  });
+
+  test("[CLI-30] a command that ignores SIGTERM does not outlast --hold", async () => {
+    const command = `'trap "" TERM; sleep 15; echo late'`;
+    const line = `quorate lock slow --hold 1s --kill-after-ms 60000 -- sh -c ${command}`;
+    const { code, stdout } = await shell.run(line);
+    assert.deepEqual([code, stdout], [5, ""]);
   });
 
   test("[CLI-14] losing the lock kills the command and its children, and the exit code is 5", async () => {

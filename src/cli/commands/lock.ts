@@ -104,8 +104,8 @@ async function acquireAndRun(
 
 /**
  * Holds a lock for a fixed time, even if the command exits earlier. This keeps a host that starts
- * late from running the command again. A command that is still running when the time expires is
- * stopped.
+ * late from running the command again. A command that runs too long is stopped before the time
+ * expires.
  */
 async function holdFor(
   context: Context,
@@ -119,7 +119,7 @@ async function holdFor(
       what: "cannot be combined with --wait-ms or --ttl-ms",
       remedy: "With --hold the command does not wait, and the lock is held for exactly that time.",
     });
-  const killAfterMs = flags.delayMs("kill-after-ms") ?? KILL_AFTER_MS;
+  const killAfterMs = Math.min(flags.delayMs("kill-after-ms") ?? KILL_AFTER_MS, holdMs / 2);
   const [name = "", ...command] = operands;
   const use = async (q: Primitives): Promise<ExitCode> => {
     const { interrupt: signal, timeoutMs } = context;
@@ -136,9 +136,9 @@ async function holdFor(
       return EXIT.ok;
     }
     const expiry = new AbortController();
-    // Count from just before the lock was requested, so that the timer is due no later than the
+    // Count from just before the lock was requested, so that SIGKILL is due no later than the
     // lease's expiry.
-    const leftMs = sentAt + holdMs - performance.now();
+    const leftMs = Math.max(0, sentAt + holdMs - killAfterMs - performance.now());
     const timer = setTimeout(() => expiry.abort(holdExpiredError(name)), leftMs);
     try {
       return await runHolding(
@@ -162,7 +162,7 @@ async function holdFor(
 function holdExpiredError(name: string): Error {
   return fail("EXPIRED", {
     object: `lock ${name}`,
-    what: "the --hold time expired while the command was still running",
+    what: "the command was stopped, because the --hold time was about to expire",
     remedy: "Give a longer --hold.",
   });
 }
