@@ -5,6 +5,7 @@
  * Invariants:
  * - I1 The first SIGINT or SIGTERM asks the command to stop. The second exits immediately.
  * - I2 The program exits silently if its output pipe closes, as in `quorate get … | head`.
+ * - I3 The program continues if it cannot write to standard error, so a server outlives its log.
  */
 import { EXIT } from "./exit-codes.ts";
 import { main } from "./program.ts";
@@ -20,6 +21,7 @@ process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   if (error.code !== "EPIPE") throw error;
   process.exit(EXIT.ok);
 });
+process.stderr.on("error", () => {});
 
 void main(process.argv.slice(2), process.env, interruption.signal).then((code) => {
   process.exitCode = code;

@@ -1,9 +1,10 @@
 /** Tests the CLI behaviour that scripts rely on: exit codes, output streams and JSON. */
 import assert from "node:assert/strict";
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { CLI } from "../support/cli.ts";
 import { Shell } from "./shell.ts";
 
 interface GetOutput {
@@ -51,6 +52,12 @@ describe("commands against a server", () => {
       assert.equal(code, 2, line);
       assert.match(stderr.replaceAll("\n", " "), message);
     }
+  });
+
+  test("[CLI-6] a closed standard error does not crash the program", async () => {
+    const child = spawn(process.execPath, [CLI, "get"]);
+    child.stderr.destroy();
+    assert.equal(await new Promise((resolve) => child.once("exit", resolve)), 2);
   });
 
   test("[API-9] without --url or QUORATE_URL, the error lists the supported URL formats", async () => {
