@@ -66,6 +66,11 @@ describe("commands against a server", () => {
     assert.match(stderr, /CONFIG.*--url.*QUORATE_URL.*quorate:.*file:/s);
   });
 
+  test("[CLI-8] doctor needs no URL", async () => {
+    const { code, stderr } = await shell.run("env QUORATE_URL= quorate doctor");
+    assert.ok(code === 0 || code === 1, stderr);
+  });
+
   test("[CLI-6] a definite error exits with 3, and --output json prints it as an object", async () => {
     const { code, stdout, stderr } = await shell.run("quorate put a b --lease 999 --output json");
     assert.equal(code, 3);

@@ -26,7 +26,7 @@ export async function run(
   flags: Flags,
 ): Promise<ExitCode> {
   const { environment, terminal } = context;
-  if (isEtcd(context)) return await doctor(context);
+  if (flags.text("url") && isEtcd(context)) return await doctor(context);
   const directory = flags.text("data-dir") ?? environment["QUORATE_DATA_DIR"] ?? "./.quorate";
   const listen = flags.text("listen") ?? environment["QUORATE_LISTEN"] ?? "127.0.0.1:2379";
   const place = nearestExisting(directory);
