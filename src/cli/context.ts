@@ -6,6 +6,7 @@
  * - I2 The first SIGINT or SIGTERM aborts `interrupt`. The second exits the process immediately.
  */
 import { existsSync } from "node:fs";
+import { join } from "node:path";
 import { asFailure, fail, type Failure, failure, QuorateError } from "../base/errors.ts";
 import type { CallOptions, Keyspace } from "../contract/keyspace.ts";
 import { redactUrl } from "../sdk/address.ts";
@@ -88,9 +89,14 @@ export async function targetOf(
   }
   if (creates || !url.startsWith("file:")) return url;
   const directory = (await import("../sdk/platform.ts")).filePath(url);
-  if (existsSync(directory)) return url;
-  const remedy = "Check the path. Only a command that adds data creates the directory.";
-  throw fail("CONFIG", { object: `data directory ${directory}`, what: "does not exist", remedy });
+  if (hasStore(directory)) return url;
+  const what = existsSync(directory) ? "is no store: it has no identity.json" : "does not exist";
+  const remedy = "Check the path. Only a command that adds data creates a store.";
+  throw fail("CONFIG", { object: `data directory ${directory}`, what, remedy });
+}
+
+export function hasStore(directory: string): boolean {
+  return existsSync(join(directory, "identity.json"));
 }
 
 function connectTimeoutError(

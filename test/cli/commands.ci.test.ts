@@ -71,6 +71,16 @@ describe("commands against a server", () => {
     assert.ok(code === 0 || code === 1, stderr);
   });
 
+  test("[CLI-37] a directory without a store is neither read nor moved, and stays empty", async () => {
+    const empty = mkdtempSync(join(shell.directory, "empty-"));
+    for (const line of ["explain --url", "migrate --yes --to file:./moved --from"]) {
+      const { code, stderr } = await shell.run(`quorate ${line} file:${empty}`);
+      assert.equal(code, 2, line);
+      assert.match(stderr, /is no store/);
+    }
+    assert.deepEqual(readdirSync(empty), []);
+  });
+
   test("[CLI-6] a definite error exits with 3, and --output json prints it as an object", async () => {
     const { code, stdout, stderr } = await shell.run("quorate put a b --lease 999 --output json");
     assert.equal(code, 3);

@@ -1,5 +1,4 @@
 /** Opens the stores of a move by their URLs, and closes them together. */
-import { existsSync } from "node:fs";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { NO_MOVE } from "../../contract/move.ts";
 import { FILE_GUARANTEE } from "../../backends/embedded/embedded.ts";
@@ -8,7 +7,7 @@ import { redactUrl } from "../../sdk/address.ts";
 import { unusedOptionError, usesOption } from "../../sdk/backend-options.ts";
 import { filePath, platform } from "../../sdk/platform.ts";
 import { QUOTA_BYTES } from "../../store/driver/driver.ts";
-import { callOptions, type Context, targetOf } from "../context.ts";
+import { callOptions, type Context, hasStore, targetOf } from "../context.ts";
 import { refuseQuorateServer } from "./probe-etcd.ts";
 import { probeRedis } from "./probe-redis.ts";
 import type { Facts, SideKind, Source, Target } from "./side.ts";
@@ -42,7 +41,7 @@ export class Stores implements AsyncDisposable {
   /** Without `creates`, returns an empty stand-in for a store that does not exist. */
   async target(url: string, creates: boolean): Promise<Target> {
     if (this.#target !== undefined) return this.#target;
-    if (!creates && url.startsWith("file:") && !existsSync(filePath(url)))
+    if (!creates && url.startsWith("file:") && !hasStore(filePath(url)))
       return absent("quorate", url, {
         usersAndRoles: 0,
         quotaBytes: QUOTA_BYTES,
