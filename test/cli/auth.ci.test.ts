@@ -75,4 +75,14 @@ describe("quorate auth", { timeout: 480_000 }, () => {
     await assertOutput("quorate serve --data-dir ./other --auth-token nonsense", 2, /auth-token/);
     await assertOutput("quorate auth user list", 0, /^ann\nroot$/m);
   });
+
+  test("[CLI-24] cluster status uses the credentials of the URL", async () => {
+    await using own = new Shell();
+    await own.serve("--data-dir ./member --name m1 --peer-listen 127.0.0.1:0");
+    for (const line of ["user add root", "user grant root root", "enable"])
+      assert.equal((await own.run(`quorate auth ${line}`, "hidden\n")).code, 0, line);
+    const url = (own.environment["QUORATE_URL"] ?? "").replace("//", "//root:hidden@");
+    const { code, stdout, stderr } = await own.run(`quorate cluster status --url ${url}`);
+    assert.equal(code, 0, stdout + stderr);
+  });
 });

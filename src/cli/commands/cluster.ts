@@ -156,7 +156,8 @@ async function fetchRow(context: Context, member: ClusterMember, leader: number)
 }
 
 async function fetchStatus(context: Context, url: string): Promise<StatusResponse | undefined> {
-  const { tls, credentials, interrupt } = context;
+  const { tls, interrupt } = context;
+  const { credentials } = await serversOf(context);
   const signal = AbortSignal.any([interrupt, AbortSignal.timeout(STATUS_TIMEOUT_MS)]);
   const native = url.replace(/^http/, "quorate");
   try {
