@@ -34,6 +34,7 @@ describe("quorate auth", { timeout: 480_000 }, () => {
     await assertOutput("quorate auth user add ann", 0, /added/, "hidden too\nignored\n");
     await assertOutput("quorate auth role add r", 0, /added/);
     await assertOutput("quorate auth role grant r sing a", 2, /not a kind of access/);
+    await assertOutput("quorate auth role grant r read a --prefix --from-key", 2, /be combined/);
     await assertOutput(
       "quorate auth role grant r readwrite a/ --prefix",
       0,

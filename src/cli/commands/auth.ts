@@ -136,7 +136,13 @@ export const roleRevoke: CommandHandler = (context, [name = "", key = ""], flags
 
 function rangeOf(key: string, flags: Flags): ReturnType<typeof keyRange> {
   const range = keyRange(key, flags);
-  return flags.on("from-key") ? { key: range.key, end: OPEN_END } : range;
+  if (!flags.on("from-key")) return range;
+  if (range.end === undefined) return { key: range.key, end: OPEN_END };
+  throw fail("INVALID", {
+    object: "--from-key",
+    what: "cannot be combined with --prefix or --range-end",
+    remedy: "Give only one of them.",
+  });
 }
 
 function parseAccess(word: string): Access {
