@@ -261,3 +261,11 @@ test("[CLI-36] a corrupt snapshot leaves no file", async (t) => {
   );
   assert.deepEqual(readdirSync(directory), []);
 });
+
+test("[CLI-18] a snapshot that cannot be written fails with a definite error", async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "quorate-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const full = (): Promise<void> => Promise.reject(new Error("no space left"));
+  for (const file of [join(directory, "missing", "backup"), join(directory, "backup")])
+    await assert.rejects(writeAtomically(file, full), { outcome: "definite" });
+});

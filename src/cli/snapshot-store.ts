@@ -26,6 +26,7 @@ import { isLockFile } from "../host/directory-lock.ts";
 import { hostDisk } from "../host/disk.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import type { Base } from "../store/keyspace/base.ts";
+import { cannotWrite } from "./file-errors.ts";
 
 /**
  * The amount by which a restore raises the revision. No store writes this many revisions between a
@@ -190,7 +191,9 @@ export async function writeAtomically(
   const disk = hostDisk(dirname(resolve(file)));
   const unfinished = `${basename(file)}.new`;
   requireAbsent(`${file}.new`);
-  const out = await disk.open(unfinished, { mode: "create" });
+  const out = await disk.open(unfinished, { mode: "create" }).catch((error: unknown) => {
+    throw cannotWrite(`snapshot ${file}`, error);
+  });
   let at = 0;
   let info: SnapshotInfo;
   try {
@@ -204,11 +207,8 @@ export async function writeAtomically(
     await disk.remove(unfinished);
     if (QuorateError.is(error)) throw error;
     const what = `cannot be written: ${error instanceof Error ? error.message : String(error)}`;
-    throw fail(
-      "DISK",
-      { object: `snapshot ${file}`, what, remedy: "Free space, or write it elsewhere." },
-      error,
-    );
+    const remedy = "Free space, or write it elsewhere.";
+    throw fail("DISK", { object: `snapshot ${file}`, what, remedy, outcome: "definite" }, error);
   } finally {
     await out.close();
   }
