@@ -315,6 +315,14 @@ describe("generated commands for primitives", { timeout: 480_000 }, () => {
     assert.deepEqual(await run("counter visits get"), [0, "7"]);
   });
 
+  test("[CLI-32] a dry run on a missing item exits 1 and announces no change", async () => {
+    await run("queue rehearsed add 1");
+    const [code, printed] = await run("queue rehearsed cancel nope", { dryRun: true });
+    await run("queue rehearsed delete", { yes: true });
+    assert.equal(code, 1);
+    assert.doesNotMatch(printed, /would/);
+  });
+
   test("[CLI-32] explain, a dry run, pause and resume show the tenants", async () => {
     for (const tenant of ["acme", "acme", "globex"]) await run("queue shared add 1", { tenant });
     const [, dry] = await run("queue shared cancel-all ready", { tenant: "acme", dryRun: true });

@@ -109,7 +109,9 @@ async function run(context: Context, q: Primitives, call: Call, flags: Flags): P
     return await printResult(terminal, subject, result);
   }
   if (flags.on("dry-run")) {
-    await preview(context, q, call);
+    const code = await preview(context, q, call);
+    // A call may create its object, but it cannot change an item that does not exist.
+    if (code !== EXIT.ok && previewOf(method) !== "explain") return code;
     terminal.note(`dry run: nothing was changed; ${line} would ${effectOf(call)}`);
     return EXIT.ok;
   }
