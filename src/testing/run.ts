@@ -115,7 +115,7 @@ async function runPhases(world: SimWorld, api: World, options: RunOptions): Prom
   let isRecovered = false;
   world.whenCalm(() => {
     const recovering = (): Promise<void> => recover(world).then(() => void (isRecovered = true));
-    world.control.in(0, () => void recovering());
+    world.control.in(world.healingLeftMs, () => void recovering());
   });
   const isDone = (): boolean => isOver() && world.processes.every((each) => each.isDone);
   const isAtRest = (): boolean => isDone() && isRecovered;

@@ -173,6 +173,7 @@ export function partition(
   );
   const text = shut.map(({ from, to }) => `${from.name} → ${to.name}`).join(", ");
   world.recordFault(machine, `partitioned for ${formatMs(forMs)}: ${text}`);
+  world.expectHealing(machine, forMs);
   for (const { from, to } of shut) network.block(from, to);
   control.in(forMs, () => {
     for (const { from, to } of shut) network.unblock(from, to);
@@ -182,6 +183,7 @@ export function partition(
 
 function slowNetwork(world: SimWorld, machine: Machine, forMs: number, byMs: number): void {
   world.recordFault(machine, `network delayed by up to ${formatMs(byMs)} for ${formatMs(forMs)}`);
+  world.expectHealing(machine, forMs);
   world.network.slow(machine, byMs);
   world.control.in(forMs, () => world.network.slow(machine, 0));
 }
@@ -189,6 +191,7 @@ function slowNetwork(world: SimWorld, machine: Machine, forMs: number, byMs: num
 export function pause(world: SimWorld, machine: Machine, forMs: number): void {
   if (!machine.isOn) return;
   world.recordFault(machine, `paused for ${formatMs(forMs)}`);
+  world.expectHealing(machine, forMs);
   machine.pause(forMs);
   world.control.in(forMs, () => world.timeline.add(machine.name, "resumes"));
 }
@@ -219,6 +222,7 @@ export function crashServer(
     server.machine,
     `${how}, may lose unflushed writes, restarts after ${formatMs(forMs)}`,
   );
+  world.expectHealing(server.machine, forMs);
   server.crash(silent);
   world.control.in(forMs, () => server.restart());
 }
@@ -226,12 +230,14 @@ export function crashServer(
 function stopServer(world: SimWorld, server: SimServer, forMs: number): void {
   if (!server.serves) return;
   world.recordFault(server.machine, `stops gracefully, restarts after ${formatMs(forMs)}`);
+  world.expectHealing(server.machine, forMs);
   server.stopAndStart(forMs);
 }
 
 export function slowDisk(world: SimWorld, server: SimServer, forMs: number, eachMs: number): void {
   const text = `disk operations delayed by ${formatMs(eachMs)} for ${formatMs(forMs)}`;
   world.recordFault(server.machine, text);
+  world.expectHealing(server.machine, forMs);
   server.speed.slow(forMs, eachMs);
 }
 

@@ -25,6 +25,7 @@ const RETRY_MS = 200;
 export function replaceServer(world: SimWorld, victim: SimServer, afterMs: number): void {
   if (world.servers.length < 3 || !world.servers.every((each) => isHealthy(each, world))) return;
   world.recordFault(victim.machine, "is permanently lost with its disk");
+  world.expectHealing(victim.machine, afterMs);
   victim.lose();
   void replaceMember(world, victim, afterMs);
 }

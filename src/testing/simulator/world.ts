@@ -70,6 +70,7 @@ export class SimWorld {
   readonly #pausedInWrite = new Map<Machine, number>();
   #machines = 0;
   #invocations = 0;
+  #serversHealAtMs = 0;
   violation: Violation | undefined;
   /** The number of faults that took effect. */
   faultCount = 0;
@@ -180,6 +181,16 @@ export class SimWorld {
   /** The time left in the fault phase, in ms. */
   get faultsLeftMs(): number {
     return this.calm.signal.aborted ? 0 : Math.max(0, this.plan.faultsMs - this.queue.nowMs);
+  }
+
+  /** Notes a fault that lasts for `forMs`. */
+  expectHealing(machine: Machine, forMs: number): void {
+    if (this.servers.some((each) => each.machine === machine))
+      this.#serversHealAtMs = Math.max(this.#serversHealAtMs, this.queue.nowMs + forMs);
+  }
+  /** The time until the last fault of a server ends. It can outlast a phase that ends early. */
+  get healingLeftMs(): number {
+    return Math.max(0, Math.min(this.#serversHealAtMs, this.plan.faultsMs) - this.queue.nowMs);
   }
 
   /** Starts `program` on a new machine. Throws INVALID if the name is taken. */

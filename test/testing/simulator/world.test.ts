@@ -223,4 +223,12 @@ describe("World", { timeout: 480_000 }, () => {
     });
     assert.match(found.message, /^not repeatable/);
   });
+
+  test("[SIM-LIVE-2] a scenario may end while a server is still paused or down", async () => {
+    for (const kind of ["pause", "crash"] as const)
+      await simulate(QUIET, async (world) => {
+        await world.process("a", ({ q }) => q.kv.put("k", "v")).done;
+        world.fault[kind]("server", { forMs: 40_000 });
+      });
+  });
 });
