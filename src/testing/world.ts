@@ -144,7 +144,8 @@ export class World {
 
   /**
    * Runs `program` as a process with its own connection, clock and randomness. The process restarts
-   * if it is killed or throws a `QuorateError`. Any other error fails the run.
+   * if it is killed or throws a `QuorateError`. INVALID, CONFIG, GUARANTEE and errors of other
+   * classes fail the run.
    */
   process(
     name: string,

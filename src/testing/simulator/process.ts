@@ -1,6 +1,6 @@
 /**
  * A supervised program on a simulated machine. The program is restarted if it is killed or throws a
- * `QuorateError`. It is done when it returns.
+ * `QuorateError` that a fault can cause. It is done when it returns.
  *
  * Invariant: at most one instance of the program runs at a time. The pending calls of a killed
  * instance never complete.
@@ -11,6 +11,8 @@ import type { SimNetwork } from "./network.ts";
 
 /** The delay before the supervisor restarts a failed program, in ms. */
 const RESTART_DELAY_MS = 500;
+/** These errors report a mistake in the program, which a restart would hide. */
+const MISTAKES: readonly string[] = ["INVALID", "CONFIG", "GUARANTEE"];
 
 export interface ProcessParts {
   readonly machine: Machine;
@@ -20,7 +22,7 @@ export interface ProcessParts {
   /** Runs the program. Called again after each restart. */
   readonly program: () => Promise<unknown>;
   readonly log: (text: string) => void;
-  /** Called if the program throws anything other than a `QuorateError`. */
+  /** Called if the program throws an error that no fault can cause. */
   readonly onError: (error: unknown) => void;
 }
 
@@ -89,7 +91,7 @@ export class SimProcess {
 
   #failed(error: unknown): void {
     const { log, onError, supervisor } = this.#parts;
-    if (!QuorateError.is(error)) return onError(error);
+    if (!QuorateError.is(error) || MISTAKES.includes(error.code)) return onError(error);
     log(`failed: ${error.code} (${error.outcome}) ${error.object}: ${error.failure.what}`);
     this.kill(false);
     supervisor.in(RESTART_DELAY_MS, () => this.restart());

@@ -231,4 +231,13 @@ describe("World", { timeout: 480_000 }, () => {
         world.fault[kind]("server", { forMs: 40_000 });
       });
   });
+
+  test("[SIM-LIVE-1] a program with an invalid option fails the run, and is not restarted", async () => {
+    const { message } = await expectFailure({ ...QUIET, faultsMs: 2_000 }, (world) => {
+      world.process("a", async ({ q, calm }) => {
+        while (!calm.aborted) await q.lock("x").acquire({ ttl: 5 } as never);
+      });
+    });
+    assert.match(message, /a failed: .*INVALID/);
+  });
 });
