@@ -57,6 +57,8 @@ export class SagaTrial {
   #worker: VirtualProcess | undefined;
   #deliverLateStep: (() => Promise<unknown>) | undefined;
   #endlessLoop: string | undefined;
+  /** The signal that was withheld from the checked run, once that run has been retried. */
+  #lateSignals: Readonly<Record<string, unknown>> = {};
 
   constructor(virtual: Virtual, family: Family, faults: readonly Fault[]) {
     [this.#virtual, this.#family, this.#faults] = [virtual, family, new Set(faults)];
@@ -77,8 +79,10 @@ export class SagaTrial {
     const retriesMax = Math.max(1, this.#faults.size);
     const silent = [...this.#faults].find(({ is, parent }) => is === "silence" && !parent);
     await this.#runs.start(input, { id: ID });
+    const withheld: Record<string, unknown> = {};
     for (const [name, value] of Object.entries(this.#family.signals ?? {}))
-      if (name !== silent?.step) await this.#runs.signal(ID, name, value);
+      if (name === silent?.step) withheld[name] = value;
+      else await this.#runs.signal(ID, name, value);
     await this.#startWorker();
     let [result, retries] = [await this.#waitForResult(), 0];
     while (!result.ok && result.reason === "needs-attention") {
@@ -91,6 +95,7 @@ export class SagaTrial {
         await this.#runs.skip(ID, result.step ?? "", { item });
       } else if (retries++ < retriesMax) {
         this.log.push("the run needs attention, and an operator retries it");
+        this.#lateSignals = withheld;
         await this.#runs.retry(ID);
       } else break;
       result = await this.#waitForResult();
@@ -149,8 +154,9 @@ export class SagaTrial {
       reach(call, canTimeOut);
       const [fault, { childSignals = {} }] = [this.#takeFault(call), this.#family];
       if (fault === "cancel") await this.#cancel(call);
-      if (fault !== "silence" && isSignal && call.parent && Object.hasOwn(childSignals, call.step))
-        await runs.signal(call.id, call.step, childSignals[call.step]);
+      const signals = call.parent ? childSignals : this.#lateSignals;
+      if (fault !== "silence" && isSignal && Object.hasOwn(signals, call.step))
+        await runs.signal(call.id, call.step, signals[call.step]);
     };
     return {
       ...code,

@@ -344,3 +344,15 @@ test("[SAG-20] the error for missing steps of a child names its saga", async () 
     message: /the steps of saga child, which step billing starts/,
   });
 });
+
+test("[SAG-20] a saga passes if a signal with a time limit follows its pivot", async () => {
+  const setup = () => ({
+    steps: steps(Order)
+      .pivot("ship", { run: () => {} })
+      .signal("delivered", { timeoutMs: MONTH_MS }),
+    signals: { delivered: true },
+    invariant: () => {},
+  });
+  const { scenarios } = await checkSaga(Order, { input, setup });
+  assert.ok(scenarios.some((each) => each.includes("its signal does not arrive")));
+});
