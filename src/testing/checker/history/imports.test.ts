@@ -163,3 +163,18 @@ test("[HIST-IMPORT] the error for a malformed log names the line", () => {
   ];
   for (const [lines, message] of bad) assert.throws(() => read(lines), message);
 });
+
+test("[HIST-IMPORT] a failed cas with an error after its value says nothing about the register", () => {
+  const verdictWith = (error: string): string =>
+    verdict(
+      [
+        "0 :invoke :write 1",
+        "0 :ok :write 1",
+        "1 :invoke :cas [1 2]",
+        `1 :fail :cas [1 2]${error}`,
+      ].map((line) => `INFO  jepsen.util - ${line}`),
+    );
+  assert.equal(verdictWith(""), "invalid");
+  assert.equal(verdictWith("\t:connection-refused"), "valid");
+  assert.equal(verdictWith("\tno route :("), "valid");
+});

@@ -111,7 +111,7 @@ function parseStep(line: string, where: string): Step | undefined {
   if (found !== null) {
     const [, who = "", type = "", verb = "", rest = ""] = found;
     const value = readEdn(rest, where) ?? null;
-    const failed = typeof value === "object" && value !== null && "word" in value;
+    const failed = codeOf(value) !== undefined || hasErrorColumn(rest, where);
     return {
       process: who.replace(/^:/, ""),
       type,
@@ -139,6 +139,12 @@ function parseStep(line: string, where: string): Step | undefined {
     failed: map.has(":error"),
     at: typeof time === "number" ? time : undefined,
   };
+}
+
+/** Reports whether text follows the value. Jepsen prints an error there, which need not be EDN. */
+function hasErrorColumn(rest: string, where: string): boolean {
+  const all = readEdn(`[${rest}]`, where);
+  return !(typeof all === "object" && all !== null && "items" in all && all.items.length <= 1);
 }
 
 function codeOf(value: Edn): string | undefined {
