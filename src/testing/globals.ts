@@ -85,9 +85,11 @@ function simulatedOrReal(
 }
 
 function replacements(): readonly Replacement[] {
+  const date = simulatedDate();
   return [
     { on: globalThis, name: SIMULATED, by: currentIncarnation },
-    { on: globalThis, name: "Date", by: simulatedDate() },
+    { on: globalThis, name: "Date", by: date },
+    { on: HostDate.prototype, name: "constructor", by: date },
     simulatedOrReal(performance, "now", ({ clock }) => clock.monotonicMs()),
     simulatedOrReal(Math, "random", ({ random }) => random.u32() / 0x1_0000_0000),
     simulatedOrReal(AbortSignal, "timeout", signalAfter),

@@ -99,4 +99,9 @@ describe("globals of simulated code", { timeout: 240_000 }, () => {
     assert.ok(beats > 0);
     assert.deepEqual(globals(), before);
   });
+
+  test("[SIM-GLOB-1] the constructor of a date is Date, during and after a simulation", async () => {
+    await runSimulated(() => assert.ok(new Date().constructor === Date));
+    assert.ok(new Date().constructor === Date);
+  });
 });
