@@ -1,4 +1,5 @@
 /** Timers for simulated user code, with the same interface as Node's timers. */
+import { AsyncResource } from "node:async_hooks";
 import type { Cancel } from "../base/ports/clock.ts";
 import type { MachineIncarnation } from "./simulator/machine.ts";
 
@@ -31,7 +32,8 @@ export class SimTimer {
     this.#incarnation = incarnation;
     this.#delayMs = delayMs;
     this.#repeats = repeats;
-    this.#fire = fire;
+    // As in Node, the callback sees the AsyncLocalStorage of the code that set the timer.
+    this.#fire = AsyncResource.bind(fire);
     this.#schedule();
   }
 

@@ -1,5 +1,6 @@
 /** Tests that simulated code gets simulated globals while other code keeps the real ones. */
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { createHash, randomBytes, randomInt, randomUUID } from "node:crypto";
 import { describe, test } from "node:test";
 import * as timers from "node:timers";
@@ -103,5 +104,12 @@ describe("globals of simulated code", { timeout: 240_000 }, () => {
   test("[SIM-GLOB-1] the constructor of a date is Date, during and after a simulation", async () => {
     await runSimulated(() => assert.ok(new Date().constructor === Date));
     assert.ok(new Date().constructor === Date);
+  });
+
+  test("[SIM-GLOB-2] a timer keeps the AsyncLocalStorage of its caller", async () => {
+    const tenant = new AsyncLocalStorage<string>();
+    const later = (): Promise<unknown> =>
+      new Promise((resolve) => setTimeout(() => resolve(tenant.getStore()), 1));
+    await runSimulated(async () => assert.equal(await tenant.run("acme", later), "acme"));
   });
 });
