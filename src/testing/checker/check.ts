@@ -16,7 +16,7 @@ import type { History } from "./history/history.ts";
 import { checkKeyspace } from "./keyspace.ts";
 import { checkLeases } from "./lease.ts";
 import { LeaseTimes } from "./lease-times.ts";
-import { Models } from "./models/models.ts";
+import { findUntested, Models } from "./models/models.ts";
 import { checkOwnership } from "./ownership.ts";
 import { checkRegisters } from "./register.ts";
 import { checkResources } from "./resource.ts";
@@ -59,7 +59,7 @@ export function check(history: History, options: CheckOptions = {}): Report {
   const found: (Verdict | undefined)[] = [
     keyspace?.verdict,
     wants("register") && !everyModel && !hasTransactions
-      ? checkRegisters(history, stepsMax)
+      ? registerVerdict(history, stepsMax, options.only !== undefined)
       : undefined,
     checkOwnership(history),
     checkResources(history),
@@ -76,7 +76,19 @@ export function check(history: History, options: CheckOptions = {}): Report {
   if (verdicts.length === 0 && hasTransactions && wants("register"))
     throw invalidHistory("history", "has transactions, which the model register cannot check");
   if (verdicts.length === 0) throw invalidHistory("history", "has nothing that could be checked");
-  return { result: worst(verdicts, named.length > 0), verdicts };
+  return { result: worst(verdicts, options.only !== undefined), verdicts };
+}
+
+/** Like a model, a named check of registers does not apply to a run that has tested nothing. */
+function registerVerdict(
+  history: History,
+  stepsMax: number,
+  isNamed: boolean,
+): Verdict | undefined {
+  const verdict = checkRegisters(history, stepsMax);
+  const why = isNamed ? findUntested(history.operations) : undefined;
+  if (verdict?.result !== "valid" || why === undefined) return verdict;
+  return { ...verdict, result: "not-applicable", why };
 }
 
 function worst(verdicts: readonly Verdict[], mustApply: boolean): Result {

@@ -212,3 +212,14 @@ test('[HIST-LINES] the error for a "put" without a revision suggests "write"', (
   assert.throws(() => readLines(lines.join("\n")), /line 3: .*use "kind":"write"/);
   assert.throws(() => checkHistory(events as never), /event 2: .*use "kind":"write"/);
 });
+
+test("[HIST-APPLIES] the named check of registers does not pass a run in which everything failed", () => {
+  const history = readLines(
+    [
+      '{"quorate":"history","version":1}',
+      '{"type":"invoke","at":0,"op":1,"process":"a","call":{"kind":"write","key":"x","value":"1"}}',
+      '{"type":"indefinite","at":1,"op":1}',
+    ].join("\n"),
+  );
+  assert.equal(check(history, { only: ["register"] }).result, "unknown");
+});

@@ -99,7 +99,7 @@ export class Models {
 }
 
 /** Says why a run could not have shown a violation, for example because the system was down. */
-function findUntested(all: readonly Operation[]): string | undefined {
+export function findUntested(all: readonly Operation[]): string | undefined {
   const calls = all.filter(({ call }) => call.kind === "transact" || isRegisterCall(call));
   if (calls.length === 0) return "no read, write or transact calls";
   if (!calls.some(isAnswered)) return "no operation has a result";
