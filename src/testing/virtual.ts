@@ -84,6 +84,8 @@ const LABEL = "virtual:";
 const IDLE_MS_MAX = 60_000;
 /** The store is never away, so its clients need not ping it every few seconds. */
 const PING_AFTER_MS = 3_600_000;
+/** `close` kills a process that stays paused for longer than this. */
+const CLOSE_WAIT_MS = 600_000;
 
 /**
  * Starts an empty in-memory Quorate with a virtual clock. Calls that do not wait complete on their
@@ -122,12 +124,15 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
   const network = new SimNetwork(queue, trace, prng(seed), { minMs: 0, maxMs: 0 });
   const acceptor = new Acceptor({ driver, clock: machine.clock, meter: silentMeter }, LABEL);
   network.listen(machine, (stream) => acceptor.accept(stream));
-  const others: { readonly machine: Machine; readonly q: Quorate }[] = [];
+  const others: { readonly machine: Machine; readonly q: Quorate; kill(): void }[] = [];
   let started = 0;
   const close = async (): Promise<void> => {
     // `close` may wait until a timeout if callbacks are still running, so advance virtual time
     // while closing.
-    for (const other of others) if (other.machine.isOn) await clock.runUntil(other.q.close());
+    for (const other of others) {
+      if (other.machine.pausedUntilMs > queue.nowMs + CLOSE_WAIT_MS) other.kill();
+      if (other.machine.isOn) await clock.runUntil(other.q.close());
+    }
     acceptor.end();
     await clock.runUntil(q.close());
   };
@@ -148,15 +153,16 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
       pingAfterMs: PING_AFTER_MS,
       through: (plain) => withSql(plain, database.seenBy(killed.signal)),
     });
-    others.push({ machine: own, q: other });
+    const kill = (): void => {
+      own.turnOff();
+      network.machineDown(own, false);
+      killed.abort();
+    };
+    others.push({ machine: own, q: other, kill });
     return {
       q: other,
       pause: (forMs) => own.pause(forMs),
-      kill: () => {
-        own.turnOff();
-        network.machineDown(own, false);
-        killed.abort();
-      },
+      kill,
       sleep: (ms) => sleepOn(own, ms),
     };
   };

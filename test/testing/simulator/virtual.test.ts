@@ -128,4 +128,12 @@ describe("virtual time", () => {
     await Promise.all([world.close(), assert.rejects(waiting, { code: "SHUTDOWN" })]);
     await assert.rejects(world.q.lock("a").acquire(), { code: "CLOSED" });
   });
+
+  test("[VIR-9] close succeeds although a process is paused for ever", async () => {
+    const world = await virtual();
+    const other = await world.another("paused");
+    await other.q.lock("a").acquire();
+    other.pause(Infinity);
+    await world.close();
+  });
 });
