@@ -4,7 +4,7 @@
  * failure.
  */
 import { fail } from "../base/errors.ts";
-import { formatValue } from "../contract/call-options.ts";
+import { formatValue, type OptionNames, requireKnownOptions } from "../contract/call-options.ts";
 import { WRITE_BYTES_MAX } from "../contract/procedure.ts";
 import { minimise } from "./simulator/minimise.ts";
 import { loadCron } from "../mechanisms/assignment/schedule/times.ts";
@@ -77,6 +77,22 @@ export interface SimulateOptions {
   readonly replay?: string | undefined;
 }
 
+const OPTIONS: OptionNames<SimulateOptions> = {
+  seed: true,
+  runs: true,
+  backend: true,
+  servers: true,
+  faults: true,
+  faultsMs: true,
+  calmMs: true,
+  clients: true,
+  disk: true,
+  commitBytesMax: true,
+  history: true,
+  smallerRuns: true,
+  replay: true,
+};
+
 /** Each run picks its number of servers at random from this list. */
 const SERVERS: readonly number[] = [1, 3, 3, 3, 5];
 
@@ -107,6 +123,7 @@ export interface Simulated {
  * an option is invalid.
  */
 export async function simulate(options: SimulateOptions, scenario: Scenario): Promise<Simulated> {
+  requireKnownOptions("simulate", options, OPTIONS);
   const space = spaceOf(options);
   const run = runOptions(options, scenario);
   await loadCron();
@@ -165,6 +182,8 @@ export function spaceOf(options: SimulateOptions): PlanSpace {
 /** Returns the options for a single run, with defaults applied. */
 export function runOptions(options: SimulateOptions, scenario: Scenario): RunOptions {
   const { calmMs = 120_000, disk = "honest", commitBytesMax = 0, history } = options;
+  if (!["honest", "lies"].includes(disk))
+    throw invalid(`disk ${formatValue(disk)}`, '"honest" or "lies"');
   if (!(typeof calmMs === "number" && calmMs >= 0))
     throw invalid(`calmMs ${formatValue(calmMs)}`, "0 or more milliseconds");
   if (

@@ -9,6 +9,7 @@
  * - I3 Events scheduled by one incarnation never run in the next.
  */
 import { must } from "../../base/assert.ts";
+import { fail } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { Cancel, Clock } from "../../base/ports/clock.ts";
 import type { EventQueue, ScheduledEvent } from "./event-queue.ts";
@@ -130,6 +131,10 @@ export class Machine {
    * afterwards.
    */
   pause(forMs: number): void {
+    if (typeof forMs !== "number" || Number.isNaN(forMs)) {
+      const remedy = "Give a number of milliseconds.";
+      throw fail("INVALID", { object: `pause of ${this.name}`, what: "has no duration", remedy });
+    }
     this.#pausedUntilMs = Math.max(this.#pausedUntilMs, this.queue.nowMs + forMs);
   }
 

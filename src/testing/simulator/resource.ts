@@ -8,7 +8,7 @@
  * With `guard`, the resource checks fencing tokens (GRD-1 to GRD-3), so SIM-RES-1 always holds.
  * Without `guard`, it accepts every write.
  */
-import { accepts, type Guarded } from "../../mechanisms/selection/guard/guard.ts";
+import { accepts, type Guarded, ownerOf } from "../../mechanisms/selection/guard/guard.ts";
 import type { EventQueue } from "./event-queue.ts";
 import type { Machine, MachineIncarnation } from "./machine.ts";
 import type { RunHistory } from "./run-history.ts";
@@ -93,13 +93,14 @@ export class Resource {
   /**
    * Writes `value` on behalf of `writer` and resolves with the result. The write takes time, so the
    * writer may lose its lock in the meantime. The promise stays pending forever if the caller's
-   * machine is turned off.
+   * machine is turned off. Throws INVALID if `writer` has no valid token.
    */
   write(writer: Writer, value: unknown): Promise<Written> {
     const { host, network, onWrite, report, delayMs, history, guard } = this.#parts;
     const incarnation = this.#parts.writer();
     const { machine } = incarnation;
-    const { token, key = machine.name } = writer;
+    const { key = machine.name } = writer;
+    const { token } = ownerOf(`resource ${this.name}`, { token: writer.token, key });
     if (writer.signal?.aborted === true && !incarnation.isOver) {
       report(
         "SIM-RES-2",

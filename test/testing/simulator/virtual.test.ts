@@ -136,4 +136,10 @@ describe("virtual time", () => {
     other.pause(Infinity);
     await world.close();
   });
+
+  test("[VIR-6] a pause without a number of milliseconds is refused", async () => {
+    await using world = await virtual();
+    const other = await world.another("other");
+    assert.throws(() => other.pause({ forMs: 1_000 } as never), { code: "INVALID" });
+  });
 });

@@ -199,6 +199,8 @@ describe("World", { timeout: 480_000 }, () => {
       [{ backend: "redis" as never }, "CONFIG"],
       [{ faults: ["flood" as never] }, "INVALID"],
       [{ runs: 0 }, "INVALID"],
+      [{ run: 3 } as never, "INVALID"],
+      [{ disk: "honset" as never }, "INVALID"],
       [{ clients: 0 }, "INVALID"],
       [{ servers: 0 }, "INVALID"],
       [{ servers: 8 }, "INVALID"],
@@ -239,5 +241,12 @@ describe("World", { timeout: 480_000 }, () => {
       });
     });
     assert.match(message, /a failed: .*INVALID/);
+  });
+
+  test("[SIM-RES-1] a write without a token fails the run", async () => {
+    const { message } = await expectFailure(QUIET, (world) =>
+      world.resource("r", { guard: true }).write({ ok: false } as never, "row"),
+    );
+    assert.match(message, /token is undefined/);
   });
 });
