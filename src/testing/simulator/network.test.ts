@@ -87,6 +87,9 @@ test("[SIM-NET-1] bytes arrive in order, and a one-way partition delays only tha
     await fixture.advance(1_000);
     assert.deepEqual(received, { client: ["connected", "9", "8"], server: ["1", "2", "3"] });
     network.unblock(client, server);
+    await fixture.advance(1_000);
+    assert.deepEqual(received.server, ["1", "2", "3"], "the second partition still blocks");
+    network.unblock(client, server);
     fixture.send(fixture.clientStream, 5);
     await fixture.advance(1_000);
     assert.deepEqual(received.server, ["1", "2", "3", "4", "5"], `seed ${seed}`);

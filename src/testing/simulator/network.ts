@@ -38,8 +38,8 @@ export class SimNetwork implements Transport {
   /** Keyed by `host:port`. */
   readonly #listeners = new Map<string, Listener>();
   #connections: Connection[] = [];
-  /** The blocked directions, as `from>to`. */
-  readonly #blocked = new Set<string>();
+  /** The number of partitions that block each direction, keyed by `from>to`. */
+  readonly #blocked = new Map<string, number>();
   /** The maximum extra latency of messages to or from each machine, in ms. */
   readonly #slow = new Map<Machine, number>();
   /** The names of the machines without power. Attempts to connect to them hang. */
@@ -110,12 +110,16 @@ export class SimNetwork implements Transport {
     else to.in(delayMs, arrive);
   }
 
-  /** Blocks traffic in one direction. */
+  /** Blocks traffic in one direction, until each call has had its `unblock`. */
   block(from: Machine, to: Machine): void {
-    this.#blocked.add(direction(from, to));
+    const key = direction(from, to);
+    this.#blocked.set(key, (this.#blocked.get(key) ?? 0) + 1);
   }
   unblock(from: Machine, to: Machine): void {
-    this.#blocked.delete(direction(from, to));
+    const key = direction(from, to);
+    const count = this.#blocked.get(key) ?? 0;
+    if (count > 1) this.#blocked.set(key, count - 1);
+    else this.#blocked.delete(key);
     this.#retryWaiting();
   }
   /** Delays messages to and from `machine` by up to `byMs`. */
