@@ -12,13 +12,14 @@ import { fail, type Failure, QuorateError } from "../base/errors.ts";
 import { type Clock, sleep } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import { decodeData, encodeArgs } from "../contract/json-data.ts";
-import type { Keyspace } from "../contract/keyspace.ts";
+import type { CallOptions, Keyspace } from "../contract/keyspace.ts";
 import * as sql from "../contract/sql.ts";
 import { REQUEST_BYTES_MAX } from "../contract/validate.ts";
 import { accepts } from "../mechanisms/selection/guard/guard.ts";
 import { admit, guardRecord } from "../mechanisms/selection/guard/procedures.ts";
 
 const STAGED_MS = 50;
+const TIMEOUT_MS = 10_000;
 const WAIT_MS_MAX = 0x7fff_ffff;
 
 type Action = () => unknown;
@@ -41,6 +42,7 @@ interface Transaction {
 }
 
 export class VirtualDatabase implements sql.SqlSupport {
+  readonly guardTable: sql.GuardTable;
   readonly #keyspace: Keyspace;
   readonly #clock: Clock;
   readonly #transactions = new WeakMap<object, Transaction>();
@@ -54,6 +56,7 @@ export class VirtualDatabase implements sql.SqlSupport {
 
   constructor(keyspace: Keyspace, clock: Clock) {
     [this.#keyspace, this.#clock] = [keyspace, clock];
+    this.guardTable = this.#guardsThrough(keyspace);
   }
 
   async transaction<T>(work: (tx: sql.SqlTransaction) => T | PromiseLike<T>): Promise<T> {
@@ -81,13 +84,14 @@ export class VirtualDatabase implements sql.SqlSupport {
     }
   }
 
-  /** Returns the database as one process sees it. `killed` aborts when that process is killed. */
-  seenBy(killed: AbortSignal): sql.SqlSupport {
+  /** Returns the database as the process of `keyspace` sees it. `killed` aborts at its kill. */
+  seenBy(keyspace: Keyspace, killed: AbortSignal): sql.SqlSupport {
     const rollBack = (own: Transaction): void => {
       own.wasKilled = true;
       own.ending ??= this.#end(own, "rollback");
     };
     return {
+      guardTable: this.#guardsThrough(keyspace),
       awaitStaged: () => this.awaitStaged(),
       refusals: (of) => this.refusals(of),
       peek: (of, keys) => this.peek(of, keys),
@@ -102,6 +106,52 @@ export class VirtualDatabase implements sql.SqlSupport {
         return this.join(tx, options);
       },
     };
+  }
+
+  #guardsThrough(keyspace: Keyspace): sql.GuardTable {
+    const last: sql.GuardTable["last"] = async (key, options) => {
+      const [kv] = (await keyspace.call({ kind: "range", key }, options)).kvs;
+      if (kv === undefined) return undefined;
+      const { token, holder } = guardRecord.decode(kv);
+      return { token, holder };
+    };
+    return {
+      last,
+      raise: async (key, given, options) => {
+        for (;;) {
+          await this.#awaitUnlocked(key, options);
+          try {
+            await keyspace.run(admit, { key, object: "guard", ...given }, options);
+            // A transaction may have admitted an older token while the call was on its way.
+            if (!this.#locks.has(key)) return given;
+          } catch (error) {
+            if (!QuorateError.is(error, "STALE_TOKEN")) throw error;
+            const stored = await last(key, options);
+            if (stored !== undefined) return stored;
+          }
+        }
+      },
+      clear: async (key, options) => {
+        await this.#awaitUnlocked(key, options);
+        return (await keyspace.call({ kind: "deleteRange", key }, options)).deleted > 0;
+      },
+    };
+  }
+
+  /** Waits until no transaction has locked `key`. After an abort, the caller's next call throws. */
+  async #awaitUnlocked(key: Bytes, options: CallOptions = {}): Promise<void> {
+    const { signal = new AbortController().signal, timeoutMs = TIMEOUT_MS } = options;
+    const until = this.#clock.monotonicMs() + timeoutMs;
+    for (;;) {
+      const holder = this.#locks.get(key);
+      if (holder === undefined || signal.aborted) return;
+      const leftMs = Math.min(until - this.#clock.monotonicMs(), WAIT_MS_MAX);
+      if (leftMs <= 0) {
+        const what = `was locked by an open transaction for ${timeoutMs} ms`;
+        throw fail("TIMEOUT", { object: "guard", what, remedy: "End it, or pass it as tx." });
+      }
+      await sleep(this.#clock, leftMs, AbortSignal.any([signal, holder.unlocked.signal]));
+    }
   }
 
   async #end(own: Transaction, end: "commit" | "rollback"): Promise<void> {
@@ -193,7 +243,7 @@ export class VirtualDatabase implements sql.SqlSupport {
         const last = own.guards.get(prefix + key) ?? (kv && guardRecord.decode(kv));
         if (last !== undefined && !accepts(last, token, holder)) return last;
         own.guards.set(prefix + key, { token, holder });
-        // A higher token may have been admitted without a transaction meanwhile. It then stays.
+        // A higher token may have been on its way without a transaction. It then stays.
         const args = { key, object, token, holder };
         own.now.commit.push(() => keyspace.run(admit, args, { prefix }).catch(() => {}));
         return { token, holder };

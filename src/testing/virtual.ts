@@ -151,7 +151,7 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
       sessionTtlMs,
       clock: clock.portOf(own),
       pingAfterMs: PING_AFTER_MS,
-      through: (plain) => withSql(plain, database.seenBy(killed.signal)),
+      through: (plain) => withSql(plain, database.seenBy(plain, killed.signal)),
     });
     const kill = (): void => {
       own.turnOff();

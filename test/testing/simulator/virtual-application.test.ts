@@ -204,3 +204,20 @@ test("[VIR-6] an argument of the wrong kind is refused", async () => {
   ])
     await assert.rejects(call, { code: "INVALID" }, String(call));
 });
+
+test("[VIR-14] admit without tx waits for a transaction that the guard has admitted", async () => {
+  await using world = await virtual();
+  const other = await world.another("other");
+  for (const [name, q] of Object.entries({ own: world.q, other: other.q })) {
+    const seen: string[] = [];
+    const old = world.transaction(async (tx) => {
+      await world.q.guard(name).admit({ token: 1, holder: "a" }, { tx });
+      await world.clock.sleep(1_000);
+      seen.push("a writes");
+    });
+    await world.clock.advance(10);
+    const next = q.guard(name).admit({ token: 2, holder: "b" });
+    await world.clock.runUntil(Promise.all([old, next.then(() => seen.push("b is admitted"))]));
+    assert.deepEqual(seen, ["a writes", "b is admitted"], name);
+  }
+});
