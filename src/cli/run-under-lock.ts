@@ -72,7 +72,7 @@ export async function runHolding(
   held.signal.addEventListener("abort", onLoss, { once: true });
   context.interrupt.addEventListener("abort", onInterrupt, { once: true });
   process.once("exit", onExit);
-  // These would end this process without its exit hook, and would not reach another group.
+  // By default, these would kill this process, and the command would get no time to stop.
   const relayed = hasOwnGroup ? (["SIGHUP", "SIGQUIT"] as const) : [];
   for (const signal of relayed) process.on(signal, onInterrupt);
   if (held.signal.aborted) onLoss();

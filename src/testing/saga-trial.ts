@@ -5,7 +5,7 @@
  * Invariants:
  * - I1 Virtual time does not advance while user code runs, so real I/O cannot time out.
  * - I2 Each fault strikes once. A run that needs attention is retried after that.
- * - I3 No run has a time limit, because the times here are not the real ones. A cancellation has its effect.
+ * - I3 `runTimeoutMs` is ignored, because waits are shortened. Cancellations test the same path.
  */
 import { QuorateError } from "../base/errors.ts";
 import type { SagaDefinition } from "../mechanisms/agreement/saga/definition.ts";
@@ -34,7 +34,7 @@ export interface Family {
   readonly childSignals?: Readonly<Record<string, unknown>> | undefined;
 }
 
-/** A site in one scenario. */
+/** A site, with the run that reached it in this scenario. */
 interface Call extends Site {
   readonly runs: SagaHandle;
   readonly id: string;
@@ -89,7 +89,7 @@ export class SagaTrial {
       if (retries > 0 && result.error.endsWith(" is past its pivot")) {
         this.log.push(`${result.error}, and an operator lets it stand`);
         const item = Number(/^item (\d+)/.exec(result.error)?.[1] ?? 0);
-        // After an earlier skip, the parent passes on another only after a retry.
+        // After an earlier skip, the parent must be retried before it accepts another.
         await this.#runs.retry(ID);
         await this.#waitForResult();
         await this.#runs.skip(ID, result.step ?? "", { item });

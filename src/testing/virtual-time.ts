@@ -8,8 +8,8 @@
  * - I2 Time never advances on its own.
  * - I3 Concurrent calls that advance time run one after another.
  * - I4 Time does not advance while a promise that was passed to `waitFor` is pending.
- * - I5 Idle workers rest only during a long advance. At its end they take an ordinary turn, so a
- *   process that the test then kills or pauses expires on time.
+ * - I5 During a long advance, idle workers poll less often. At its end they poll once with the
+ *   normal TTL, so a process that is then killed or paused expires on time.
  */
 import { fail } from "../base/errors.ts";
 import { formatValue, requireKnownOptions } from "../contract/call-options.ts";
@@ -145,7 +145,8 @@ export class VirtualClock {
    */
   jump(byMs: number): void {
     if (!Number.isFinite(byMs)) throw badTime(byMs);
-    // An idle store must read its clock first, or it would date the jump back to its last reading.
+    // Make the store read its clock now. An idle store would otherwise assume that the jump
+    // happened at its previous reading.
     this.#beforeJump();
     this.#machine.jump(byMs);
   }
@@ -156,7 +157,7 @@ export class VirtualClock {
     let isStopped = false;
     do {
       await runner.run(untilMs, () => (isStopped = this.#realWaits > 0) || isOver());
-      // Calls that do not wait still complete, because the real work may make some.
+      // Keep running the events that are due now, because the work in `waitFor` may call Quorate.
       while (this.#realWaits > 0 && !isOver())
         if (queue.isDue) await runner.run(queue.nowMs);
         else await new Promise<void>((resolve) => (this.#wake = resolve));

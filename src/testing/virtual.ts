@@ -80,9 +80,9 @@ const OPTIONS = {
   startAt: true,
 } as const;
 const LABEL = "virtual:";
-/** Without rests, the store wakes 864,000 times in each virtual day. */
+/** An idle store sleeps this long. Otherwise it would wake 864,000 times per virtual day. */
 const IDLE_MS_MAX = 60_000;
-/** The store is never away, so its clients need not ping it every few seconds. */
+/** The store is always reachable, so clients ping it only once an hour. */
 const PING_AFTER_MS = 3_600_000;
 /** `close` kills a process that stays paused for longer than this. */
 const CLOSE_WAIT_MS = 600_000;

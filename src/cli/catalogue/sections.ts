@@ -1,7 +1,7 @@
 /** Groups the commands by task, for the help and the reference. */
 import type { CommandSpec } from "./catalogue.ts";
 
-/** Each section lists first words of commands. A mechanism stands for its other primitives. */
+/** Each section lists commands. A mechanism's name selects its primitives that no section names. */
 const SECTIONS: Readonly<Record<string, string>> = {
   "See what is happening": "explain find console status top",
   "Run work": "queue outbox topic assignment saga suppression dispatch two-phase",

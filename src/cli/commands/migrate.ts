@@ -72,7 +72,7 @@ async function start(
   if (stage === "done") return await printEnd(context, planned, true);
   const asks = !flags.on("yes") && !flags.on("dry-run");
   if (asks) requireTerminal(command);
-  // While the source is closed, every second counts, and the move checks its data by itself.
+  // Skip the plan when resuming. It would lengthen the outage, and the move repeats its checks.
   const plan = stage === "new" || flags.on("dry-run") ? await inspect(planned, "read") : undefined;
   if (plan !== undefined && flags.on("dry-run")) return printPlan(context, planned, plan);
   if (plan === undefined) note(`continuing the move of ${planned.source.label}`);
@@ -140,7 +140,7 @@ async function printEnd(
   return EXIT.ok;
 }
 
-/** The move has ended, so it must not fail here. Of all targets, only Redis can be weak. */
+/** Never throws, because the move has succeeded. Only Redis may need `accept` in its URL. */
 async function howToConnect(target: Target): Promise<string> {
   const facts = target.kind === "redis" ? await target.facts().catch(() => {}) : undefined;
   const level = facts?.guarantee?.consistency ?? "linearizable";

@@ -124,7 +124,10 @@ function effectOf({ method, input: { tenant } }: Call): string {
   return method.summary + (tenant ? `, only for tenant ${formatValue(tenant)}` : "");
 }
 
-/** A bare "done" would hide a misspelt tenant, and the tenants that stay paused. */
+/**
+ * For `pause`, prints the tenant's job count, which reveals a misspelt name. For `resume`, lists
+ * the tenants that stay paused.
+ */
 async function notePauses(context: Context, q: Primitives, call: Call): Promise<void> {
   const { api, name, method, input } = call;
   if (method === api.methods["pause"] && input["tenant"]) await noteTenant(context, q, call);

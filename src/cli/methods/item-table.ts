@@ -38,7 +38,7 @@ export function itemTable(
   for (const column of columns.toSorted((a, b) => rank(a) - rank(b))) {
     const { name, cells } = column;
     const width = GAP + Math.max(name.length, ...cells.map(({ length }) => length));
-    // Equal numbers are a coincidence, but equal texts are a repetition.
+    // Hide a text column that repeats another. Keep number columns, which may be equal by chance.
     const isRepeated =
       typeof items[0]?.[name] === "string" &&
       kept.some((other) => other.cells.every((cell, at) => cell === cells[at]));

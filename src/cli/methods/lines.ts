@@ -10,7 +10,7 @@ import { addAbortSignal } from "node:stream";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { plural } from "../../base/plural.ts";
 
-/** Passes over empty lines. Returns the number of calls. */
+/** Skips empty lines. Returns the number of calls. */
 export async function callPerLine(
   interrupt: AbortSignal,
   prepare: (line: string) => () => Promise<unknown>,

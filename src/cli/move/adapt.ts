@@ -26,7 +26,7 @@ export async function* readAdapted(source: Source): AsyncGenerator<Batch> {
       const [namespace = "", prefix] = splitEntryKey(entryKeyUnder(kv.key)) ?? [];
       if (prefix === undefined || namespace + prefix === swept) continue;
       swept = namespace + prefix;
-      // This precedes the page, so a move that is continued does not pass over it.
+      // Yield the sweep before the page, so that a resumed move does not skip it.
       if (kv.key !== swept) yield { kind: "keys", kvs: sweepOf(kv, namespace, prefix), leases: [] };
     }
     yield batch.kind === "keys" ? { ...batch, kvs: batch.kvs.map(endEpoch) } : batch;

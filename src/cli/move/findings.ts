@@ -24,7 +24,8 @@ const CLOCK_DIFFERENCE_MS_MAX = 1_000;
 const ENTRY_BYTES_MAX = REQUEST_FRAME_BYTES_MAX - 2 * MOVE_PAGE_BYTES;
 
 export function findingsOf(data: Survey, from: Facts, to: Facts, kind: SideKind): Finding[] {
-  // A file takes any record. But once it is written, nobody can remove what an import refuses.
+  // An export can hold any record, so only warn. After the export, the user cannot delete a record
+  // that the import refuses.
   const ofSome = [...ofRecords(data, kind)].map((it) => ({ ...it, refuses: kind !== "export" }));
   const found = [...ofSize(data, to), ...ofSome];
   const warn = (what: string, remedy: string): unknown =>

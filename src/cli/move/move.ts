@@ -34,7 +34,7 @@ export interface Move {
   readonly target: Target;
   readonly clock: Clock;
   readonly signal?: AbortSignal | undefined;
-  /** The user's word that the store or file to which the source has moved is gone for good. */
+  /** Set by `--target-is-lost`: the user confirms that the earlier target no longer exists. */
   readonly isTargetLost?: boolean | undefined;
   /** Reports the start of a step. */
   readonly note: (line: string) => void;
@@ -51,7 +51,7 @@ interface Position {
 
 /** How often a command reads the phases again, because another command has changed them. */
 const CONFLICTS_MAX = 8;
-/** Covers the difference between the rates of this clock and a holder's. */
+/** Lengthens the wait by 2 %, in case a holder's clock runs slower than ours. */
 const DRIFT = 1.02;
 
 /** Returns how far the move has come. Throws CONFIG if these two sides cannot take part in it. */
@@ -94,7 +94,7 @@ function isAbandoned(from: SideState, to: SideState): boolean {
   return isUnfinished && isServing(from) && sidesOf(to.id).source === from.identity;
 }
 
-/** Reads the source, and finds what stands against the move. It changes nothing. */
+/** Reads the source, and finds reasons to refuse the move. It changes nothing. */
 export async function inspect(
   { source, target, clock, progress }: Move,
   verb: string,
@@ -162,7 +162,7 @@ function isFinal(error: unknown): boolean {
 function unfinished(error: unknown): QuorateError {
   const { code, object, what, remedy } = asFailure(error, "move");
   const next = "Run the same command again to finish the move, or add --cancel.";
-  // The remedy of a passing error is about one request, and may say that nothing has happened.
+  // The remedy of a transient error is about one request, and may say that nothing has happened.
   const advice = isFinal(error) ? `${remedy} ${next}` : next;
   const about = { object, what: `${what}; the source may still be closed`, remedy: advice };
   // The exit code of CONFIG and INVALID says that nothing was done.

@@ -77,7 +77,7 @@ export function newMoveId(source: SideState, target: SideState): string {
   return `${source.identity}-${targetName(target)}-${randomBytes(8).toString("hex")}`;
 }
 
-/** Includes the last move, because a discarded copy leaves its token base behind. */
+/** Includes the id of the last move, because a discarded target keeps the source's token base. */
 export function targetName({ identity, id }: SideState): string {
   return identityOf(identity, id);
 }

@@ -84,7 +84,7 @@ function byKey(...[operations, stepsMax]: Parameters<Checker>): ReturnType<Check
   };
 }
 
-/** A process has an order only if it waits for each result, or gives up on it. */
+/** Describes the first overlap in a process. Calls without a result overlap no later one. */
 function findOverlap(operations: readonly Operation[]): string | undefined {
   const last = new Map<string, Operation>();
   for (const operation of operations) {
@@ -96,7 +96,7 @@ function findOverlap(operations: readonly Operation[]): string | undefined {
   return undefined;
 }
 
-/** Says why a read may not name the write that it saw. */
+/** Returns the reason, if a read's value does not identify exactly one write. */
 function findAmbiguity(operations: readonly Operation[]): string | undefined {
   const written = new Set<string>();
   for (const operation of operations) {
