@@ -247,8 +247,7 @@ export class Attempt<T extends Task, J, D> {
   #interruptionOf(thrown: unknown): "release" | "lost" | undefined {
     const { reason } = this.#signal;
     if (reason === undefined) return undefined;
-    const isFinal = failureOf(thrown).final === true && !isAbortBy(reason, thrown);
-    if (isFinal && reason.code === "SHUTDOWN") return undefined;
+    if (reason.code === "SHUTDOWN" && isOwnRejection(reason, thrown)) return undefined;
     // During a shutdown the handler's own resources close too, so any other error may be its result.
     if (reason.code !== "LOST") return "release";
     if (!isCausedBy(reason, thrown)) return undefined;
@@ -279,6 +278,12 @@ export class Attempt<T extends Task, J, D> {
       this.fail(unstorableResult(`a schema took longer than ${timeoutMs} ms`)),
     );
   }
+}
+
+/** Reports whether `thrown` is a final `JobError` that the abort has not caused. */
+function isOwnRejection(reason: QuorateError, thrown: unknown): boolean {
+  if (failureOf(thrown).final !== true) return false;
+  return !isAbortBy(reason, thrown) && !isAbortBy(reason, (thrown as Error).cause);
 }
 
 /** Libraries such as axios report an abort with an error of their own. A final `JobError` stands. */

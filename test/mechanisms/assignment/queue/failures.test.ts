@@ -185,14 +185,19 @@ test("[QUE-33] a JobError with a name of its own fails its job for good", async 
 for (const [what, state] of [
   ["its own", "failed"],
   ["the abort as its", "ready"],
+  ["an AbortError as its", "ready"],
 ] as const)
   test(`[WRK-7] after drainMs, a final JobError with ${what} cause leaves the job ${state}`, async () => {
     await using world = await virtual();
     const [jobs, stop] = [world.q.queue("j"), new AbortController()];
     const handle = async ({ signal }: RunningJob<unknown>): Promise<void> => {
       await world.clock.sleep(1_500);
-      const cause: unknown = state === "ready" ? signal.reason : "declined";
-      throw new JobError("no", { retry: false, cause });
+      const causes = {
+        "its own": "declined",
+        "the abort as its": signal.reason as unknown,
+        "an AbortError as its": Object.assign(new Error("aborted"), { name: "AbortError" }),
+      };
+      throw new JobError("no", { retry: false, cause: causes[what] });
     };
     await jobs.add(1);
     jobs.work(handle, { signal: stop.signal, drainMs: 1_000, onError: () => {} });
