@@ -48,7 +48,7 @@ export interface WorkOptions<J = unknown> {
   /**
    * Receives the error of each failed attempt, instead of the logger. Each failure for good reaches
    * one worker at least once, even if no handler threw. Without both, it is printed to standard error.
-   * If the worker's schema refuses the payload, the logger gets the failure instead.
+   * If the payload is gone or the worker's schema refuses it, the logger gets the failure instead.
    */
   readonly onError?: ErrorListener<J> | undefined;
 }
