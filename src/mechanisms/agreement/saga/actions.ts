@@ -34,6 +34,7 @@ import type { Assignment } from "./runs.ts";
 import type { StepContext } from "./step-types.ts";
 import type { StepCode, StepList } from "./steps.ts";
 import {
+  freezeUnshared,
   itemBytesOf,
   objectsIn,
   readResults,
@@ -77,7 +78,7 @@ export class Actions {
     needsCode: boolean,
     signal: AbortSignal,
   ): Promise<(Action & { readonly context: Context }) | { readonly problem: string }> {
-    const { id, nonce, step, item, handOver } = assignment;
+    const { handOver } = assignment;
     if (handOver !== undefined)
       return {
         ...NOTHING,
@@ -89,12 +90,7 @@ export class Actions {
       // A step without a compensation needs no data, so a schema cannot hold it up.
       if (needsCode && assignment.action === "compensate" && action === NOTHING)
         return { ...action, context: contextOf(assignment, NO_DATA) };
-      const load = () => this.#storedBefore(id, nonce, step.name);
-      const stored: Stored = item
-        ? await this.#shared.get(`before ${nonce} ${step.name}`, load, signal)
-        : assignment;
-      const isShared = step.kind === "repeat" || (step.kind === "each" && item !== undefined);
-      const data = await this.#validate(stored, isShared).catch((error: unknown) =>
+      const data = await this.#dataOf(assignment, signal).catch((error: unknown) =>
         // An operator may have skipped the step because of this data. The check does not read it.
         needsCode && assignment.action === "skip" ? NO_DATA : Promise.reject(error),
       );
@@ -184,6 +180,24 @@ export class Actions {
     return objectOf({ commitment: this.#on.layer }, SAGA, name).unordered;
   }
 
+  async #dataOf(assignment: Assignment, signal: AbortSignal): Promise<Data> {
+    const { id, nonce, step, item } = assignment;
+    if (item === undefined) return await this.#validate(assignment, step.kind === "repeat");
+    const load = () => this.#storedBefore(id, nonce, step.name);
+    if (step.kind === "child") {
+      const stored = await this.#shared.get(`before ${nonce} ${step.name}`, load, signal);
+      return await this.#validate(stored, false);
+    }
+    // The list often comes from the input, so a validation for each item would take quadratic time.
+    const loadFrozen = async (): Promise<[Data, number]> => {
+      const [stored, bytes] = await load();
+      const data = await this.#validate(stored, true);
+      freezeUnshared(data, await this.#validate(stored, true));
+      return [data, bytes];
+    };
+    return await this.#shared.get(`for ${nonce} ${step.name}`, loadFrozen, signal);
+  }
+
   async #storedBefore(id: string, nonce: string, step: string): Promise<[Stored, number]> {
     const run = await readRun(this.#on, id);
     if (run?.nonce !== nonce) throw new Refusal("its run is missing");
@@ -205,7 +219,7 @@ export class Actions {
 
   /**
    * Only items and rounds share data, which is frozen. Any other step gets a copy, which it may
-   * change. So does a schema, because its output cannot be frozen: it may belong to the application.
+   * change. So does a schema.
    */
   async #validate({ input: stored, nonce, earlier }: Stored, isShared: boolean): Promise<Data> {
     const read = (what: string, schema: StandardSchema | undefined, value: unknown) =>

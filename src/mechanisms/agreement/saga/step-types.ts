@@ -38,8 +38,8 @@ export interface StepContext<I = unknown, R = Readonly<Record<string, unknown>>>
 }
 
 /**
- * All items in a worker share the input and the results, so these are frozen. An input or signal
- * with a schema is not shared: the schema runs for each item, on a copy.
+ * All items in a worker share `input` and `results`, so these are frozen. A schema may supply an
+ * instance of a class, or an object of the application. That is shared but not frozen: do not change it.
  */
 export interface ItemContext<I, R, Item> extends StepContext<I, R> {
   readonly item: Item;

@@ -91,7 +91,7 @@ export class SharedData {
 
   /**
    * `load` returns the data, and an estimate of its size. If `signal` aborts before that, the next
-   * caller loads the data again, because a read may hang.
+   * caller loads the data again, because a user's schema may hang.
    */
   get<T>(
     name: string,
@@ -142,4 +142,24 @@ export function objectsIn(stored: readonly unknown[]): readonly object[] {
     for (const value of Object.values(each) as unknown[])
       if (typeof value === "object" && value !== null) found.push(value);
   return found;
+}
+
+/**
+ * Freezes the plain objects and arrays in the output of a schema. `again` is a second output for the
+ * same value. An object that is in both stays as it is, because it may belong to the application.
+ */
+export function freezeUnshared(output: unknown, again: unknown): void {
+  const pairs = new Map<unknown, unknown>([[output, again]]);
+  for (const [own, other] of pairs) {
+    if (own === other || !isPlain(own) || !isPlain(other)) continue;
+    Object.freeze(own);
+    for (const [name, value] of Object.entries(own))
+      if (typeof value === "object" && !pairs.has(value)) pairs.set(value, other[name]);
+  }
+}
+
+function isPlain(value: unknown): value is Record<string, unknown> {
+  if (typeof value !== "object" || value === null) return false;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return prototype === Object.prototype || prototype === Array.prototype || prototype === null;
 }

@@ -198,28 +198,58 @@ test("[SAG-51] the data that items share is frozen", async () => {
   assert.deepEqual(frozen, [true, true, true, true]);
 });
 
-for (const does of ["copies", "changes"])
-  test(`[SAG-51] each item has its own input if a schema ${does} the stored one`, async () => {
-    await using world = await virtualSagas();
-    const input: z.ZodType =
-      does === "copies"
-        ? z.object({ mail: z.object({ to: z.string() }) })
-        : z.unknown().transform((stored) => Object.assign(stored as object, { region: {} }));
-    const saga = world.make("s", { input });
-    saga.work(
-      saga.steps.each("i", {
-        items: () => ["ann", "bob"],
-        run: async ({ input: given, item }) => {
-          const { mail } = given as { mail: { to: string } };
-          mail.to = item;
-          await world.clock.sleep(10);
-          world.log.push(mail.to);
+test("[SAG-51] items get frozen stored data, also if a schema adds its own object to it", async () => {
+  await using world = await virtualSagas();
+  const region = {};
+  const input = z.unknown().transform((stored) => Object.assign(stored as object, { region }));
+  const saga = world.make("s", { input });
+  let frozen: boolean[] = [];
+  saga.work(
+    saga.steps
+      .step("a", { run: () => [1] })
+      .each("b", { items: () => [0], run: () => [1] })
+      .each("i", {
+        items: () => [0],
+        run: ({ input: given, results }) => {
+          const parts = [
+            given,
+            (given as { list: unknown }).list,
+            results,
+            results.a,
+            results.b[0],
+          ];
+          frozen = [...parts, region].map((each) => Object.isFrozen(each));
         },
       }),
-    );
-    const { state } = await saga.start("1", { mail: { to: "" } });
-    assert.deepEqual([state, world.log.toSorted()], ["done", ["ann", "bob"]]);
-  });
+  );
+  await saga.start("1", { list: [] });
+  assert.deepEqual(frozen, [true, true, true, true, true, false]);
+});
+
+test("[SAG-51] an item cannot change the output of a schema for the other items", async () => {
+  await using world = await virtualSagas();
+  const saga = world.make("s", { input: z.object({ mail: z.object({ to: z.string() }) }) });
+  saga.work(
+    saga.steps.each("i", {
+      items: () => ["ann"],
+      run: ({ input, item }) => {
+        (input as { mail: { to: string } }).mail.to = item;
+      },
+    }),
+  );
+  const { state, cause } = await saga.start("1", { mail: { to: "" } });
+  assert.equal(state, "compensated");
+  assert.match(cause?.error ?? "", /read only property/);
+});
+
+test("[SAG-51] a worker does not validate the input again for each item", async () => {
+  await using world = await virtualSagas();
+  let checks = 0;
+  const saga = world.make("s", { input: z.unknown().refine(() => ++checks > 0) });
+  saga.work(saga.steps.each("i", { items: () => upTo(30), run: () => {} }));
+  assert.equal((await saga.start()).state, "done");
+  assert.ok(checks < 10, `${checks} validations`);
+});
 
 test("[SAG-59] collect keeps the result with which an operator skips an item", async () => {
   await using world = await virtualSagas();
