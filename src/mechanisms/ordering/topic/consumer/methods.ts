@@ -1,7 +1,7 @@
 /** The methods of a topic's groups in the protocol and the CLI. */
 import * as z from "zod";
 import { ID_LENGTH_MAX } from "../../../kit/arguments.ts";
-import { pageOf, paging, scanPage } from "../../../kit/method-pages.ts";
+import { page, pageOf, paging, scanPage } from "../../../kit/method-pages.ts";
 import * as is from "../../../kit/method-schemas.ts";
 import { type Api, read, statsMethod, type Target, write } from "../../../kit/method.ts";
 import { PARTITIONS_MAX } from "../layout.ts";
@@ -173,7 +173,8 @@ export const groupMethods: Api["methods"] = {
     }),
     call: (at, { state, limit, ...options }) => {
       const all = handle(at).deadLetters({ ...options, ...at.options });
-      return scanPage(at, all, limit, (each) => each.state === (state ?? each.state));
+      if (state === undefined) return page(all, limit);
+      return scanPage(at, all, limit, (each) => each.state === state);
     },
   }),
   redrive: write({
