@@ -71,8 +71,8 @@ export class Declaration {
     const before = installed.get(name);
     if (before !== undefined) {
       // An identical call must not begin the wait for a rollback again.
-      if (before.id === this.id && before.#waits && before.#waitsFor === this.#waitsFor)
-        return reply;
+      const isSame = before.id === this.id && before.#createdAt === this.#createdAt;
+      if (isSame && before.#waits && before.#waitsFor === this.#waitsFor) return reply;
       before.#stop.abort();
     }
     if (isWorker || how !== undefined || !(this.#needsKey || this.#waits)) return reply;

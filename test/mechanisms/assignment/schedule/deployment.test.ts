@@ -386,3 +386,16 @@ test("[SCH-28] a connection forgets the definition of a schedule that it deletes
   await clock.advance(10_000);
   assert.equal(mock.callCount(), 0);
 });
+
+test("[SCH-28] a superseded addTo that is repeated on a schedule that was stored again rolls back", async () => {
+  await using world = await virtual();
+  const [{ start }, admin] = [deploymentOf(world, "addTo"), await world.another("admin")];
+  for (const _ of upTo(2)) {
+    await admin.q.schedule("s").delete();
+    for (const times of [OLD, NEW]) await (await start(times)).close();
+    assert.equal((await world.q.schedule("s", OLD).addTo("jobs", null)).ok, false);
+    await world.clock.advance(100);
+  }
+  await world.clock.advance(40_000);
+  await assertInForce(world.q, OLD);
+});
