@@ -274,7 +274,8 @@ describe(
       await using tx = await fixture.begin();
       for (const options of [{ waitMs: 0 }, { payload: "other" }])
         assert.equal((await once.run("k", () => assert.fail(), { ...options, tx })).ok, false);
-      await fixture.q.once("refused", { ...ONCE, claimMs: 1 }).extend(begun.claimId);
+      // This moves the deadline to now, so the next step is late.
+      await once.fail(begun.claimId, "no reply");
       await until(
         async () => (await once.get("k"))?.state === "unknown",
         () => "the deadline",
