@@ -7,6 +7,7 @@ import {
   forgetRequest,
   isUnknown,
   UNKNOWN_HEADER,
+  UNSENT_BYTES_MAX,
   type HandlerRun,
   type HttpRequest,
   type HttpResponse,
@@ -15,6 +16,8 @@ import {
 
 // Captured at import, so that fake timers in a user's tests do not affect this module.
 const { setTimeout } = globalThis;
+/** Without a client, a source that never waits would block the event loop. */
+const UNSENT_CHUNKS_PER_TURN = 256;
 
 /**
  * Converts a Fetch request. `body` is passed separately, because it may have been read already.
@@ -104,7 +107,8 @@ interface Recording {
 
 /**
  * Reads `source` to its end, also after the client has left, because the handler's work may run in
- * it. Beyond the size that is stored, it reads at the client's pace.
+ * it. Beyond the size that is stored, it reads at the client's pace. Without a client, it then
+ * cancels `source` and fails after `UNSENT_BYTES_MAX`, or when the attempt's signal aborts.
  */
 function recordBody(source: ReadableStream<Uint8Array | string>, run: HandlerRun): Recording {
   let client: ReadableStreamDefaultController<Uint8Array> | undefined;
@@ -120,6 +124,16 @@ function recordBody(source: ReadableStream<Uint8Array | string>, run: HandlerRun
   });
   const untilPulled = (): Promise<void> => new Promise((resolve) => void (resume = resolve));
   const reader = source.getReader();
+  const unsent = { bytes: 0, chunks: 0 };
+  const discard = async (part: Uint8Array): Promise<void> => {
+    unsent.bytes += part.length;
+    if (unsent.bytes > UNSENT_BYTES_MAX || run.once.signal.aborted) {
+      reader.cancel().catch(() => {});
+      throw new Error("the response was interrupted");
+    }
+    if (++unsent.chunks % UNSENT_CHUNKS_PER_TURN === 0)
+      await new Promise((resolve) => setTimeout(resolve, 0));
+  };
   const read = async (): Promise<Uint8Array | undefined> => {
     const parts: Uint8Array[] = [];
     let size = 0;
@@ -136,7 +150,8 @@ function recordBody(source: ReadableStream<Uint8Array | string>, run: HandlerRun
       size += part.length;
       if (size <= BODY_BYTES_MAX) parts.push(new Uint8Array(part));
       else parts.length = 0;
-      client?.enqueue(part);
+      if (client !== undefined) client.enqueue(part);
+      else if (size > BODY_BYTES_MAX) await discard(part);
     }
     client?.close();
     return size <= BODY_BYTES_MAX ? concatBytes(parts) : undefined;

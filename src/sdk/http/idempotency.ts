@@ -23,6 +23,8 @@ import { fromBase64, toBase64 } from "../../base/base64.ts";
 
 /** Responses with a larger body are sent, but not stored. */
 export const BODY_BYTES_MAX: number = 1 << 20;
+/** A body may be endless, so it is interrupted after this many bytes without a client. */
+export const UNSENT_BYTES_MAX: number = 64 << 20;
 /**
  * How long a repeated request waits for the first request to finish. Most proxies time out after 60
  * s.

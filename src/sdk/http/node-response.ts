@@ -8,7 +8,7 @@
  *   the middle of the response.
  * - I2 Chunks written before the end are sent immediately.
  * - I3 A client disconnect does not stop the handler. The request, the response and their socket
- *   appear open until the handler ends the response.
+ *   appear open until the handler ends the response, or has written `UNSENT_BYTES_MAX` more.
  * - I4 Middleware that wraps the response after the recorder runs as it would without it.
  */
 import type { OnceHandle } from "../../mechanisms/suppression/once/once.ts";
@@ -19,6 +19,7 @@ import {
   isUnknown,
   problem,
   UNKNOWN_HEADER,
+  UNSENT_BYTES_MAX,
   type HandlerRun,
   type HttpRequest,
   type HttpResponse,
@@ -150,6 +151,7 @@ class ResponseRecorder {
   readonly #original: InterceptedMethods;
   readonly #parts: Uint8Array[] = [];
   #size = 0;
+  #unsentBytes = 0;
   #head: Pick<HttpResponse, "status" | "headers"> | undefined;
   #last: Uint8Array = new Uint8Array();
   #hasEnded = false;
@@ -359,7 +361,10 @@ class ResponseRecorder {
     const isOpen = !this.#isDisconnected && this.#socket?.writable !== false;
     if (isOpen && this.#stream?.closed !== true) return this.#call("write", [part, ...args]);
     for (const done of args) if (typeof done === "function") queueMicrotask(done as () => void);
-    return true;
+    this.#unsentBytes += this.#last.length;
+    if (this.#unsentBytes <= UNSENT_BYTES_MAX) return true;
+    this.#onInterrupted();
+    return false;
   }
 
   #end(args: readonly unknown[]): unknown {

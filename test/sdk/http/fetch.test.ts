@@ -76,6 +76,26 @@ for (const end of ["fails", "is cancelled", "is read"])
     assert.equal(steps, 9);
   });
 
+test("[HTT-10] an endless stream without a client does not block timers, and is cancelled", async () => {
+  await using q = await connect("memory:");
+  const [once, cancelled, chunk] = [q.once("o", hold), gate(), new Uint8Array(1 << 16)];
+  const order: string[] = [];
+  const endless = new ReadableStream<Uint8Array>({
+    pull: (controller) => controller.enqueue(chunk),
+    cancel: () => (order.push("cancel"), cancelled.open()),
+  });
+  const serve = forFetch.idempotent(once, { scope: () => "ann" }, () => new Response(endless));
+  const response = await serve(new Request("http://shop/", POST));
+  setTimeout(() => order.push("timer"), 0);
+  await response.body?.cancel();
+  await cancelled.opened;
+  assert.deepEqual(order, ["timer", "cancel"]);
+  await until(
+    async () => (await once.get("ann/k"))?.state === "unknown",
+    () => "the outcome is not unknown",
+  );
+});
+
 test("[HTT-4] a stream of strings is replayed as text", async () => {
   await using q = await connect("memory:");
   const handler = (): Response => new Response(ReadableStream.from(["paid ", "42 €"]) as never);

@@ -261,9 +261,19 @@ test("[HTT-8] an operator can resolve the key of a handler that drops its connec
   runs[0]?.destroy();
 });
 
+test("[HTT-10] in Express, an endless stream without a client is interrupted", async () => {
+  await using q = await connect("memory:");
+  const [once, chunk] = [q.once("o", hold), Buffer.alloc(1 << 16)];
+  const endless: Readable = new Readable({ read: () => void endless.push(chunk) });
+  const handler = (res: express.Response): unknown => (res.req.socket.destroy(), endless.pipe(res));
+  await using server = await listen(onExpress(once, handler));
+  await assert.rejects(fetch(server.url, WITHOUT_BODY));
+  assert.equal(await endedState(once), "unknown");
+});
+
 const INVALID_RESPONSES: Record<string, (res: express.Response) => unknown> = {
   chunk: (res) => res.end(42),
-  status: (res) => Object.assign(res, { statusCode: Number.NaN }).end("failed"),
+  status: (res) => Object.assign(res, { statusCode: 0 }).end("failed"),
   "status message": (res) => res.writeHead(200, "two\nlines"),
 };
 
