@@ -31,7 +31,7 @@ import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
 import { requireSweepable, take, type TakeStep } from "./procedures.ts";
 import { Results, type Admitted, type NotAdmitted } from "./result.ts";
 import { shareOf } from "./share.ts";
-import { stallsOf } from "./turns.ts";
+import { stallsOf, takeTurn } from "./turns.ts";
 
 export const LIMIT: Kind = {
   name: "limit",
@@ -224,7 +224,7 @@ class Limit implements LimitHandle {
           );
         if (following.signal.aborted) throw interruptionError(this.#object, signal);
         if (!isFinal || slot === undefined) continue;
-        isUsed = !stalls.hasMissed(turnAt);
+        isUsed = (result.ok && delayMs === 0) || takeTurn(layer.clock, turnAt, this.#policies);
         const { remaining, outage, headers }: Admitted = slot;
         if (isUsed) return { ok: true, remaining, outage, headers };
         void slot.cancel();

@@ -1,11 +1,10 @@
 /**
  * Decides whether a wait may still use its turn.
  *
- * The rule: a wait asks again if its process stalls while the request is in flight, or until more
- * than the tolerance after the turn.
- *
- * A stall is a time longer than the tolerance in which no wait gets to run. So a slow backend is no
- * stall. Nor is the short work of many waiters whose turns come together.
+ * - A wait misses its turn if it wakes more than the tolerance late.
+ * - Turns can come in clumps. Each waiter then wakes only after the work of those before it. That time
+ *   does not count as lateness, because it would cost most of the clump their turns.
+ * - A stall while the request is in flight shifts the turn, so the wait must ask again.
  */
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
@@ -13,25 +12,60 @@ import { lru } from "../../kit/lru.ts";
 import type { Policy } from "./rules.ts";
 
 const TOLERANCE_MS_MIN = 250;
-/** Above that minimum, the calls that run late together are at most this share of the burst. */
-const BURST_SHARE = 0.05;
+/** Shares of the time in which a burst refills: the tolerance, and the longest work of one waiter. */
+const [TOLERANCE_SHARE, WORK_SHARE] = [0.05, 0.5];
+/** A turn belongs to a clump if it comes at most this long after the clump woke. */
+const CLUMP_MS = 250;
 
+function shareOfRefillMs(policies: readonly Policy[], share: number): number {
+  const refills = policies.map((each) => each.periodMs * Math.min(1, each.burst / each.count));
+  return Math.max(TOLERANCE_MS_MIN, share * Math.min(...refills));
+}
+
+interface Clump {
+  /** When a waiter last woke in time for a turn that had not been due before. */
+  wokeAt: number;
+  /** When the latest waiter began its work. */
+  usedAt: number;
+  /** The longest time from one waiter of the clump to the next. */
+  longestMs: number;
+  /** When the event loop turned after the latest waiter. Infinity until it has. */
+  busyUntil: number;
+}
+
+/** The waiters of all limits share one event loop. */
+const CLUMPS = new WeakMap<Clock, Clump>();
+
+/** Returns false if a wait that has slept until now has missed its turn. */
+export function takeTurn(clock: Clock, turnAt: number, policies: readonly Policy[]): boolean {
+  const now = clock.monotonicMs();
+  const toleranceMs = shareOfRefillMs(policies, TOLERANCE_SHARE);
+  const never = -Infinity;
+  const clump = CLUMPS.get(clock) ?? { wokeAt: never, usedAt: now, longestMs: 0, busyUntil: never };
+  CLUMPS.set(clock, clump);
+  clump.longestMs = Math.max(clump.longestMs, now - clump.usedAt);
+  if (now - turnAt > toleranceMs) {
+    const lateMs = Math.max(clump.wokeAt - turnAt, now - clump.busyUntil);
+    if (turnAt > clump.wokeAt + CLUMP_MS || lateMs > toleranceMs) return false;
+    // After such a block, the rest of the clump would run too close to the next one.
+    if (clump.longestMs > shareOfRefillMs(policies, WORK_SHARE)) return false;
+  } else if (turnAt > clump.wokeAt) [clump.wokeAt, clump.longestMs] = [now, 0];
+  [clump.usedAt, clump.busyUntil] = [now, Infinity];
+  clock.soon(() => (clump.busyUntil = clock.monotonicMs()));
+  return true;
+}
+
+/** Notices when the event loop is blocked for longer than the tolerance. A slow backend is no stall. */
 class Stalls {
   readonly #clock: Clock;
   readonly #toleranceMs: number;
   #ranAt = -Infinity;
-  /** When the latest stall ended. Idle time counts as a stall too, but it ends at the next turn. */
+  /** When the latest stall ended. Idle time counts as a stall too, but it ends with the next request. */
   #endedAt = -Infinity;
 
   constructor(clock: Clock, toleranceMs: number) {
     this.#clock = clock;
     this.#toleranceMs = toleranceMs;
-  }
-
-  /** Reports whether the process has stalled until more than the tolerance after `at`. */
-  hasMissed(at: number): boolean {
-    this.#noteRunning();
-    return this.#endedAt - at > this.#toleranceMs;
   }
 
   /** Returns the result of `request`, and whether the process stalled meanwhile. */
@@ -44,7 +78,9 @@ class Stalls {
     };
     beat();
     try {
-      return [await request(), this.hasMissed(askedAt)];
+      const result = await request();
+      this.#noteRunning();
+      return [result, this.#endedAt - askedAt > this.#toleranceMs];
     } finally {
       cancel();
     }
@@ -59,7 +95,6 @@ class Stalls {
 
 /** Returns the record of stalls. The limits of a connection share it if their tolerance is equal. */
 export function stallsOf(layer: CommitmentLayer, policies: readonly Policy[]): Stalls {
-  const refills = policies.map((each) => each.periodMs * Math.min(1, each.burst / each.count));
-  const toleranceMs = Math.max(TOLERANCE_MS_MIN, BURST_SHARE * Math.min(...refills));
+  const toleranceMs = shareOfRefillMs(policies, TOLERANCE_SHARE);
   return lru(layer.keyspace, `limit stalls ${toleranceMs}`, new Stalls(layer.clock, toleranceMs));
 }

@@ -160,7 +160,7 @@ test("[LIM-6] a wait that is longer than the longest timer does not poll", async
   assert.ok(timers < 20, `${timers} timers`);
 });
 
-for (const workMs of [20, 200])
+for (const workMs of [20, 300])
   test(`[LIM-6] waits keep their turns while earlier ones of their clump work for ${workMs} ms`, async () => {
     await using world = await virtual();
     const pod = await world.another("pod");
@@ -261,6 +261,20 @@ test("[LIM-6] a stall inside a clump does not join it with the next clump", asyn
   });
   await world.clock.runUntil(Promise.all(waits));
   assert.ok(peakOf(turns, 1_000) <= 10, turns.join());
+});
+
+test("[LIM-6] turns do not pile up behind waiters that work more slowly than the rate", async () => {
+  await using world = await virtual();
+  const pod = await world.another("pod");
+  const l = pod.q.limit("l", { rate: "10/s", burst: 1, onOutage });
+  const turns: number[] = [];
+  const waits = times(80, async () => {
+    await l.wait("k");
+    if (turns.push(world.clock.elapsedMs) <= 30) pod.pause(200);
+  });
+  await world.clock.runUntil(Promise.all(waits));
+  // At most the turns of one clump run together with those that are within the tolerance.
+  assert.ok(peakOf(turns, 1) <= 9, turns.join());
 });
 
 test("[LIM-6] a wait returns the same fields as allow", async () => {
