@@ -121,8 +121,8 @@ export class OutageDetector {
         return this.#onSilence(on, step, timeoutMs);
       }
       const reply = unpackReply(packed);
-      this.#lastReply.at = this.#clock.monotonicMs();
       this.#endSilence();
+      this.#lastReply.at = this.#countedAt;
       return { is: "reply", reply };
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
