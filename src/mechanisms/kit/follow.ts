@@ -249,7 +249,7 @@ export function limitWait(
 export interface WaitOptions extends CallOptions {
   /**
    * How long to wait, in ms. Default: no limit. When `waitMs` elapses, the call returns a result.
-   * When `timeoutMs` elapses, the call throws.
+   * When `timeoutMs` elapses, the call throws, except in a rate limit.
    */
   readonly waitMs?: number | undefined;
 }
