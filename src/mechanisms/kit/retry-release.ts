@@ -5,6 +5,7 @@
 import { Backoff } from "../../base/ports/backoff.ts";
 import { type Clock, idle, sleep } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
+import type { Keyspace } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, Session } from "../../contract/layer.ts";
 
 const WAIT_MS_MAX = 1_000;
@@ -13,6 +14,13 @@ const WAIT_MS_MAX = 1_000;
  * request after 7 s by default. An HTTP proxy can deliver one minutes later.
  */
 const UNDO_PAUSES_MS = [10_000, 10_000, 20_000, 40_000, 80_000, 160_000, 320_000];
+/**
+ * Only this many of a connection's latest requests are undone more than twice. Otherwise an
+ * overloaded backend would get eight more requests for each call that times out.
+ */
+const LONG_UNDOS_MAX = 1_000;
+/** How many unanswered requests each connection has begun to undo. */
+const UNDO_COUNTS = new WeakMap<Keyspace, { count: number }>();
 
 export interface RetryPolicy {
   readonly clock: Clock;
@@ -71,25 +79,30 @@ export function undoLateJoin(
   session: Session,
   attempt: () => Promise<unknown>,
 ): void {
-  void undoLateRequest(sessionPolicy(layer, session), attempt).then(() => {
+  void undoLateRequest(layer.keyspace, sessionPolicy(layer, session), attempt).then(() => {
     if (session.signal.aborted) session.removeLater(attempt);
   });
 }
 
 /**
  * Undoes a request that may still be in flight. Runs `attempt` now, and again after each of
- * `UNDO_PAUSES_MS`. Each run is retried until it succeeds or the policy's signal aborts. Never
- * rejects.
+ * `UNDO_PAUSES_MS`, within the limit of `LONG_UNDOS_MAX`. Each run is retried until it succeeds or
+ * the policy's signal aborts. Never rejects.
  */
 export async function undoLateRequest(
+  keyspace: Keyspace,
   policy: RetryPolicy,
   attempt: () => Promise<unknown>,
 ): Promise<void> {
   const { clock, signal } = policy;
+  const undos = UNDO_COUNTS.get(keyspace) ?? { count: 0 };
+  UNDO_COUNTS.set(keyspace, undos);
+  const own = ++undos.count;
   const first = repeatUntilConfirmed(policy, attempt);
   for (const pauseMs of UNDO_PAUSES_MS) {
     await sleep(idle(clock), pauseMs, signal);
     if (!signal.aborted) await repeatUntilConfirmed(policy, attempt);
+    if (undos.count - own >= LONG_UNDOS_MAX) break;
   }
   await first;
 }

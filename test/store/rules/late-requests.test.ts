@@ -12,6 +12,7 @@ import type { OnCommitment } from "../../../src/contract/layer.ts";
 import type { Request } from "../../../src/contract/requests.ts";
 import { optimistic } from "../../../src/backends/optimistic/pump.ts";
 import { wrapped } from "../../support/wrapped.ts";
+import { undoLateRequest } from "../../../src/mechanisms/kit/retry-release.ts";
 import { barrier } from "../../../src/mechanisms/selection/barrier/barrier.ts";
 import { doubleBarrier } from "../../../src/mechanisms/selection/double-barrier/double-barrier.ts";
 import { lock } from "../../../src/mechanisms/selection/lock/lock.ts";
@@ -82,6 +83,23 @@ for (const [primitive, { join, present }] of Object.entries(PRIMITIVES))
     await machine.pass(20_000);
     assert.equal(await machine.until(present(ann)), 0);
   });
+
+test("[SEL-34] only the latest 1,000 requests of a connection are undone more than twice", async () => {
+  await using world = await virtual();
+  const { keyspace, clock, entropy } = world.q.commitment;
+  const stop = new AbortController();
+  const undos = Array.from({ length: 1_002 }, () => ({ runs: 0 }));
+  const ended = undos.map((undo) =>
+    undoLateRequest(keyspace, { clock, entropy, signal: stop.signal }, () =>
+      Promise.resolve(undo.runs++),
+    ),
+  );
+  await world.clock.advance(25_000);
+  stop.abort();
+  await Promise.all(ended);
+  const runs = [0, 1, 2, 1_001].map((at) => undos[at]?.runs);
+  assert.deepEqual(runs, [2, 2, 3, 3]);
+});
 
 test("[SEL-34] a waiting call joins again, and its late first request neither ends nor outlasts its hold", async () => {
   const machine = new SimMachine();

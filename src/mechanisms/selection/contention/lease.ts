@@ -242,7 +242,7 @@ async function releaseOrphan(on: Queues, id: string, ttlMs: number): Promise<voi
   const clock = idle(on.layer.clock);
   const { signal, stop } = limitWait({ ...on.layer, clock }, on.layer.closing, ttlMs);
   const release = (): Promise<void> => releaseUntilConfirmed(on, id, ttlMs);
-  await undoLateRequest({ clock, entropy: on.layer.entropy, signal }, release);
+  await undoLateRequest(on.layer.keyspace, { clock, entropy: on.layer.entropy, signal }, release);
   stop();
 }
 
