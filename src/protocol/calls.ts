@@ -100,7 +100,9 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
   };
   const key = method.access === "write" ? request.headers.get("idempotency-key") : null;
   const traceBytes = commitment.tracer === undefined ? 0 : traceBytesOf(input as object);
-  const bytes = load.bytes + traceBytes + (method.storesBytes ?? 0);
+  const { storesBytes = 0 } = method;
+  const furtherBytes = typeof storesBytes === "number" ? storesBytes : storesBytes(input);
+  const bytes = load.bytes + traceBytes + furtherBytes;
   const growth: Growth<object> = (result) =>
     bytes + keyBytesOf(commitment.prefix, name, input as object, result);
   // A payload is new data, also if it replaces another.

@@ -145,6 +145,14 @@ test("[PRO-16] small calls that store much reach the quota too, also at once", a
   assert.ok((await storedBytes()) < 1.125 * quotaBytes);
 });
 
+test("[PRO-16] a mask in a config counts as the value that it can stand for", async (t) => {
+  const quotaBytes = 1_000_000;
+  const { ask, fill, storedBytes } = await setUp(t, { ...TENANT, quotaBytes });
+  await ask("config/set", { name: "a", value: "x".repeat(200_000) });
+  assert.ok((await fill("config/set", () => ({ name: "a", value: "[redacted]" }))) > 0);
+  assert.ok((await storedBytes()) < 1.125 * quotaBytes);
+});
+
 test("[PRO-16] the deadlines that cancelled jobs leave behind count", async (t) => {
   const { ask, storedBytes } = await setUp(t, { ...TENANT, quotaBytes: QUOTA_BYTES });
   const name = "q".repeat(1_000);

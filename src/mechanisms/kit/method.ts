@@ -58,7 +58,7 @@ interface Traits<Field extends string> {
    */
   readonly room?: "quota" | "reserve" | "none" | undefined;
   /** The most that a call stores, if that can be far more than its input and its result. */
-  readonly storesBytes?: number | undefined;
+  readonly storesBytes?: number | ((input: object) => number) | undefined;
   /** True if the method works page by page and reports to `onProgress`. */
   readonly bulk?: true | undefined;
   /**

@@ -12,6 +12,7 @@ import {
   write,
 } from "../../kit/method.ts";
 import type { Listed } from "../../kit/list.ts";
+import { hasMask } from "../../kit/mask.ts";
 import { notFound } from "../../kit/results.ts";
 import { config, type ConfigWriteOptions } from "./config.ts";
 import { configDescriptor } from "./descriptor.ts";
@@ -71,6 +72,8 @@ export const configApi: Api = {
       summary: "replace the value",
       creates: true,
       cost: "2 round trips, 1 flush",
+      // A short mask can stand for the whole stored value.
+      storesBytes: (input) => (hasMask(input) ? VALUE_BYTES_MAX : 0),
       positional: ["value"],
       input: { value: is.userValue, ifRevision, changeTypes },
       result: z.union([is.ok({ revision }), conflict]),
