@@ -107,7 +107,7 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     bytes + keyBytesOf(commitment.prefix, name, input as object, result);
   // A payload is new data, also if it replaces another.
   const room = "payload" in input ? "quota" : method.room;
-  const isStored = () => method.isStored?.({ commitment, name, options: {} }, input);
+  const isStored = method.isStored?.bind(method, { commitment, name, options: {} }, input);
   const withRoom = (): Promise<object> =>
     room === "none" || load.ledger === undefined
       ? run()

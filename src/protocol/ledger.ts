@@ -62,12 +62,11 @@ export class Ledger {
    */
   async run<T>(
     growth: Growth<T>,
-    usualRoom: keyof typeof ROOMS,
+    room: keyof typeof ROOMS,
     given: number | undefined,
     call: () => Promise<T>,
-    isStored?: () => Promise<boolean> | undefined,
+    isStored?: () => Promise<boolean>,
   ): Promise<T> {
-    let room = usualRoom;
     const bytes = growth();
     const quota = (): number => given ?? this.#defaultQuota;
     const stored = (): number => this.#counted + this.#pending;
@@ -77,7 +76,9 @@ export class Ledger {
     // A count that is under way drops nothing, so it can take a second one.
     for (let counts = 0; counts < 2 && !fits() && fits(this.#history); counts++)
       await this.#countOnce(quota, "without history");
-    if (!fits() && room === "quota" && (await isStored?.()) === true) room = "reserve";
+    // Other calls can end during this read and make the count stale, so check everything again.
+    if (!fits() && room === "quota" && isStored !== undefined)
+      return await this.run(growth, (await isStored()) ? "reserve" : room, given, call);
     if (!fits()) {
       const what = `stores ${stored()} bytes, and ${bytes} more would exceed its quota of ${quota()}`;
       const { prefix, logger = this.#layer.standardError } = this.#layer;

@@ -9,6 +9,7 @@ import { fail } from "../../src/base/errors.ts";
 import { calls } from "../../src/protocol/calls.ts";
 import { runOnce } from "../../src/protocol/idempotency.ts";
 import { type Authorize, protocolHandler } from "../../src/protocol/index.ts";
+import { Ledger } from "../../src/protocol/ledger.ts";
 import { openApiDocument } from "../../src/protocol/openapi.ts";
 import { authorizeByFile } from "../../src/server/token-file.ts";
 import { virtual } from "../../src/testing/virtual.ts";
@@ -117,6 +118,22 @@ test("[PRO-13] a user's value that looks like the explanation of a limit is not 
   const limit = q.limit("a", { rate: "1/h", onOutage: "closed" });
   await limit.allow("sesame");
   assert.match(JSON.stringify(await ask("limit?name=a")), /"key":\["\[redacted\] /);
+});
+
+test("[PRO-16] a call that looks for its record counts what others store meanwhile", async (t) => {
+  const acme = (await setUp(t)).q.namespace("acme");
+  const ledger = new Ledger(acme.commitment);
+  const { quotaBytes } = TENANT;
+  const store = (name: string) => acme.config(name).set("x".repeat(0.8 * quotaBytes));
+  const growth = (): number => 0.8 * quotaBytes;
+  await store("first");
+  const isStored = async (): Promise<boolean> => {
+    await ledger.run(growth, "reserve", quotaBytes, () => store("other"));
+    return true;
+  };
+  const late = ledger.run(growth, "quota", quotaBytes, () => store("late"), isStored);
+  await assert.rejects(late, { code: "QUOTA" });
+  assert.notEqual((await acme.config("other").get()).revision, 0);
 });
 
 test("[PRO-5] a worker that sends a key with each claim stays within its quota", async (t) => {
