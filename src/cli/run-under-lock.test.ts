@@ -1,6 +1,7 @@
 /** Tests `runHolding` with real processes and a simulated lock. */
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -18,6 +19,15 @@ function pretendTerminal(t: TestContext): void {
   const { isTTY } = process.stdin;
   process.stdin.isTTY = true;
   t.after(() => void (process.stdin.isTTY = isTTY));
+}
+
+function setVariable(t: TestContext, name: string, value: string): void {
+  const before = process.env[name];
+  process.env[name] = value;
+  t.after(() => {
+    if (before === undefined) Reflect.deleteProperty(process.env, name);
+    else process.env[name] = before;
+  });
 }
 
 describe("running a command while holding a lock", () => {
@@ -122,5 +132,43 @@ describe("running a command while holding a lock", () => {
     interruption.abort("SIGINT");
     writeFileSync(join(directory, "cleaned"), "");
     assert.equal(await ended, 0);
+  });
+
+  test("[CLI-14] in a terminal, a process that reuses the id of a descendant gets no signal", async (t) => {
+    pretendTerminal(t);
+    setVariable(t, "PATH", `${directory}:${environment.PATH}`);
+    const listProcess = (row: string): void =>
+      writeFileSync(join(directory, "ps"), `#!/bin/sh\necho ${row}\n`, { mode: 0o755 });
+    const other = spawn("sleep", ["60"]);
+    const otherEnded = once(other, "exit");
+    const [interruption, loss] = [new AbortController(), new AbortController()];
+    const context = { terminal, environment, interrupt: interruption.signal };
+    const command = script("echo $$ >parent; exec sleep 60");
+    const ended = runHolding(context, "a", { token: 1, signal: loss.signal }, command, 50);
+    listProcess(`${other.pid} ${await waitForFile("parent")} Monday`);
+    interruption.abort("SIGINT");
+    listProcess(`${other.pid} 1 Tuesday`);
+    loss.abort(lost());
+    assert.equal(await ended, 5);
+    other.kill("SIGALRM");
+    assert.deepEqual(await otherEnded, [null, "SIGALRM"]);
+  });
+
+  test("[CLI-13] a normal exit leaves the command's background process alone", async () => {
+    const context = { terminal, environment, interrupt: never };
+    const command = script("(sleep 0.2; echo on >survived) &");
+    assert.equal(await runHolding(context, "a", { token: 1, signal: never }, command, 1), 0);
+    await until(
+      () => existsSync(join(directory, "survived")),
+      () => "the background process was killed",
+    );
+  });
+
+  // Only a system whose /bin/sh is bash can fail this test.
+  test("[CLI-13] the watchdog ignores the shell's idle timeout", async (t) => {
+    setVariable(t, "TMOUT", "0.02");
+    const context = { terminal, environment, interrupt: never };
+    const held = { token: 1, signal: never };
+    assert.equal(await runHolding(context, "a", held, ["sleep", "0.2"], 50), 0);
   });
 });

@@ -8,6 +8,7 @@
  *   earlier, the command is killed first. If this process is killed, a watchdog kills the command.
  * - I3 The result is the command's exit code, or 128 + n if signal n killed it. If the lock was
  *   lost, the result is always 5.
+ * - I4 A process gets no signal merely because it has reused the id of one of these processes.
  *
  * Without a terminal, the command gets its own process group, so that signals also reach its
  * children. In a terminal, it must stay in the terminal's group, so `ps` finds its descendants
@@ -22,6 +23,9 @@ import { EXIT, type ExitCode } from "./exit-codes.ts";
 import { startWatchdog } from "./watchdog.ts";
 
 const GROUP_POLL_MS = 20;
+
+/** The ids to signal. A descendant has its start time, and the command or its group has none. */
+type Targets = Map<number, string | undefined>;
 
 /** The parts of a held lock or permit that `runHolding` uses. */
 export interface Held {
@@ -49,13 +53,18 @@ export async function runHolding(
   };
   const [program = "", ...rest] = command;
   const child = spawn(program, rest, { stdio: "inherit", env: environment, detached: hasOwnGroup });
-  const targets = new Set<number>();
-  if (child.pid !== undefined) targets.add(hasOwnGroup ? -child.pid : child.pid);
-  const [watchdog] = [...targets].map((target) => startWatchdog("KILL", target));
+  const targets: Targets = new Map();
+  const id = child.pid !== undefined && hasOwnGroup ? -child.pid : child.pid;
+  if (id !== undefined) targets.set(id, undefined);
+  const watchdog = id === undefined ? undefined : startWatchdog("KILL", id);
+  const forgetCommand = (): void => {
+    if (id !== undefined) targets.delete(id);
+    watchdog?.kill("SIGKILL");
+  };
   let wasSignalled = false;
   const kill = (signal: NodeJS.Signals | 0): void => {
     wasSignalled = true;
-    if (!hasOwnGroup) addDescendants(targets);
+    if (!hasOwnGroup) updateDescendants(targets);
     send(targets, signal);
   };
   let killTimer: NodeJS.Timeout | undefined;
@@ -67,7 +76,10 @@ export async function runHolding(
   const onInterrupt = (): void =>
     kill(!hasOwnGroup && context.interrupt.reason === "SIGINT" ? 0 : "SIGTERM");
   // A second signal exits this process immediately. The command must not outlive the lock.
-  const onExit = (): void => kill("SIGKILL");
+  const onExit = (): void => {
+    kill("SIGKILL");
+    forgetCommand();
+  };
   const ended = waitForExit(child, program);
   held.signal.addEventListener("abort", onLoss, { once: true });
   context.interrupt.addEventListener("abort", onInterrupt, { once: true });
@@ -79,12 +91,15 @@ export async function runHolding(
   if (context.interrupt.aborted) kill("SIGTERM");
   try {
     const code = await ended;
+    // The command's id can now be reused. The id of a group cannot, until the group is empty.
+    if (!hasOwnGroup) forgetCommand();
     if (wasSignalled && !(await endsWithin(targets, killAfterMs))) kill("SIGKILL");
+    forgetCommand();
     if (!held.signal.aborted) return code;
     await report(context, held.signal.reason);
     return EXIT.lost;
   } finally {
-    watchdog?.kill("SIGKILL");
+    forgetCommand();
     clearTimeout(killTimer);
     process.removeListener("exit", onExit);
     for (const signal of relayed) process.removeListener(signal, onInterrupt);
@@ -112,7 +127,7 @@ async function waitForExit(child: ChildProcess, program: string): Promise<ExitCo
 }
 
 /** Reports whether all of `targets` end within `graceMs`. */
-async function endsWithin(targets: Set<number>, graceMs: number): Promise<boolean> {
+async function endsWithin(targets: Targets, graceMs: number): Promise<boolean> {
   const endMs = performance.now() + graceMs;
   while (send(targets, 0)) {
     if (performance.now() >= endMs) return false;
@@ -121,22 +136,28 @@ async function endsWithin(targets: Set<number>, graceMs: number): Promise<boolea
   return true;
 }
 
-/** Adds nothing on a system without `ps`. */
-function addDescendants(pids: Set<number>): void {
-  const { stdout, error } = spawnSync("ps", ["-A", "-o", "pid=", "-o", "ppid="]);
-  if (error !== undefined) return;
-  const rows = [...String(stdout).matchAll(/(\d+) +(\d+)/g)];
+/**
+ * Removes the descendants that have ended, and adds the new ones. An id with another start time has
+ * been reused. If `ps` fails, no descendant remains.
+ */
+function updateDescendants(targets: Targets): void {
+  const { stdout } = spawnSync("ps", ["-A", "-o", "pid=", "-o", "ppid=", "-o", "lstart="]);
+  const rows = [...String(stdout).matchAll(/^ *(\d+) +(\d+) +(.+)$/gm)];
+  const starts = new Map(rows.map(([, pid, , start]) => [Number(pid), start] as const));
+  for (const [pid, start] of targets)
+    if (start !== undefined && start !== starts.get(pid)) targets.delete(pid);
   // The loop also visits the ids that it adds.
-  for (const parent of pids)
-    for (const [, pid, ppid] of rows) if (Number(ppid) === parent) pids.add(Number(pid));
+  for (const parent of targets.keys())
+    for (const [, pid, ppid, start] of rows)
+      if (Number(ppid) === parent) targets.set(Number(pid), start);
 }
 
 /**
  * Signals each process, or each group for a negative id. Removes those that have ended, and reports
  * whether any is left. The signal 0 only checks that.
  */
-function send(targets: Set<number>, signal: NodeJS.Signals | 0): boolean {
-  for (const target of targets) {
+function send(targets: Targets, signal: NodeJS.Signals | 0): boolean {
+  for (const target of targets.keys()) {
     try {
       process.kill(target, signal);
     } catch {

@@ -11,6 +11,8 @@ export function startWatchdog(signal: "CONT" | "KILL", target: number): ChildPro
   const watchdog = spawn("/bin/sh", ["-c", `read line; kill -${signal} ${target}`], {
     stdio: ["pipe", "ignore", "ignore"],
     detached: true,
+    // If the shell is bash, an inherited TMOUT would end `read` while this process still runs.
+    env: {},
   });
   // On a system without a shell, the caller works without a watchdog.
   return watchdog.on("error", () => {});
