@@ -117,13 +117,13 @@ export class VirtualDatabase implements sql.SqlSupport {
     };
     return {
       last,
-      raise: async (key, given, options) => {
+      raise: async (key, { token, holder }, options) => {
         for (;;) {
           await this.#awaitUnlocked(key, options);
           try {
-            await keyspace.run(admit, { key, object: "guard", ...given }, options);
+            await keyspace.run(admit, { key, object: "guard", token, holder }, options);
             // A transaction may have admitted an older token while the call was on its way.
-            if (!this.#locks.has(key)) return given;
+            if (!this.#locks.has(key)) return { token, holder };
           } catch (error) {
             if (!QuorateError.is(error, "STALE_TOKEN")) throw error;
             const stored = await last(key, options);

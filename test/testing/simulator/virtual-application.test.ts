@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as realTurn } from "node:timers/promises";
+import { utf8 } from "../../../src/base/bytes.ts";
 import type { SqlTransaction } from "../../../src/contract/sql.ts";
 import { define, steps } from "../../../src/sdk/index.ts";
 import { type Virtual, virtual } from "../../../src/testing/index.ts";
@@ -220,4 +221,13 @@ test("[VIR-14] admit without tx waits for a transaction that the guard has admit
     await world.clock.runUntil(Promise.all([old, next.then(() => seen.push("b is admitted"))]));
     assert.deepEqual(seen, ["a writes", "b is admitted"], name);
   }
+});
+
+test("[VIR-14] the guard table ignores the other fields of an HTTP call, such as its key", async () => {
+  await using world = await virtual();
+  const table = (await world.q.commitment.keyspace.sql?.())?.guardTable;
+  const [key, state] = [utf8("tenant/g"), { token: 1, holder: "a" }];
+  const call = { do: "raise", key: utf8("g"), ...state };
+  assert.deepEqual(await table?.raise(key, call), state);
+  assert.deepEqual(await table?.last(key), state);
 });
