@@ -100,7 +100,9 @@ export const explanation: z.ZodType = explains<QueueExplanation<string>>()(
     blocked: is.count.describe("waiting for their children"),
     running: is.count,
     failed: is.count,
-    added: is.count.describe("ever added; subtract the other counts to get the number that finished"),
+    added: is.count.describe(
+      "ever added; subtract the other counts to get the number that finished",
+    ),
     unreadable: is.count.optional().describe("failed because this version cannot read them"),
     refused: is.count.optional().describe("refused by the schema of a worker"),
     oldest: is
