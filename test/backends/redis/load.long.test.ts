@@ -23,8 +23,9 @@ async function reportSlowest(t: TestContext, server: RedisProcess): Promise<void
   t.diagnostic(`no script took more than ${Math.ceil(slowestUs / 1_000)} ms`);
 }
 
+// These run one at a time. Each keeps the event loop so busy that another could not connect.
 onRedis(
-  "Redis under load",
+  "Redis with large work",
   (test) => {
     test(`[RED-5] ${MANY} jobs that are due in the same millisecond are all handled`, async (scene, t) => {
       const server = await scene.server(VOLATILE);
@@ -64,7 +65,13 @@ onRedis(
       assert.ok((await q.lock(["a", MANY - 1]).tryRun(() => {})).ok);
       await reportSlowest(t, server);
     });
+  },
+  1,
+);
 
+onRedis(
+  "Redis under load",
+  (test) => {
     test("[RED-12] 64 callers in 8 processes contend for one lock, rate limit or queue without errors", async (scene) => {
       await checkContention((await scene.server()).url, 600);
     });
