@@ -68,8 +68,9 @@ async function connectMany(port: number, count: number): Promise<void> {
   while (sockets.length < count) {
     // Connect in batches, so that no handshake times out on a slow machine.
     const next = Array.from({ length: 125 }, () => connect({ port, rejectUnauthorized: false }));
+    // On a slow machine, the server drops the first connections for their silence meanwhile.
+    sockets.push(...next.map((socket) => socket.on("error", () => {})));
     await Promise.all(next.map((socket) => once(socket, "secureConnect")));
-    sockets.push(...next);
   }
   for (const socket of sockets) socket.destroy();
 }
