@@ -47,6 +47,8 @@ test(
       connect(cluster.url, {
         credentials: user === undefined ? undefined : { user, password: PASSWORD },
         logger: { warn: () => {} },
+        // An election can take 10 s here, which is as long as a default session.
+        sessionTtlMs: 60_000,
       });
     {
       await using admin = await connectAs();
