@@ -348,11 +348,15 @@ class Operator {
     for (const info of infos.filter(({ state }) => state === "done")) {
       const { id, state, steps } = info;
       const end = await this.#typed.result(id).catch((error: unknown) => String(error));
+      // "`result` throws `INVALID` for a refused signal". An operator can skip the steps after one.
+      const refused = steps.filter((s) => s.kind === "signal" && typeof s.result === "number");
       const isRight =
-        typeof end !== "string" &&
-        (end.ok
-          ? steps.every((s) => end.results[s.name] === s.result)
-          : end.reason === "not-found" && this.#expires(info));
+        typeof end === "string"
+          ? steps.at(-1)?.state === "skipped" &&
+            refused.some(({ name }) => end.includes(`results.${name} does not match the schema`))
+          : end.ok
+            ? steps.every((s) => end.results[s.name] === s.result)
+            : end.reason === "not-found" && this.#expires(info);
       world.check("result-agrees", isRight, () => `run ${id} is ${state}: ${JSON.stringify(end)}`);
     }
     const [stored, ofTenant] = [await readQueue(world.q, "s", "saga"), await this.#list("t1")];

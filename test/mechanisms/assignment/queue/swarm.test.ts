@@ -197,8 +197,9 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
     const explanation = await world.wait("explain", queue.explain());
     return UNFINISHED.every((state) => explanation[state] === 0);
   };
-  await look();
-  const hasDrained = await world.until(isEmpty, ledger.isExact ? DRAIN_MS : 60_000);
+  // The lowest rate starts about one job a second.
+  const realMs = 60_000 + 1_100 * (await look()).size;
+  const hasDrained = await world.until(isEmpty, ledger.isExact ? DRAIN_MS : realMs);
   view = await look();
   const left = (): string => [...view].map(([{ n }, { state }]) => `${n} ${state}`).join(", ");
   world.check("accepted-work-ends", hasDrained, left);
