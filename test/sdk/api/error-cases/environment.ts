@@ -215,11 +215,11 @@ export const environmentErrors = {
     },
     {
       title: "a snapshot exceeds the file size limit",
-      outcome: "indefinite",
+      outcome: "definite",
       object: /^snapshot all\.snap$/,
       what: /EFBIG/,
       remedy: /^Free space, or write it elsewhere\.$/,
-      exit: 4,
+      exit: 3,
       trigger: async (fixture) => {
         const directory = await createDataDirectory(fixture, { segmentBytes: 8_192 }, 60);
         const shell = fixture.shell();
