@@ -5,6 +5,7 @@
 import { fork, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -29,6 +30,8 @@ const RECONNECT_MS = 2_000;
 /** After a crash, all processes log in at once. A busy machine needs further time for that. */
 const LOGIN_MS = 3_000;
 const PATIENCE_MS = 120_000;
+/** This much of a journal covers several seconds. */
+const TAIL_BYTES = 64 << 10;
 
 export interface CrowdOptions {
   readonly processes: number;
@@ -80,7 +83,7 @@ export async function runCrowd(options: CrowdOptions): Promise<Findings> {
       if (fault === "crash") {
         await sleep(RECONNECT_MS);
         await until(
-          () => !members.hasOpenLimit(),
+          async () => !(await members.hasOpenLimit()),
           () => "a limit stays open after the crash",
           LOGIN_MS,
         );
@@ -146,16 +149,22 @@ class Members {
     return new Map(readdirSync(this.#directory).map((name) => [name, read(name)]));
   }
 
-  /** Reports whether the latest decision of a running process was made without the backend. */
-  hasOpenLimit(): boolean {
-    return [...this.journals()].some(
-      ([pid, text]) =>
-        this.#running.has(Number(pid)) &&
-        text
-          .match(/ limit \S+ ok \w+/g)
-          ?.at(-1)
-          ?.endsWith("true"),
-    );
+  /**
+   * Reports whether the latest decision of a running process was made without the backend. It reads
+   * little, because this process is also the proxy: while it is busy, the backend is silent.
+   */
+  async hasOpenLimit(): Promise<boolean> {
+    for (const pid of this.#running.keys()) {
+      await using file = await open(join(this.#directory, String(pid)), "a+");
+      const position = Math.max(0, (await file.stat()).size - TAIL_BYTES);
+      const { buffer } = await file.read({ buffer: Buffer.alloc(TAIL_BYTES), position });
+      const latest = buffer
+        .toString("latin1")
+        .match(/ limit \S+ ok \w+/g)
+        ?.at(-1);
+      if (latest === undefined ? position > 0 : latest.endsWith("true")) return true;
+    }
+    return false;
   }
 
   countAdded(): number {
