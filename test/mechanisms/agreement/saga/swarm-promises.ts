@@ -176,7 +176,11 @@ function checkOutcome(view: View, step: StepInfo): void {
   check(view, "failures-have-a-cause", causes.includes(true), step);
   // "onError is not called for a step that you end in this way, or whose input or signal the schema refuses."
   const unreported = isByOperator ? /the worker/ : /the worker's schema/;
-  if (!unreported.test(step.error ?? "")) run.mustReport.add(name);
+  // Only the check of a `skip` goes on beside such a signal, and then fails with an error of its own.
+  const isBesideRefusal =
+    /that skip has given/.test(step.error ?? "") &&
+    view.info.steps.some(({ kind, result }) => kind === "signal" && typeof result === "number");
+  if (!unreported.test(step.error ?? "") && !isBesideRefusal) run.mustReport.add(name);
 }
 
 /** Returns the step whose failure has turned the run back. */
