@@ -4,10 +4,10 @@ import { once } from "node:events";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { postgresMissing, startPostgres } from "../test/backends/postgres/postgres-process.ts";
-import { Recipe } from "../test/docs/guide/recipe.ts";
+import { compiledName, Recipe } from "../test/docs/guide/recipe.ts";
 import { exitWithError } from "../tools/command-line.ts";
 
-const USAGE = `npm run guide -- PAGE/FILE, for example: npm run guide -- structures/nodes.mjs
+const USAGE = `npm run guide -- PAGE/FILE, for example: npm run guide -- structures/nodes.ts
 
 PAGE is a page of docs/guide. FILE is the name in the first line of one of its programs.
 QUORATE_URL defaults to memory:. Without DATABASE_URL, a program that needs it gets a temporary PostgreSQL.`;
@@ -18,7 +18,7 @@ if (!existsSync(join(import.meta.dirname, "../../docs/guide", `${page}.md`))) ex
 /** Returns the program's exit code, or the reason why it cannot start. */
 async function run(): Promise<number | string> {
   using recipe = new Recipe(page);
-  const files = readdirSync(recipe.folder);
+  const files = readdirSync(recipe.folder).filter((name) => name.endsWith(".ts"));
   if (!files.includes(file)) return `choose a program of ${page}.md: ${files.join(", ")}`;
 
   const env: NodeJS.ProcessEnv = { QUORATE_URL: "memory:", ...process.env };
@@ -31,7 +31,11 @@ async function run(): Promise<number | string> {
 
   const postgres = needsPostgres ? await startPostgres() : undefined;
   if (postgres !== undefined) env["DATABASE_URL"] = postgres.url;
-  const child = spawn(process.execPath, [file], { cwd: recipe.folder, env, stdio: "inherit" });
+  const child = spawn(process.execPath, [compiledName(file)], {
+    cwd: recipe.folder,
+    env,
+    stdio: "inherit",
+  });
   // This process outlives the program, so that it can remove the folder and the database.
   for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => child.kill(signal));
   await once(child, "exit");

@@ -80,7 +80,7 @@ function readIndex(): Item[] {
       parent?.push({
         text: toHtml(text),
         items,
-        collapsed: parent !== sections || sections.length > 1,
+        collapsed: parent !== sections || sections.length > 2,
       });
     } else if (path !== undefined) {
       const page = path.startsWith("../") ? path.slice("../".length) : `docs/${path}`;

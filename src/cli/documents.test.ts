@@ -44,7 +44,7 @@ test("[CLI-39] the help groups all commands by task, and begins with explain and
   const help = helpOf(COMMANDS, [], {}) ?? "";
   assert.match(
     help,
-    /^Usage.*\n\n.*\n\nSee what is happening:\n {2}explain [^]*?\n\nRun work:\n {2}queue /,
+    /^Usage.*\n\n.*\n\nEveryday primitives:\n {2}queue .*\n( {2}(schedule|once|saga|limit|lock) .*\n){5}\nSee what is happening:\n {2}explain /,
   );
   assert.match(help, /Examples:\n.*quorate queue emails add.*\n.*quorate explain\n/);
   assert.doesNotMatch(help, /^Other:/m, "add the command to sections.ts");

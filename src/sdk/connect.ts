@@ -67,7 +67,7 @@ export interface ConnectOptions {
   readonly token?: string | undefined;
   /**
    * Receives warnings about outages, lost sessions, failed jobs, failed deadlines and stalled workers.
-   * `console` and pino both work. By default, nothing is logged.
+   * `console` and pino both work. Without a logger or `onError`, final failures go to standard error.
    */
   readonly logger?: Logger | undefined;
   /**
@@ -227,7 +227,7 @@ const ASSUMED_GUARANTEE: Guarantee = {
  * variable QUORATE_URL. There is no other default, because a misspelled variable would silently
  * give each host its own store.
  *
- * Throws these errors, all definite:
+ * Throws these errors. All are definite, so nothing has happened:
  * - CONFIG if the URL is undefined, empty or has an unknown form, or its backend cannot use an option.
  * - INVALID for an invalid argument or option.
  * - UNAVAILABLE if the backend does not reply.
@@ -237,8 +237,8 @@ const ASSUMED_GUARANTEE: Guarantee = {
  * `connect.lazy` takes the same arguments and returns immediately. It connects on the first call,
  * and that call throws any connection error. A process has one lazy connection per URL and user.
  * A later call may leave options out, but throws CONFIG if it adds or changes one.
- * The workers of a module that is evaluated again keep running: see docs/guide/nextjs.md.
- * In an edge runtime, requests may share a lazy connection, and no other: see docs/guide/edge.md.
+ * After a hot reload, the old workers keep running: see docs/guide/nextjs.md.
+ * In an edge runtime, requests can share only a lazy connection: see docs/guide/serverless.md.
  */
 export const connect: typeof connectTo & { readonly lazy: typeof connectLazily } = Object.assign(
   connectTo,

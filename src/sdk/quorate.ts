@@ -212,7 +212,7 @@ export class Primitives implements OnCommitment {
   }
   /**
    * Finds the jobs, outbox messages, runs, idempotency keys, holds and locks of this namespace that have
-   * exactly this id. A lock has it as its name, or as the last part of that. The search returns no
+   * exactly this id. A lock matches if the id is its name or the last part of it. The search returns no
    * payloads, writes nothing, and is not a snapshot.
    *
    * It searches up to 1,000 objects of each kind, and stops after half of `timeoutMs`. Check `skipped`
@@ -446,7 +446,13 @@ export class Primitives implements OnCommitment {
   }
   /**
    * Returns the primitives under a separate key prefix. The namespace shares this connection and
-   * its session.
+   * its session. Objects of different namespaces are independent, even if they have the same name. So a
+   * worker gets only the jobs of its own namespace. Namespaces can be nested.
+   *
+   * A namespace alone restricts nobody: code with the connection's credentials can open any namespace
+   * that those allow. Throws INVALID (definite) for an invalid name.
+   *
+   * Cost: no I/O.
    */
   namespace(name: Name): Primitives {
     const { prefix } = this.commitment;

@@ -29,9 +29,9 @@ const PAYMENTS = `import { once } from "node:events";
   export const sendReceipt = ({ signal }) => outlast("sending", 1_500, signal);`;
 
 export function guest(openProfile: () => Promise<BrowserContext>): void {
-  for (const program of ["express.mjs", "fastify.mjs"])
+  for (const program of ["express.ts", "fastify.ts"])
     test(`[FRW-9] [DOC-13] at SIGTERM, ${program} finishes a request and a job, and exits beside an open tab`, async (t) => {
-      using recipe = new Recipe("shutdown", { "payments.mjs": PAYMENTS });
+      using recipe = new Recipe("shutdown", { "payments.js": PAYMENTS });
       const server = await startServer({ listen: "127.0.0.1:0" });
       t.after(() => server.close());
       await using q = await connect(server.url);

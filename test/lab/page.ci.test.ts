@@ -175,7 +175,7 @@ test("[LAB-12] the guide's example prints its documented output", async () => {
   using recipe = new Recipe("own-protocol");
   const guide = readFileSync(join(docs, "guide", "own-protocol.md"), "utf8");
   assert.equal(
-    await recipe.run("payment.mjs", {}).waitForExit(),
+    await recipe.run("payment.ts", {}).waitForExit(),
     /```text\n([^]*?)```/.exec(guide)?.[1],
   );
   assert.match(readFileSync(join(recipe.folder, "payment.svg"), "utf8"), /It was charged twice/);

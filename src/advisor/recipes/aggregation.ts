@@ -66,7 +66,7 @@ export const AGGREGATION: Record<Name, Recipe> = {
     failure:
       "A read can miss recent additions, so it cannot enforce a maximum. Without snapshots, the count ends with the last process.",
     run: "cap",
-    guide: "guide/replicated-objects.md",
+    guide: "guide/crdts.md#replicate-an-object-between-processes",
     code: program(`
       import { mesh, replicated } from "quorate/mesh";
 

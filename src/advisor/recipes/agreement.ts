@@ -43,7 +43,7 @@ export const AGREEMENT: Record<Name, Recipe> = {
     failure:
       "Without { tx }, which needs PostgreSQL, a step whose process dies may be half done. It is not repeated, so its compensation must undo it by key. A compensation can run twice, so make it safe to repeat. After keepMs, a late step runs as a new one.",
     run: "saga",
-    guide: "guide/saga-guard.md",
+    guide: "guide/saga.md#refuse-a-step-that-arrives-after-its-compensation",
     code: withQuorate(`
       const charges = q.sagaGuard("advice-charges", { keepMs: 30 * 86_400_000 });
 

@@ -41,7 +41,7 @@ export const CONVERGENCE: Record<Name, Recipe> = {
     isLocal: true,
     failure: "Editors see each other only through a server. It handles plain text only.",
     run: "ot",
-    guide: "guide/operational-transformation.md",
+    guide: "guide/documents.md#edit-text-with-operational-transformation",
     code: withQuorate(`
       import { otClient } from "quorate/structures";
 
@@ -97,7 +97,7 @@ export const CONVERGENCE: Record<Name, Recipe> = {
     failure:
       "A merge can give a state that neither side would have allowed. Without snapshots, the data ends with the last process.",
     run: "or-set",
-    guide: "guide/replicated-objects.md",
+    guide: "guide/crdts.md#replicate-an-object-between-processes",
     code: program(`
       import { mesh, replicated } from "quorate/mesh";
 

@@ -59,7 +59,7 @@ export const MEMBERSHIP: Record<Name, Recipe> = {
     state: "mesh",
     failure: "The users of a dead server look online for some seconds.",
     run: "heartbeats",
-    guide: "guide/presence.md",
+    guide: "guide/mesh.md#show-who-is-online",
     code: program(`
       import { mesh, presence } from "quorate/mesh";
 

@@ -14,7 +14,7 @@ export const ORDERING: Record<Name, Recipe> = {
     failure:
       "A worker that crashes handles some events again. Retention does not wait for a slow reader.",
     run: "total-order",
-    guide: "guide/consumers.md",
+    guide: "guide/topics.md",
     code: withQuorate(`
       const orders = q.topic<{ customer: string; cents: number }>("advice-orders", {
         partitions: 4,

@@ -61,7 +61,7 @@ export const SELECTION: Record<Name, Recipe> = {
     failure:
       "A client that can invent visitor ids can fill the line. A place in the room reserves no seat.",
     run: "ticketing",
-    guide: "guide/waiting-room.md",
+    guide: "guide/sell-tickets.md#add-a-waiting-room",
     code: withQuorate(`
       const room = q.waitingRoom("advice-concert", { admit: "200/min", inside: 1 });
       console.log((await room.enter("ann")).ok); // true

@@ -3,10 +3,11 @@ import type { CommandSpec } from "./catalogue.ts";
 
 /** Each section lists commands. A mechanism's name selects its primitives that no section names. */
 const SECTIONS: Readonly<Record<string, string>> = {
+  "Everyday primitives": "queue schedule once saga limit lock",
   "See what is happening": "explain find console status top",
-  "Run work": "queue outbox topic assignment saga suppression dispatch two-phase",
-  "Take turns": "lock semaphore elect selection",
-  "Limit, count and share": "aggregation inventory waiting-room agreement convergence",
+  "Distribute work and events": "outbox topic assignment suppression dispatch two-phase",
+  "Take turns": "semaphore elect selection",
+  "Count and share": "aggregation inventory waiting-room agreement convergence",
   "Find services, make ids": "mesh membership ordering",
   "Read and write keys": "put get range watch del lease",
   "Run a server": "serve up etcd cluster auth postgres redis",

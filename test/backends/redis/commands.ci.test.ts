@@ -86,8 +86,8 @@ describe("commands on Redis", { skip: redisMissing }, () => {
   test("[RDG-2] [RDG-11] the programs of the guides work on a default server", async (t) => {
     const { url } = await new Scene(t).server([]);
     using guide = new Recipe("redis");
-    await guide.assertPrintsComments("start.mjs", { REDIS_URL: url });
+    await guide.assertPrintsComments("start.ts", { REDIS_URL: url });
     using guards = new Recipe("guards");
-    await guards.assertPrintsComments("hash.mjs", { REDIS_URL: url, QUORATE_URL: "memory:" });
+    await guards.assertPrintsComments("hash.ts", { REDIS_URL: url, QUORATE_URL: "memory:" });
   });
 });

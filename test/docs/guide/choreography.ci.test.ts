@@ -62,7 +62,7 @@ test(
       await query("postgres", `create database ${name}`);
       ports.set(name, await freePort());
       const env = { DATABASE_URL: urlOf(name), PORT: String(ports.get(name)) };
-      running.push(recipe.run(`${name}.mjs`, { ...env, ...Object.fromEntries(urls) }));
+      running.push(recipe.run(`${name}.ts`, { ...env, ...Object.fromEntries(urls) }));
     }
     for (const each of running) await each.waitForOutput("listening");
 

@@ -28,9 +28,9 @@ const COMMON_JS = `const { Hocuspocus } = require("@hocuspocus/server");
     await q.close();
   });`;
 
-for (const program of ["server.mjs", "moved.mjs"])
+for (const program of ["server.ts", "moved.ts"])
   test(`[HOC-1] [HOC-8] the guide's editor works with ${program}`, async (t) => {
-    using recipe = new Recipe("collaborative-editing", { "database.mjs": DATABASE });
+    using recipe = new Recipe("collaborative-editing", { "database.js": DATABASE });
     const backend = await startServer({ listen: "127.0.0.1:0" });
     t.after(() => backend.close());
     const PORT = String(await freePort());
@@ -38,11 +38,10 @@ for (const program of ["server.mjs", "moved.mjs"])
     const server = recipe.run(program, env);
     t.after(() => server.child.kill("SIGKILL"));
     await server.waitForOutput("Ready");
-    await recipe.assertPrintsComments("editor.mjs", env);
-    if (program === "server.mjs") await recipe.assertPrintsComments("online.mjs", env);
+    await recipe.assertPrintsComments("editor.ts", env);
     server.child.kill("SIGTERM");
     await server.waitForExit();
-    if (program === "server.mjs") return await recipe.assertPrintsComments("versions.mjs", env);
+    if (program === "server.ts") return await recipe.assertPrintsComments("versions.ts", env);
     const copy = new Y.Doc();
     Y.applyUpdate(copy, readFileSync(join(recipe.folder, "notes")));
     assert.equal(copy.getText("text").toJSON(), "# notes for Monday");

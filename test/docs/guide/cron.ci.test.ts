@@ -1,7 +1,5 @@
 /** Runs the programs in docs/guide/cron.md. */
 import assert from "node:assert/strict";
-import { existsSync, readFileSync } from "node:fs";
-import { join } from "node:path";
 import { test } from "node:test";
 import { startServer } from "../../../src/server/index.ts";
 import { until } from "../../support/until.ts";
@@ -11,15 +9,12 @@ test(
   "[DOC-18] three pods that share a schedule build each report once, even when a pod shuts down",
   { timeout: 120_000 },
   async () => {
-    const stub = `import { appendFileSync } from "node:fs";
-      export const buildReport = (at) => appendFileSync("log", at.toISOString() + " " + process.pid + "\\n");`;
-    using recipe = new Recipe("cron", { "report.mjs": stub });
+    using recipe = new Recipe("cron");
     const server = await startServer({ listen: "127.0.0.1:0" });
     const env = { QUORATE_URL: server.url, REPORT_CRON: "* * * * * *" };
-    const pods = [1, 2, 3].map(() => recipe.run("worker.mjs", env));
-    const log = join(recipe.folder, "log");
+    const pods = [1, 2, 3].map(() => recipe.run("worker.ts", env));
     const built = (): string[] =>
-      existsSync(log) ? readFileSync(log, "utf8").trim().split("\n") : [];
+      pods.flatMap((pod) => pod.output().match(/^report for .*Z$/gm) ?? []);
     const untilBuilt = (count: number): Promise<unknown> =>
       until(
         () => built().length >= count,
@@ -31,12 +26,12 @@ test(
     first?.child.kill("SIGTERM");
     await first?.waitForExit();
     await untilBuilt(built().length + 2);
-    assert.match(await recipe.run("pause.mjs", env).waitForExit(), /^last: \S+Z by \S+, done\n/);
+    assert.match(await recipe.run("pause.ts", env).waitForExit(), /^last: \S+Z by \S+, done\n/);
     for (const pod of pods.slice(1)) {
       pod.child.kill("SIGTERM");
       await pod.waitForExit();
     }
-    const times = built().map((line) => line.split(" ")[0]);
+    const times = built();
     assert.equal(new Set(times).size, times.length, "no report is built twice");
     await server.close();
   },
@@ -44,6 +39,6 @@ test(
 
 test("[DOC-18] the queue's worker receives a scheduled reminder with its planned time", async () => {
   using recipe = new Recipe("cron", {});
-  const printed = await recipe.run("remind.mjs", { QUORATE_URL: "memory:" }).waitForExit();
+  const printed = await recipe.run("remind.ts", { QUORATE_URL: "memory:" }).waitForExit();
   assert.match(printed, /^to bob: Your trial ends, planned for \S+Z\n/);
 });

@@ -1,4 +1,4 @@
-/** Runs the programs of docs/guide/edge.md: the gateway on Node, and the workers in workerd. */
+/** Runs the gateway of docs/guide/serverless.md on Node, and its workers in workerd. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -18,8 +18,8 @@ const MAIN = `import { env } from "cloudflare:workers";
   import { connect } from "quorate";
   import { rateLimit } from "quorate/fetch";
   import { idempotent } from "quorate/hono";
-  import report from "./report.mjs";
-  import signUp from "./worker.mjs";
+  import report from "./report.js";
+  import signUp from "./worker.js";
   const q = connect.lazy(env.QUORATE_URL, { token: env.QUORATE_TOKEN });
   const routes = {
     "sign-up": (request) => signUp.fetch(request),
@@ -72,7 +72,7 @@ describe("a worker in workerd", { timeout: 300_000 }, () => {
   let workerd: RunningProgram;
 
   const startGateway = (): Promise<void> => {
-    gateway = recipe.run("gateway.mjs", { QUORATE_URL: server.url, PORT: String(gatewayPort) });
+    gateway = recipe.run("gateway.ts", { QUORATE_URL: server.url, PORT: String(gatewayPort) });
     return gateway.waitForOutput("listening");
   };
   const post = (path: string, body: unknown = null): Promise<Response> =>
@@ -87,13 +87,13 @@ describe("a worker in workerd", { timeout: 300_000 }, () => {
 
   before(async () => {
     [port, gatewayPort] = [await freePort(), await freePort()];
-    recipe = new Recipe("edge", {
-      "services.mjs": `export const serviceOf = (header) => header === "Bearer secret" ? "shop" : undefined;`,
-      "main.mjs": MAIN,
+    recipe = new Recipe("serverless", {
+      "services.js": `export const serviceOf = (header) => header === "Bearer secret" ? "shop" : undefined;`,
+      "main.js": MAIN,
       "config.capnp": configFor(port, gatewayPort),
     });
     await build({
-      ...{ absWorkingDir: recipe.folder, entryPoints: ["main.mjs"], outfile: "bundle.js" },
+      ...{ absWorkingDir: recipe.folder, entryPoints: ["main.js"], outfile: "bundle.js" },
       ...{ bundle: true, format: "esm", platform: "neutral", conditions: ["workerd"] },
       external: ["cloudflare:workers"],
     });

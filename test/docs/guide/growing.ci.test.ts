@@ -11,7 +11,7 @@ import { Recipe } from "./recipe.ts";
 test("[DEPLOY-6] a tenant's job is only in the tenant's store", async () => {
   using recipe = new Recipe("growing");
   const [a = "", b = ""] = ["a", "b"].map((name) => `file:${join(recipe.folder, name)}`);
-  await recipe.assertPrintsComments("stores.mjs", { STORE_A_URL: a, STORE_B_URL: b });
+  await recipe.assertPrintsComments("stores.ts", { STORE_A_URL: a, STORE_B_URL: b });
   const found: unknown[][] = [];
   for (const url of [a, b]) {
     await using q = await connect(url);
@@ -27,7 +27,7 @@ test("[DEPLOY-6] 64 stores spread over a Cluster", { skip: redisMissing }, async
   const scene = new Scene(t);
   const nodes = (await startCluster()).map((node) => scene.adopt(node));
   using recipe = new Recipe("growing");
-  await recipe.assertPrintsComments("spread.mjs", { REDIS_URL: urlOf(nodes) });
+  await recipe.assertPrintsComments("spread.ts", { REDIS_URL: urlOf(nodes) });
   for (const node of nodes)
     assert.ok((await keysOf(node)).filter((key) => key.endsWith(":meta")).length >= 16);
 });

@@ -19,7 +19,7 @@ test(
   "[DOC-16] a process paused until its lease expires cannot overwrite the next holder's row",
   { skip: postgresMissing, timeout: 120_000 },
   async () => {
-    using recipe = new Recipe("guards", { "build.mjs": build });
+    using recipe = new Recipe("guards", { "build.js": build });
     const postgres = await startPostgres();
     const db = new pg.Client({ connectionString: postgres.url });
     await db.connect();
@@ -29,10 +29,10 @@ test(
 
     const server = await startServer({ listen: "127.0.0.1:0" });
     const env = { QUORATE_URL: server.url, DATABASE_URL: postgres.url };
-    const paused = recipe.run("update.mjs", env);
+    const paused = recipe.run("update.ts", env);
     await paused.waitForOutput("building");
     paused.child.kill("SIGSTOP");
-    const next = recipe.run("update.mjs", env);
+    const next = recipe.run("update.ts", env);
     await next.waitForOutput("building"); // The paused process's lease has expired.
     next.child.stdin?.write("new\n");
     assert.match(await next.waitForExit(), /updated$/m);

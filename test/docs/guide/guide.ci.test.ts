@@ -24,40 +24,30 @@ function loggingStub(name: string): string {
 }
 
 test("[DOC-10] five pods that start together run the migration one at a time", limits, async () => {
-  using recipe = new Recipe("locks", { "migrations.mjs": loggingStub("migrate") });
+  using recipe = new Recipe("locks");
   const server = await startServer({ listen: "127.0.0.1:0" });
   const pods = Array.from({ length: 5 }, () =>
-    recipe.run("start.mjs", { QUORATE_URL: server.url }),
+    recipe.start("sh", ["-c", 'exec "$@" >>log', "sh", process.execPath, "start.js"], {
+      QUORATE_URL: server.url,
+    }),
   );
-  for (const pod of pods) assert.equal(await pod.waitForExit(), "ready to serve\n");
-  assert.equal(readFileSync(join(recipe.folder, "log"), "utf8"), "begins\nends\n".repeat(5));
+  for (const pod of pods) assert.equal(await pod.waitForExit(), "");
+  assert.equal(readFileSync(join(recipe.folder, "log"), "utf8"), "migrating\nmigrated\n".repeat(5));
   await server.close();
 });
 
-test(
-  "[DOC-11] a nightly job that is started twice runs once, whether from cron or from a program",
-  limits,
-  async () => {
-    using recipe = new Recipe("cron", { "report.mjs": loggingStub("buildReport") });
-    const entry =
-      /^0 2 \* \* \* {2}quorate (.*) -- \.\/report\.sh$/m
-        .exec(readGuide("cron"))?.[1]
-        ?.split(" ") ?? [];
-    const env = { QUORATE_URL: "file:./data" };
-    for (const code of [0, 1]) {
-      const command = ["sh", "-c", "echo built >>cron"];
-      await recipe
-        .start(process.execPath, [CLI, ...entry, "--", ...command], env)
-        .waitForExit(code);
-    }
-    assert.equal(readFileSync(join(recipe.folder, "cron"), "utf8"), "built\n");
-
-    const other = { QUORATE_URL: "file:./other" };
-    assert.equal(await recipe.run("nightly.mjs", other).waitForExit(), "");
-    assert.match(await recipe.run("nightly.mjs", other).waitForExit(), /^skipped: held by /);
-    assert.equal(readFileSync(join(recipe.folder, "log"), "utf8"), "begins\nends\n");
-  },
-);
+test("[DOC-11] a nightly job that cron starts twice runs once", limits, async () => {
+  using recipe = new Recipe("cron");
+  const entry =
+    /^0 2 \* \* \* {2}quorate (.*) -- \.\/report\.sh$/m.exec(readGuide("cron"))?.[1]?.split(" ") ??
+    [];
+  const env = { QUORATE_URL: "file:./data" };
+  for (const code of [0, 1]) {
+    const command = ["sh", "-c", "echo built >>cron"];
+    await recipe.start(process.execPath, [CLI, ...entry, "--", ...command], env).waitForExit(code);
+  }
+  assert.equal(readFileSync(join(recipe.folder, "cron"), "utf8"), "built\n");
+});
 
 test(
   "[DOC-12] the second poller becomes leader only after the first poller shuts down",
@@ -65,12 +55,12 @@ test(
   async () => {
     const poll = `import { appendFileSync } from "node:fs";
     export const poll = async () => appendFileSync("polled", process.pid + "\\n");`;
-    using recipe = new Recipe("locks", { "mailbox.mjs": poll });
+    using recipe = new Recipe("locks", { "mailbox.js": poll });
     const server = await startServer({ listen: "127.0.0.1:0" });
     const env = { QUORATE_URL: server.url };
-    const first = recipe.run("poller.mjs", env);
+    const first = recipe.run("poller.ts", env);
     await first.waitForOutput("leading");
-    const second = recipe.run("poller.mjs", env);
+    const second = recipe.run("poller.ts", env);
     const polled = join(recipe.folder, "polled");
     await until(
       () => existsSync(polled),
@@ -115,13 +105,8 @@ test(
 );
 
 test("[DOC-15] the example tests in tests.md pass", limits, async () => {
-  const report = `export const buildOnce = async (q) => {
-      const built = await q.lock("report").tryRun(() => "built");
-      return built.ok ? built.value : "somebody else is building";
-    };`;
-  using recipe = new Recipe("tests", { "report.mjs": report });
-  const withVirtualTime = ["lease.test.mjs", "import.test.mjs", "receipt.test.mjs"];
-  for (const file of ["report.test.mjs", "saga.test.mjs", ...withVirtualTime])
+  using recipe = new Recipe("tests");
+  for (const file of ["reminder.test.ts", "import.test.ts", "saga.test.ts", "receipt.test.ts"])
     assert.match(
       await recipe.run(file, { NODE_TEST_CONTEXT: "" }).waitForExit(),
       /^# pass 1$|^ℹ pass 1$/m,

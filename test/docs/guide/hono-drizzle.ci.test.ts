@@ -1,9 +1,8 @@
-/** Runs the shop of docs/guide/hono-drizzle.md on PostgreSQL, and kills it during checkouts. */
+/** Runs examples/saas, the application of docs/guide/hono-drizzle.md, and kills it during requests. */
 import assert from "node:assert/strict";
-import { createServer } from "node:http";
-import { json } from "node:stream/consumers";
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { build } from "esbuild";
 import pg from "pg";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
 import {
@@ -13,167 +12,183 @@ import {
 } from "../../backends/postgres/postgres-process.ts";
 import { freePort } from "../../support/free-ports.ts";
 import { until } from "../../support/until.ts";
-import { assertLimits, assertReplays, post } from "../frameworks/requests.ts";
-import { readGuide, Recipe, type RunningProgram } from "./recipe.ts";
+import {
+  bundle,
+  deliver,
+  loginOf,
+  request,
+  SCHEMA,
+  SECRETS,
+  SOURCE,
+  startInstance,
+} from "../../system/saas/application.ts";
+import { closeGate, GATES, openGate, waitersAtGates } from "../../system/saas/gates.ts";
+import { assertLimits } from "../frameworks/requests.ts";
+import { blocksOf, TOUR } from "../programs/blocks.ts";
+import { readGuide, type Recipe, type RunningProgram } from "./recipe.ts";
 
-/** While the test holds advisory lock 1, Cy's order stops in its commit, and Bob's, Dan's and Fay's before. */
-const GATE = `
-  create function gate() returns trigger language plpgsql as
-    'begin perform pg_advisory_xact_lock_shared(1); return new; end';
-  create trigger early after insert on orders for each row
-    when (new.customer in ('bob', 'dan', 'fay')) execute function gate();
-  create constraint trigger late after insert on orders initially deferred for each row
-    when (new.customer = 'cy') execute function gate()`;
-const WAITERS = "select 1 from pg_locks where classid = 0 and objid = 1 and not granted";
+const read = (file: string): string => readFileSync(join(SOURCE, file), "utf8");
 
-describe("the shop", { skip: postgresMissing, timeout: 300_000 }, () => {
+test("[FRW-2] the application has at most 500 lines", () => {
+  const files = readdirSync(SOURCE).filter((name) => /\.(ts|sql)$/.test(name));
+  const lines = files.map(read).join("").trimEnd().split("\n").length;
+  assert.ok(lines <= 500, `${lines} lines`);
+});
+
+test("[FRW-2] each block of the guide is an excerpt of the application", () => {
+  const unindent = (text: string): string => text.replaceAll(/^ +/gm, "");
+  const blocks = blocksOf(TOUR, readGuide("hono-drizzle"));
+  assert.notEqual(blocks.length, 0);
+  for (const { source, line } of blocks) {
+    const [, file = "", excerpt = ""] =
+      /^\/\/ From (\S+)(\n[^]+)/.exec(source) ?? assert.fail(source);
+    assert.ok(
+      unindent(read(file)).includes(unindent(excerpt)),
+      `${TOUR}:${line} is not in ${file}`,
+    );
+  }
+});
+
+/** These payments stop at the gate before their commit. All others stop in it. */
+const EARLY_GATE = `
+  create trigger early after insert on payments for each row
+    when (new.id in ('before', 'broken', 'running')) execute function gate()`;
+
+describe("the application", { skip: postgresMissing, timeout: 300_000 }, () => {
   let recipe: Recipe;
   let postgres: PostgresProcess;
   let db: pg.Client;
   let q: Quorate;
-  let shop: RunningProgram;
-  let base = "";
-  let env: Record<string, string> = {};
-
-  /** What the partners have received, by idempotency key. */
-  const received = new Map<string, string>();
-  let mayReply = Promise.resolve();
-  const partners = createServer(async (request, response) => {
-    const { customer } = (await json(request)) as { customer: string };
-    const key = `${request.url} ${String(request.headers["idempotency-key"])}`;
-    received.set(key, `${request.url} ${customer}`);
-    await mayReply;
-    response.end();
-  });
+  let app: RunningProgram;
+  let port = 0;
 
   const start = async (): Promise<void> => {
-    const PORT = String(await freePort());
-    base = `http://127.0.0.1:${PORT}`;
-    shop = recipe.run("main.js", { ...env, PORT });
-    await shop.waitForOutput("listening");
+    port = await freePort();
+    app = await startInstance(recipe, port, { DATABASE_URL: postgres.url });
   };
-  /** Holds a seat, and returns a function that sends its checkout. */
-  const hold = async (user: string, seat: string): Promise<() => Promise<Response>> => {
-    const held = (await (await post(`${base}/seats/${seat}/hold`, user, "-")).json()) as {
-      hold: string;
-    };
-    return () => post(`${base}/checkout?hold=${held.hold}`, user, "1");
-  };
+  const statusOf = async (response: Promise<Response>): Promise<number> => (await response).status;
+  const pay = (id: string, cents = 500): Promise<number> =>
+    statusOf(deliver(port, { id, tenant: "acme", cents }));
   const rows = async (sql: string): Promise<unknown[]> =>
     (await db.query({ text: sql, rowMode: "array" })).rows.flat();
-  const customers = (): Promise<unknown[]> => rows("select customer from orders order by 1");
-  const atGate = (count: number): Promise<boolean> =>
-    until(async () => (await rows(WAITERS)).length === count, shop.output);
-  const isSent = async (): Promise<boolean> => {
-    for (const each of [q.queue("receipts"), q.outbox("sales")])
-      for await (const _ of each.list()) return false;
-    return true;
+  const atGates = (count: number): Promise<boolean> =>
+    until(async () => (await waitersAtGates(db)).length === count, app.output);
+  const assertBookedOnce = async (...ids: string[]): Promise<void> => {
+    for (const from of ["id from payments", "payment from invoices", "ref from ledger"]) {
+      await until(
+        async () => (await rows(`select distinct ${from}`)).length >= ids.length,
+        app.output,
+      );
+      assert.deepEqual(await rows(`select ${from} order by 1`), ids);
+    }
   };
 
   before(async () => {
-    recipe = new Recipe("hono-drizzle");
-    await build({
-      ...{ absWorkingDir: recipe.folder, entryPoints: ["main.ts", "app.test.ts"], outdir: "." },
-      ...{ bundle: true, format: "esm", platform: "node", external: ["quorate", "pg"] },
-    });
+    recipe = bundle();
     postgres = await startPostgres();
     db = new pg.Client(postgres.url);
     await db.connect();
-    await db.query(`${/```sql\n([^]*?)```/.exec(readGuide("hono-drizzle"))?.[1]}${GATE}`);
+    await db.query(SCHEMA + GATES + EARLY_GATE);
     q = await connect(postgres.url);
-    const port = await freePort();
-    partners.listen(port, "127.0.0.1");
-    env = { DATABASE_URL: postgres.url, PARTNERS_URL: `http://127.0.0.1:${port}` };
     await start();
   });
 
   after(async () => {
-    shop?.child.kill("SIGKILL");
-    partners.close().closeAllConnections();
+    app?.child.kill("SIGKILL");
     await q?.close();
     await db?.end();
     await postgres?.stop();
     recipe?.[Symbol.dispose]();
   });
 
-  test("[FRW-1] a repeated checkout gets the first response, and nobody else gets the seat", async () => {
-    const checkout = await hold("ann", "A1");
-    const { id } = (await q.inventory("concert").holds({ for: "ann" }))[0] ?? assert.fail();
-    assert.equal((await post(`${base}/checkout?hold=${id}`, "eve", "1")).status, 404);
-    assert.equal((await post(`${base}/checkout?hold=nonsense`, "eve", "2")).status, 404);
-    assert.match(await assertReplays(201, checkout), /"customer":"ann","seats":\["A1"\]/);
-    assert.equal((await post(`${base}/seats/A1/hold`, "eve", "-")).status, 409);
-    assert.deepEqual(await customers(), ["ann"]);
+  test("[FRW-1] a repeated webhook is booked once, and a changed one is refused", async () => {
+    assert.deepEqual(await Promise.all([pay("twice"), pay("twice")]), [202, 202]);
+    assert.deepEqual([await pay("twice", 1), await pay("negative", -1)], [409, 400]);
+    await assertBookedOnce("twice");
   });
 
   test("[FRW-1] kill -9 before and after a commit loses nothing and doubles nothing", async () => {
-    const checkouts = [await hold("bob", "A2"), await hold("cy", "A3")];
-    await db.query("select pg_advisory_lock(1)");
-    const broken = checkouts.map((checkout) => assert.rejects(checkout()));
-    await atGate(2);
-    shop.child.kill("SIGKILL");
-    await Promise.all([...broken, shop.waitForExit(null)]);
-    await db.query("select pg_advisory_unlock(1)");
-    await db.query("begin; lock table orders; commit"); // waits until both transactions have ended
-    assert.deepEqual(await customers(), ["ann", "cy"]);
+    await closeGate(db, "payments");
+    const broken = ["before", "after"].map((id) => assert.rejects(pay(id)));
+    await atGates(2);
+    app.child.kill("SIGKILL");
+    await Promise.all([...broken, app.waitForExit(null)]);
+    await openGate(db, "payments");
+    await db.query("begin; lock table payments; commit"); // waits until both transactions have ended
+    assert.deepEqual(await rows("select id from payments order by 1"), ["after", "twice"]);
 
     await start();
-    const retries = checkouts.map((checkout) =>
-      until(
-        async () => (await checkout()).status === 201,
-        () => shop.output(),
-      ),
-    );
-    await Promise.all(retries);
-    await until(async () => received.size >= 6 && (await isSent()), shop.output);
-    assert.deepEqual(await customers(), ["ann", "bob", "cy"]);
-    const expected = ["/mail", "/venue"].flatMap((to) =>
-      ["ann", "bob", "cy"].map((of) => `${to} ${of}`),
-    );
-    assert.deepEqual([...received.values()].sort(), expected);
+    assert.deepEqual([await pay("before"), await pay("after")], [202, 202]);
+    await assertBookedOnce("after", "before", "twice");
   });
 
-  test("[FRW-2] a flood gets 429, and the schedule runs", async () => {
-    await assertLimits(() => post(`${base}/none`, "mallory", "-"));
-    assert.ok((await q.schedule("sales-report").runNow()).ok);
-    await shop.waitForOutput("orders so far: 3");
+  test("[FRW-1] an order gets all its seats or costs nothing, and only its tenant sees it", async () => {
+    const login = await loginOf("globex");
+    const buy = async (id: string, ...emails: string[]): Promise<unknown> => {
+      const send = (): Promise<number> =>
+        statusOf(request(port, "/orders", login, { id, emails, tenant: "acme" }));
+      assert.deepEqual(await Promise.all([send(), send()]), [202, 202]);
+      await q.saga("buy-seats").result(`globex/${id}`);
+      return await (await request(port, `/orders/${id}`, login)).json();
+    };
+    assert.deepEqual(await buy("1", "ann@x.com", "bob@x.com"), { state: "done" });
+    assert.deepEqual(await buy("2", "cy@x.com", "ann@x.com"), { state: "failed" });
+    assert.deepEqual(await rows("select email from seats order by 1"), ["ann@x.com", "bob@x.com"]);
+    assert.deepEqual(await rows("select sum(cents) from ledger where tenant = 'globex'"), [
+      "-1900",
+    ]);
+    assert.equal(await statusOf(request(port, "/orders/1", await loginOf("acme"))), 404);
   });
 
-  test("[FRW-2] the shop survives a connection that breaks in a transaction", async () => {
-    await q.inventory("concert").stock(["B1"]);
-    const checkout = await hold("fay", "B1");
-    await db.query("select pg_advisory_lock(1)");
-    const broken = checkout();
-    await atGate(1);
-    await db.query(WAITERS.replace("1", "pg_terminate_backend(pid)"));
-    assert.equal((await broken).status, 500);
-    await db.query("select pg_advisory_unlock(1)");
-    assert.equal((await post(`${base}/none`, "fay", "-")).status, 404);
+  test("[FRW-2] the webhook, the orders and the console refuse strangers", async () => {
+    assert.equal(await statusOf(request(port, "/webhooks/payments", {}, {})), 401);
+    assert.equal(await statusOf(deliver(port, {}, Date.now() - 600_000)), 401);
+    assert.equal(
+      await statusOf(request(port, "/orders", await loginOf("acme", "forged"), {})),
+      401,
+    );
+    const staff = { authorization: `Basic ${btoa(`ops:${SECRETS.OPS_PASSWORD}`)}` };
+    for (const path of ["/ops", "/ops/", "/ops/v1/find?id=twice"]) {
+      assert.equal(await statusOf(request(port, path)), 401, path);
+      assert.equal(await statusOf(request(port, path, staff)), 200, path);
+    }
+  });
+
+  test("[FRW-2] only the tenant that floods gets 429, and the schedule runs", async () => {
+    await assertLimits(async () => request(port, "/orders/1", await loginOf("mallory")));
+    assert.equal(await statusOf(request(port, "/orders/1", await loginOf("globex"))), 200);
+    assert.ok((await q.schedule("reports").runNow()).ok);
+    await until(async () => (await rows("select seats from reports")).includes(2), app.output);
+  });
+
+  test("[FRW-2] the application survives a connection that breaks in a transaction", async () => {
+    await closeGate(db, "payments");
+    const broken = pay("broken");
+    await atGates(1);
+    await db.query("select pg_terminate_backend($1)", [(await waitersAtGates(db))[0]?.pid]);
+    assert.equal(await broken, 500);
+    await openGate(db, "payments");
+    assert.equal(await pay("broken"), 202);
+    await until(async () => (await rows("table invoices")).includes("broken"), app.output);
   });
 
   test("[FRW-2] at SIGTERM, a running request and a running job finish", async () => {
-    const checkout = await hold("dan", "A4");
-    let reply = (): void => {};
-    mayReply = new Promise((resolve) => (reply = resolve));
-    await q.queue("receipts").add({ customer: "slow" }, { id: "slow" });
-    await db.query("select pg_advisory_lock(1)");
-    const running = checkout();
-    await atGate(1);
-    await until(
-      () => received.has("/mail slow"),
-      () => shop.output(),
-    );
-    shop.child.kill("SIGTERM");
-    await shop.waitForOutput("stopping");
-    await db.query("select pg_advisory_unlock(1)");
-    assert.equal((await running).status, 201);
-    reply();
-    await shop.waitForExit();
-    assert.equal(await q.queue("receipts").get("slow"), undefined);
+    await closeGate(db, "invoices");
+    await pay("slow");
+    await closeGate(db, "payments");
+    const running = pay("running");
+    await atGates(2);
+    app.child.kill("SIGTERM");
+    await app.waitForOutput("stopping");
+    await openGate(db, "payments");
+    assert.equal(await running, 202);
+    await openGate(db, "invoices");
+    await app.waitForExit();
+    assert.equal(await q.queue("invoices").get("slow"), undefined);
   });
 
-  test("[FRW-2] the page's own test passes", async () => {
-    const output = await recipe.run("app.test.js", { ...env, NODE_TEST_CONTEXT: "" }).waitForExit();
-    assert.match(output, /^(#|ℹ) pass 1$/m);
+  test("[FRW-2] the application's own tests pass", async () => {
+    const output = await recipe.run("app.test.js", { NODE_TEST_CONTEXT: "" }).waitForExit();
+    assert.match(output, /^(#|ℹ) pass 3$/m);
   });
 });

@@ -1,4 +1,4 @@
-/** Runs the programs in docs/guide/mount.md, and calls each over a real connection. */
+/** Runs the programs in docs/guide/http.md, and calls each over a real connection. */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import { until } from "../../support/until.ts";
 import { Recipe } from "./recipe.ts";
 
 const STUBS = {
-  "login.mjs": `import { existsSync } from "node:fs";
+  "login.js": `import { existsSync } from "node:fs";
     const USERS = new Map([
       ["user=ada", { isAdmin: true, team: "shop" }],
       ["user=bob", { isAdmin: false, team: "shop" }],
@@ -19,7 +19,7 @@ const STUBS = {
       return request.user === undefined ? response.status(401).json({}) : next();
     }`,
   // Next.js is too large for this test. This calls a route file in the same way.
-  "next.mjs": `import { serve } from "@hono/node-server";
+  "next.js": `import { serve } from "@hono/node-server";
     import * as route from "./route.js";
     const fetch = (request) => route[request.method](request, { params: Promise.resolve({}) });
     serve({ fetch, port: Number(process.env.PORT) }, () => console.log("listening"));`,
@@ -88,9 +88,9 @@ async function useLock(base: string): Promise<(text: string) => Promise<unknown>
 describe("a mounted handler", { concurrency: 2, timeout: 480_000 }, () => {
   for (const name of ["hono", "express", "fastify", "next", "roles"])
     test(`[PRO-21] ${name}: it checks the login, streams events, and drops a waiter that disconnects`, async (t) => {
-      using recipe = new Recipe("mount", STUBS);
+      using recipe = new Recipe("http", STUBS);
       const port = await freePort();
-      const app = recipe.run(`${name}.mjs`, { QUORATE_URL: "memory:", PORT: `${port}` });
+      const app = recipe.run(`${name}.js`, { QUORATE_URL: "memory:", PORT: `${port}` });
       t.after(() => app.child.kill("SIGKILL"));
       await app.waitForOutput("listening");
       const base = `http://localhost:${port}/ops/quorate/v1`;

@@ -12,9 +12,9 @@ const PAGES: readonly (readonly [rules: string, page: string, ...programs: strin
   ["[BRIDGE-1]", "bridges", "sequence-number-failure", "sequence-number"],
   ["[FIRST-2]", "concepts", "greet"],
   ["[CFG-2] [CFG-5]", "config", "flags"],
-  ["[HIST-MODELS] [REM-21]", "consistency", "reads", "doctors", "partition"],
-  ["[CON-3] [CON-8]", "consumers", "billing", "totals"],
-  ["[CRDT-9]", "crdts", "cart", "registers", "quantities", "text", "operations", "sizes"],
+  ["[HIST-MODELS] [REM-21]", "consistency", "record", "reads", "doctors", "partition"],
+  ["[CON-3] [CON-8]", "topics", "billing", "totals"],
+  ["[CRDT-9]", "crdts", "cart", "text", "operations"],
   ["[DCM-6] [DCM-9]", "documents", "notes"],
   ["[FIRST-2]", "from-bullmq", "thumbnails"],
   ["[FIRST-2]", "from-node-cron", "report"],
@@ -24,11 +24,12 @@ const PAGES: readonly (readonly [rules: string, page: string, ...programs: strin
   ["[FIRST-2]", "from-temporal", "order"],
   ["[DOC-10]", "locks", "lease"],
   ["[MESH-6]", "mesh", "first", "lost-broadcast"],
-  ["[OT-8]", "operational-transformation", "operations", "together"],
-  ["[DOCS-2]", "presence", "online"],
+  ["[OT-8]", "documents", "together"],
+  ["[DOCS-2]", "mesh", "online"],
   ["[QS-3] [QS-11]", "quorum-store", "siblings", "merge"],
+  ["[DOCS-2]", "queue", "welcome", "newsletter"],
   ["[REG-1]", "registry", "discovery"],
-  ["[DOCS-2]", "replicated-objects", "likes", "snapshots"],
+  ["[DOCS-2]", "crdts", "likes", "snapshots"],
   ["[STRUCT-6]", "resilience", "prices", "breaker"],
   ["[SAG-2] [SAG-11]", "saga", "order", "trip"],
   ["[SCAT-1] [SCAT-4] [SCAT-9]", "scatter-gather", "totals", "hedge", "members"],
@@ -37,7 +38,7 @@ const PAGES: readonly (readonly [rules: string, page: string, ...programs: strin
   ["[TRANSACT-3]", "several-keys", "move"],
   ["[SHA-3] [SHA-4]", "shards", "carts"],
   ["[STRUCT-6]", "structures", "nodes", "fragments", "seen", "metrics", "heartbeats", "order"],
-  ["[QUE-120] [QUE-124] [SAG-40]", "tenants", "caps", "incident", "onboarding", "namespaces"],
+  ["[QUE-120] [QUE-124]", "tenants", "caps", "incident", "namespaces"],
   ["[TOP-1] [TOP-5]", "topics", "orders", "importer"],
   ["[WND-1] [WND-2]", "windows", "clicks"],
 ];
@@ -51,7 +52,7 @@ function blockAfter(page: string, file: string): string | undefined {
 }
 
 for (const [rules, page, ...programs] of PAGES)
-  for (const file of programs.map((name) => `${name}.mjs`))
+  for (const file of programs.map((name) => `${name}.ts`))
     test(`${rules} ${file} in ${page}.md prints what the page shows`, async () => {
       using recipe = new Recipe(page);
       const shown = blockAfter(page, file);

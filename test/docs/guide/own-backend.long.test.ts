@@ -50,7 +50,7 @@ describe("a backend of one's own", { skip: postgresMissing, concurrency: true },
 
   /** Copies the guide's programs into a folder of the project. */
   function paste(name: string): string {
-    using recipe = new Recipe("own-backend");
+    using recipe = new Recipe("own-backend", { "package.json": '{ "type": "module" }' });
     cpSync(recipe.folder, join(project, name), { recursive: true });
     return join(project, name);
   }
@@ -65,8 +65,8 @@ describe("a backend of one's own", { skip: postgresMissing, concurrency: true },
 
   test("[OWN-1] the guide's backend holds a lock, and passes the whole suite", async (t) => {
     const folder = paste("correct");
-    assert.deepEqual(await node(folder, "use.mjs"), { isOk: true, output: "held\n" });
-    const { isOk, output } = await node(folder, "sql-backend.test.mjs");
+    assert.deepEqual(await node(folder, "use.js"), { isOk: true, output: "held\n" });
+    const { isOk, output } = await node(folder, "sql-backend.test.js");
     assert.ok(isOk, output.match(/^ *not ok [^]*?^ *\.\.\.$/gm)?.join("\n") ?? output);
     const passed = Number(/^# pass (\d+)$/m.exec(output)?.[1]);
     assert.ok(passed >= 23 && output.includes("# skipped 0\n"), output.slice(-200));
@@ -76,11 +76,11 @@ describe("a backend of one's own", { skip: postgresMissing, concurrency: true },
   for (const { name, from, to, fails } of MISTAKES)
     test(`[OWN-4] the suite fails for a backend with ${name}`, async () => {
       const folder = paste(name);
-      const source = readFileSync(join(folder, "sql-backend.mjs"), "utf8");
+      const source = readFileSync(join(folder, "sql-backend.js"), "utf8");
       assert.ok(source.includes(from));
-      writeFileSync(join(folder, "sql-backend.mjs"), source.replace(from, to));
+      writeFileSync(join(folder, "sql-backend.js"), source.replace(from, to));
       const pattern = `--test-name-pattern=${fails.replace("[", "\\[")}`;
-      const { isOk, output } = await node(folder, pattern, "sql-backend.test.mjs");
+      const { isOk, output } = await node(folder, pattern, "sql-backend.test.js");
       const [, title = "", report = ""] = /not ok \d+ - (.*)([^]*?)^ *\.\.\.$/m.exec(output) ?? [];
       assert.ok(!isOk && title.startsWith(fails), output.slice(0, 2_000));
       assert.match(report, /ERR_ASSERTION/);

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { spawn, type ChildProcess } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { transformSync } from "esbuild";
 import { until } from "../../support/until.ts";
 
 const root = join(import.meta.dirname, "../../../..");
@@ -10,6 +11,11 @@ const root = join(import.meta.dirname, "../../../..");
 /** Returns the text of a page of docs/guide, given its name without `.md`. */
 export function readGuide(page: string): string {
   return readFileSync(join(root, "docs", "guide", `${page}.md`), "utf8");
+}
+
+/** Returns the name of the file that Node runs for a program. */
+export function compiledName(program: string): string {
+  return program.replace(/\.ts$/, ".js");
 }
 
 /** A child process and its output. */
@@ -24,28 +30,34 @@ export interface RunningProgram {
 /** A temporary folder with the programs of one page, and stubs for the modules that they import. */
 export class Recipe implements Disposable {
   readonly folder: string;
+  readonly #compiles: boolean;
 
   /** `stubs` maps file names to source text, for the files that the page leaves to the reader. */
   constructor(
     page: string,
     stubs: Readonly<Record<string, string>> = {},
-    // By default the folder is inside the package, so that `quorate` resolves to the package itself.
-    parent: string = join(root, "dist"),
+    // A project compiles the programs with its own tools.
+    project?: string,
   ) {
-    this.folder = mkdtempSync(join(parent, "guide-"));
+    // By default the folder is inside the package, so that `quorate` resolves to the package itself.
+    this.folder = mkdtempSync(join(project ?? join(root, "dist"), "guide-"));
+    this.#compiles = project === undefined;
     const text = readGuide(page);
     for (const [, name = "", program = ""] of text.matchAll(/```tsx?\n\/\/ (\S+)\n([^]*?)```/g))
       this.write(name, program);
     for (const [name, program] of Object.entries(stubs)) this.write(name, program);
   }
 
+  /** Writes a file. Node 20 cannot run TypeScript, so `name.ts` also gets a compiled `name.js`. */
   write(name: string, text: string): void {
     mkdirSync(dirname(join(this.folder, name)), { recursive: true });
     writeFileSync(join(this.folder, name), text);
+    if (!name.endsWith(".ts") || !this.#compiles) return;
+    this.write(compiledName(name), transformSync(text, { loader: "ts", target: "node20" }).code);
   }
 
   run(program: string, env: Readonly<Record<string, string>>): RunningProgram {
-    return this.start(process.execPath, [program], env);
+    return this.start(process.execPath, [compiledName(program)], env);
   }
 
   /** Runs a program, and checks that each `console.log` prints the comment at the end of its line. */

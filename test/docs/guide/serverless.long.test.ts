@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { build } from "esbuild";
 import pg from "pg";
 import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
 import { freePort } from "../../support/free-ports.ts";
@@ -16,9 +15,9 @@ const FREEZE_MS = 12_000;
 
 /** Stands in for the platform. Each line of the input is an invocation. */
 const RUNTIME = `import { createInterface } from "node:readline";
-  import { handler as drain } from "./drain.mjs";
-  import { exportJobs, q } from "./shared.mjs";
-  import { handler as start } from "./start.mjs";
+  import { handler as drain } from "./drain.js";
+  import { exportJobs, q } from "./shared.js";
+  import { handler as start } from "./start.js";
   let kept;
   const functions = {
     start,
@@ -61,11 +60,7 @@ describe("a frozen function", { skip: postgresMissing, concurrency: true }, () =
   for (const route of ["postgres://", "a gateway"])
     for (const sockets of ["kept", "cut"])
       test(`[FRW-6] goes on over ${route}, with its sockets ${sockets}`, async (t) => {
-        using recipe = new Recipe("serverless", { "runtime.mjs": RUNTIME });
-        await build({
-          ...{ absWorkingDir: recipe.folder, entryPoints: ["*.mts"], outdir: "." },
-          outExtension: { ".js": ".mjs" },
-        });
+        using recipe = new Recipe("serverless", { "runtime.js": RUNTIME });
         const postgres = await startPostgres();
         const started: RunningProgram[] = [];
         t.after(async () => {
@@ -81,7 +76,7 @@ describe("a frozen function", { skip: postgresMissing, concurrency: true }, () =
         };
         if (route === "a gateway") await startGateway();
         const QUORATE_URL = gateway === undefined ? postgres.url : `http://${listen}`;
-        const instance = recipe.run("runtime.mjs", { QUORATE_URL });
+        const instance = recipe.run("runtime.js", { QUORATE_URL });
         started.push(instance);
         const start = async (): Promise<unknown> =>
           ((await invoke(instance, "start", { user: "ann" })) as { statusCode: number }).statusCode;

@@ -5,6 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { cpSync, mkdirSync, symlinkSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
@@ -23,12 +24,14 @@ class Reader implements AsyncDisposable {
     .map((line) => line.replace(/^npx /, ""));
 
   constructor() {
-    for (const file of ["lock.mjs", "add.mjs", "worker.mjs"])
-      assert.ok(this.commands.join().includes(`node ${file}`), `no command runs ${file}`);
-    using recipe = new Recipe("tutorial");
+    for (const file of ["lock.ts", "add.ts", "worker.ts"])
+      assert.ok(this.commands.join().includes(`tsx ${file}`), `no command runs ${file}`);
+    assert.match(page, /^npm pkg set type=module$/m);
+    using recipe = new Recipe("tutorial", { "package.json": '{ "type": "module" }' }, tmpdir());
     cpSync(recipe.folder, this.shell.directory, { recursive: true });
     mkdirSync(join(this.shell.directory, "node_modules"));
     symlinkSync(root, join(this.shell.directory, "node_modules", "quorate"));
+    symlinkSync(join(root, "node_modules", ".bin", "tsx"), join(this.shell.directory, "tsx"));
   }
 
   next(): string {
@@ -63,11 +66,12 @@ async function interrupt(running: Running): Promise<string> {
 async function shareLock(reader: Reader): Promise<void> {
   const [program, explain] = [reader.next(), reader.next()];
   const first = reader.shell.start(program);
+  const pid = await waitFor(first, /process (\d+) is waiting/);
   const oldToken = await waitFor(first, /got the lock, with token (\d+)\n/);
   const second = reader.shell.start(program);
   assert.doesNotMatch(await second.until(/is waiting/), /got the lock/);
-  assert.match(await reader.run(explain), new RegExp(`pid ${first.pid}\\b`));
-  await reader.run(`sh -c '${reader.next().replace("PID", `${first.pid}`)}'`);
+  assert.match(await reader.run(explain), new RegExp(`pid ${pid}\\b`));
+  await reader.run(`sh -c '${reader.next().replace("PID", pid)}'`);
   const newToken = await waitFor(second, /got the lock, with token (\d+)\n/);
   assert.ok(Number(newToken) > Number(oldToken));
   assert.equal(await interrupt(second), "");

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { startServer } from "../../../src/server/index.ts";
 import { Recipe, type RunningProgram } from "./recipe.ts";
+import { freePort } from "../../support/free-ports.ts";
 
 const limits = { timeout: 120_000 };
 
@@ -27,10 +28,11 @@ async function urlOf(running: RunningProgram): Promise<string> {
 }
 
 test("[DOC-17] a webhook delivered to two processes takes effect once", limits, async () => {
-  using recipe = new Recipe("webhook-twice", { "orders.mjs": loggingStub("ship") });
+  using recipe = new Recipe("webhook-twice");
   const server = await startServer({ listen: "127.0.0.1:0" });
-  const env = { QUORATE_URL: server.url, PORT: "0" };
-  const running = [recipe.run("webhooks.mjs", env), recipe.run("webhooks.mjs", env)];
+  const running = [await freePort(), await freePort()].map((port) =>
+    recipe.run("webhooks.ts", { QUORATE_URL: server.url, PORT: String(port) }),
+  );
   const urls = await Promise.all(running.map(urlOf));
   const deliver = async (url: string): Promise<number> => {
     const body = JSON.stringify({ id: "evt_1", orderId: "order 7" });
@@ -39,8 +41,9 @@ test("[DOC-17] a webhook delivered to two processes takes effect once", limits, 
     return (await fetch(url + path, { method: "POST", headers, body })).status;
   };
   assert.deepEqual(await Promise.all([...urls, ...urls].map(deliver)), [204, 204, 204, 204]);
-  assert.equal(readFileSync(join(recipe.folder, "log"), "utf8"), "order 7\n");
   for (const each of running) each.child.kill();
+  const outputs = await Promise.all(running.map((each) => each.waitForExit(null)));
+  assert.deepEqual(outputs.join("").match(/shipping order \d+/g), ["shipping order 7"]);
   await server.close();
 });
 
@@ -48,11 +51,14 @@ test(
   "[DOC-17] the guide's client makes one payment through the guide's middleware",
   limits,
   async () => {
-    using recipe = new Recipe("webhook-twice", { "cards.mjs": loggingStub("charge") });
-    const server = recipe.run("payments.mjs", { QUORATE_URL: "memory:", PORT: "0" });
+    using recipe = new Recipe("webhook-twice", { "cards.js": loggingStub("charge") });
+    const server = recipe.run("payments.ts", {
+      QUORATE_URL: "memory:",
+      PORT: String(await freePort()),
+    });
     const PAYMENTS_URL = `${await urlOf(server)}/payments`;
     assert.match(
-      await recipe.run("client.mjs", { PAYMENTS_URL }).waitForExit(),
+      await recipe.run("client.ts", { PAYMENTS_URL }).waitForExit(),
       /^201 {"id":"\w+"}\n$/,
     );
     assert.equal(readFileSync(join(recipe.folder, "log"), "utf8"), "4200\n");

@@ -5,13 +5,16 @@ import { join, posix } from "node:path";
 
 export const root = join(import.meta.dirname, "../../../..");
 
+/** This page has only excerpts of examples/saas. Its own test compares them with the source. */
+export const TOUR = "docs/guide/hono-drizzle.md";
+
 export interface Block {
   /** The path from the root of the repository. */
   readonly page: string;
   /** The line of the page at which the source begins. */
   readonly line: number;
   readonly language: string;
-  /** The name in a first line such as `// worker.mjs`. A block without one is a fragment. */
+  /** The name in a first line such as `// worker.ts`. A block without one is a fragment. */
   readonly file: string | undefined;
   readonly source: string;
 }
@@ -78,7 +81,7 @@ function packagesElsewhere(): Set<string> {
 export function allBlocks(): { readonly here: Block[]; readonly elsewhere: Block[] } {
   const isShipped = /^docs\/(README\.md$|(guide|reference|lab)\/.*\.md$)/;
   const pages = ["README.md", ...filesIn("docs").filter((path) => isShipped.test(path))];
-  const all = pages.flatMap((page) => blocksOf(page, read(page)));
+  const all = pages.filter((page) => page !== TOUR).flatMap((page) => blocksOf(page, read(page)));
   const packages = packagesElsewhere();
   const packageOf = (specifier: string): string => /^(@[^/]+\/)?[^/]*/.exec(specifier)?.[0] ?? "";
   // Only Next.js resolves `@/`.

@@ -4,7 +4,7 @@
  * - A block that begins with `// name.ts` is a file. The files of one page can import each other.
  * - Any other block is a fragment, and is a module of its own.
  * - `left-to-the-reader.d.ts` declares the names and modules that a page uses without showing them.
- * - JavaScript is checked as strictly as TypeScript, except that it needs no annotations.
+ * - The options are as strict as those of `tsc --init`.
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -18,12 +18,9 @@ const DECLARATIONS = readFileSync(join(root, "test/docs/programs/left-to-the-rea
 const compilerOptions = {
   ...{ target: "ES2022", module: "NodeNext", moduleDetection: "legacy", jsx: "react-jsx" },
   ...{ lib: ["ES2024", "ESNext.Disposable", "DOM"], types: ["node"] },
-  ...{ strict: true, allowJs: true, checkJs: true, allowImportingTsExtensions: true },
-  ...{ noEmit: true, skipLibCheck: true },
+  ...{ strict: true, noUncheckedIndexedAccess: true, exactOptionalPropertyTypes: true },
+  ...{ verbatimModuleSyntax: true, noEmit: true, skipLibCheck: true },
 };
-
-/** The errors that only an annotation can mend: a value is implicitly `any`, or is `unknown`. */
-const NEEDS_ANNOTATION = /\.[cm]?js\(\d+,\d+\): error TS(70\d\d: |\d+: .*ype 'unknown')/;
 
 /** Imports the names of a module of the declarations, except those that `source` declares itself. */
 function importOf(module: string, source: string): string {
@@ -45,12 +42,8 @@ function compile(blocks: readonly Block[]): string[] {
   const folder = mkdtempSync(join(root, "dist", "programs-"));
   try {
     const files = blocks.map((block) => {
-      const extension = { js: "mjs", mjs: "mjs", javascript: "mjs", tsx: "tsx" }[block.language];
-      const path = join(folder, block.page, block.file ?? `${block.line}.${extension ?? "ts"}`);
-      const modules = [
-        ...(block.file === undefined ? ["fragment", `page:${basename(block.page, ".md")}`] : []),
-        ...(/\.[cm]?js$/.test(path) ? ["javascript"] : []),
-      ];
+      const path = join(folder, block.page, block.file ?? `${block.line}.${block.language}`);
+      const modules = block.file ? [] : ["fragment", `page:${basename(block.page, ".md")}`];
       const given = modules.map((module) => importOf(module, block.source)).join("");
       mkdirSync(dirname(path), { recursive: true });
       // Blank lines give the source the line numbers that it has in the page.
@@ -70,27 +63,35 @@ function compile(blocks: readonly Block[]): string[] {
     });
     return (stdout + stderr)
       .split(/\n(?! )/)
-      .filter((error) => error !== "" && !NEEDS_ANNOTATION.test(error))
+      .filter((error) => error !== "")
       .map((error) => error.replace(/(?<=^\S+\.md)\/\S+\((\d+),\d+\)/, ":$1"));
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
 }
 
-/** A page with one mistake in each language. It shows that the compiler has checked the types. */
-const WRONG = ["ts", "js"]
-  .map((language) => `\`\`\`${language}\nimport { connect } from "quorate";\nconnect(7);\n\`\`\`\n`)
-  .join("");
+/** A page with one mistake. It shows that the compiler has checked the types. */
+const WRONG = '```ts\nimport { connect } from "quorate";\nconnect(7);\n```\n';
+
+const isTypeScript = ({ language, file = ".ts" }: Block): boolean =>
+  /^tsx?$/.test(language) && /\.m?tsx?$/.test(file);
+
+test("[DOCS-1] no block in the docs is JavaScript", () => {
+  const others = Object.values(allBlocks())
+    .flat()
+    .filter((block) => !isTypeScript(block));
+  assert.equal(others.map(({ page, line }) => `${page}:${line} is JavaScript`).join("\n"), "");
+});
 
 test("[DOCS-1] every program and fragment in the docs compiles in strict mode", (t) => {
   const { here, elsewhere } = allBlocks();
   for (const { page, line } of elsewhere)
     t.diagnostic(`${page}:${line} needs a package of the long tier, and is checked there`);
-  const errors = compile([...here, ...blocksOf("wrong.md", WRONG)]);
+  const errors = compile([...here.filter(isTypeScript), ...blocksOf("wrong.md", WRONG)]);
   const isInjected = (error: string): boolean => error.startsWith("wrong.md");
   assert.equal(errors.filter((error) => !isInjected(error)).join("\n"), "");
   assert.deepEqual(
     errors.map((error) => error.split(" ")[0]),
-    ["wrong.md:3:", "wrong.md:7:"],
+    ["wrong.md:3:"],
   );
 });

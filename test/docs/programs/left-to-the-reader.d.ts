@@ -13,18 +13,6 @@ declare module "fragment" {
   const signal: AbortSignal;
 }
 
-/** A JavaScript program cannot say that its variables are set, so the check assumes it. */
-declare module "javascript" {
-  const process: NodeJS.Process & { readonly env: Readonly<Record<string, string>> };
-}
-
-/** The programs ask for the address only of a server that listens on a TCP port. */
-declare module "http" {
-  interface Server<Request, Response> {
-    address(): import("node:net").AddressInfo;
-  }
-}
-
 declare namespace Express {
   interface Request {
     readonly user: User;
@@ -48,42 +36,32 @@ interface Cancellable {
 type Drizzle = import("drizzle-orm/node-postgres").NodePgDatabase;
 type Table = import("drizzle-orm/pg-core").PgTable;
 
-declare module "*/build.mjs" {
+declare module "*/build.js" {
   function build(body: string): Promise<string>;
 }
-declare module "*/cards.mjs" {
+declare module "*/cards.js" {
   function charge(cents: number, options: { key: string }): Promise<object>;
 }
-declare module "*/database.mjs" {
+declare module "*/database.js" {
   function fetchState(name: string): Promise<Uint8Array | undefined>;
   function storeState(name: string, state: Uint8Array): Promise<void>;
 }
-declare module "*/login.mjs" {
+declare module "*/login.js" {
   function userOf(cookie: string | null): Promise<User | undefined>;
   const requireLogin: import("express").RequestHandler;
 }
-declare module "*/mailbox.mjs" {
+declare module "*/mailbox.js" {
   function poll(options: Cancellable & { token: number }): Promise<void>;
 }
-declare module "*/migrations.mjs" {
-  function migrate(options: Cancellable): Promise<void>;
-}
-declare module "*/orders.mjs" {
-  function ship(orderId: string, options: { key: string }): Promise<void>;
-}
-declare module "*/payments.mjs" {
+declare module "*/payments.js" {
   function charge(orderId: string, options: Cancellable): Promise<object>;
   function sendReceipt(job: Cancellable): Promise<void>;
   const authorize: import("quorate/console").Authorize;
 }
-declare module "*/report.mjs" {
-  function buildReport(plannedAt?: Date, options?: Cancellable): Promise<void>;
-  function buildOnce(q: import("quorate").Quorate): Promise<string>;
-}
-declare module "*/send.mjs" {
+declare module "*/send.js" {
   function send(email: unknown): Promise<void>;
 }
-declare module "*/services.mjs" {
+declare module "*/services.js" {
   function serviceOf(authorization: string | null): Promise<string | undefined>;
 }
 declare module "cloudflare:workers" {
@@ -100,24 +78,16 @@ interface NodeCron {
 }
 declare module "@temporalio/workflow" {
   const CancellationScope: { nonCancellable<T>(work: () => Promise<T>): Promise<T> };
-  function proxyActivities(options: object): Record<string, (input: unknown) => Promise<unknown>>;
+  function proxyActivities<Activities>(options: object): Activities;
 }
 
-declare module "page:consistency" {
-  const assert: { equal(actual: string, expected: string, message: string): void };
-  const checkHistory: typeof import("quorate/testing").checkHistory;
-  const history: ReturnType<typeof import("quorate/testing").recordHistory>;
-}
 declare module "page:console" {
   const app: import("express").Express;
   function userOf(cookie: string | null): Promise<User | undefined>;
 }
-declare module "page:consumers" {
-  const Orders: import("quorate").TopicDefinition<Order>;
+declare module "page:topics" {
   const orders: import("quorate").TopicHandle<Order>;
-  const shutdown: AbortSignal;
   const warehouse: { insert(rows: readonly { payload: Order }[]): Promise<void> };
-  function handle(order: Order): Promise<void>;
 }
 declare module "page:dispatch" {
   const job: string;
@@ -139,10 +109,6 @@ declare module "page:from-redlock" {
   };
   function charge(id: string, signal: AbortSignal): Promise<void>;
 }
-declare module "page:groups" {
-  const Pollers: import("quorate").GroupDefinition;
-  function poll(owned: Cancellable & { partition: number }): Promise<void>;
-}
 declare module "page:guards" {
   const held: import("quorate").Held;
   const signedFetch: typeof fetch;
@@ -160,28 +126,12 @@ declare module "page:inbox" {
   const tx: import("pg").PoolClient;
 }
 declare module "page:mesh" {
-  const m: import("quorate/mesh").Mesh;
   const mesh: typeof import("quorate/mesh").mesh;
-  const pool: { setEnabled(member: string, isEnabled: boolean): void };
-}
-declare module "page:presence" {
-  const lobby: import("quorate/mesh").Presence<{ name: string }>;
-  const sockets: {
-    readonly clients: Set<import("ws").WebSocket>;
-    on(
-      event: "connection",
-      listener: (socket: import("ws").WebSocket, user: { id: string; name: string }) => void,
-    ): void;
-  };
 }
 declare module "page:registry" {
   const address: string;
   const pool: import("pg").Pool;
   const Search: import("quorate").RegistryDefinition<{ zone: string }>;
-}
-declare module "page:replicated-objects" {
-  const blocked: import("quorate/mesh").ReplicatedSet<string>;
-  const logger: Console;
 }
 declare module "page:saga" {
   const bank: { balance(account: string): Promise<number> };
@@ -195,16 +145,4 @@ declare module "page:sequences" {
   const eq: typeof import("drizzle-orm").eq;
   const id: string;
   const invoices: Table & { id: import("drizzle-orm/pg-core").PgColumn };
-}
-declare module "page:windows" {
-  const Clicks: import("quorate").TopicDefinition<{
-    page: string;
-    user: string;
-    at: number;
-  }>;
-}
-declare module "page:workflows" {
-  const Migrate: import("quorate").SagaDefinition<{ workspaces: string[] }>;
-  const Billing: import("quorate").SagaDefinition<{ workspace: string }>;
-  const steps: typeof import("quorate").steps;
 }

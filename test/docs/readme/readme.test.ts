@@ -27,8 +27,8 @@ test("[DOC-1] the README's program prints the output shown below it", () => {
   }
 });
 
-test("[DOC-2] the README is at most 150 lines", () => {
-  assert.ok(readFileSync(join(root, "README.md"), "utf8").split("\n").length <= 150);
+test("[DOC-2] the README is at most 130 lines", () => {
+  assert.ok(readFileSync(join(root, "README.md"), "utf8").split("\n").length <= 130);
 });
 
 test("[DOC-3] the package's internal modules cannot be imported", async () => {

@@ -105,6 +105,7 @@ describe("the documentation site", { skip }, () => {
     for (const [words, page] of [
       ["idempotency", "guide/webhook-twice"],
       ["fencing token", "guide/concepts"],
+      ["multi-tenant", "guide/tenants"],
       ["tryRun", "reference/"],
     ] as const) {
       await tab.page.locator("#localsearch-input").fill("");

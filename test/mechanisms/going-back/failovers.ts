@@ -1,11 +1,9 @@
 /** Real failovers to a replica that lacks writes. A proxy stands for the address of the primary. */
-import { execFileSync } from "node:child_process";
-import { appendFileSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
 import pg from "pg";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
 import { handling, listen } from "../../backends/http/gateway.ts";
 import { startPostgres } from "../../backends/postgres/postgres-process.ts";
+import { makeStandby } from "../../backends/postgres/standby.ts";
 import { startRedis } from "../../backends/redis/redis-process.ts";
 import { replicate, VOLATILE } from "../../backends/redis/topologies.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
@@ -76,15 +74,7 @@ async function valueOf({ url }: Server, text: string): Promise<unknown> {
 export async function postgresFailover(): Promise<Failover> {
   const [primary, standby] = await Promise.all([startPostgres(), startPostgres()]);
   const link = await TcpProxy.start(primary.url);
-  await standby.restart(() =>
-    primary.restart(() => {
-      rmSync(standby.data, { recursive: true });
-      execFileSync("cp", ["-a", primary.data, standby.data]);
-      rmSync(join(standby.data, "postmaster.pid"), { force: true });
-      writeFileSync(join(standby.data, "standby.signal"), "");
-      appendFileSync(join(standby.data, "postgresql.conf"), `primary_conninfo = '${link.url}'\n`);
-    }),
-  );
+  await makeStandby(standby, primary, link.url);
   const detach = async (): Promise<void> => {
     const end = String(await valueOf(primary, "select pg_current_wal_flush_lsn()"));
     const hasAll = `select pg_last_wal_replay_lsn() >= '${end}'`;

@@ -1,4 +1,4 @@
-/** Runs the programs in the waiting room and dispatch guides as printed. */
+/** Runs the programs of the waiting room and the dispatch as printed. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -15,12 +15,12 @@ function killOnDispose(running: RunningProgram): RunningProgram & AsyncDisposabl
   return { ...running, [Symbol.asyncDispose]: end };
 }
 
-test("[WAI-13] the guide's first program prints the documented output, and its shop serves a waiting page", async () => {
-  using recipe = new Recipe("waiting-room");
-  const comments = readFileSync(join(recipe.folder, "line.mjs"), "utf8").match(/(?<=; \/\/ ).*\n/g);
-  assert.equal(await recipe.run("line.mjs", {}).waitForExit(), comments?.join(""));
+test("[WAI-13] the guide's waiting room prints the documented output, and its shop serves a waiting page", async () => {
+  using recipe = new Recipe("sell-tickets");
+  const comments = readFileSync(join(recipe.folder, "line.ts"), "utf8").match(/(?<=; \/\/ ).*\n/g);
+  assert.equal(await recipe.run("line.ts", {}).waitForExit(), comments?.join(""));
   const [port] = await freePorts(1);
-  await using shop = killOnDispose(recipe.run("shop.mjs", { PORT: String(port) }));
+  await using shop = killOnDispose(recipe.run("shop.ts", { PORT: String(port) }));
   await shop.waitForOutput("open /shop");
   const pageOf = async (user: string): Promise<string> =>
     (await fetch(`http://127.0.0.1:${port}/shop?user=${user}`)).text();
@@ -30,7 +30,7 @@ test("[WAI-13] the guide's first program prints the documented output, and its s
 
 test("[DIS-11] the guide's driver gets the ride after the first candidate fails to respond", async () => {
   using recipe = new Recipe("dispatch");
-  await using driver = killOnDispose(recipe.run("driver.mjs", {}));
-  assert.equal(await recipe.run("rider.mjs", {}).waitForExit(), "bob is coming\n");
+  await using driver = killOnDispose(recipe.run("driver.ts", {}));
+  assert.equal(await recipe.run("rider.ts", {}).waitForExit(), "bob is coming\n");
   await driver.waitForOutput("driving to Main Station");
 });

@@ -1,4 +1,4 @@
-/** `npm run staleness` prints the table of fresh reads in docs/guide/quorum-store.md. */
+/** `npm run staleness` prints the fresh reads in docs/reference/primitives/quorum-store.md. */
 import { parseCommandLine, parsePositiveInteger } from "../../../tools/command-line.ts";
 import { measureFreshReads, PROFILES } from "../../support/quorum/staleness.ts";
 

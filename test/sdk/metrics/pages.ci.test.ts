@@ -104,7 +104,7 @@ test("[MON-1] the program in the guide serves the metrics of objects", async (t)
   await q.queue("emails").add(1);
   using recipe = new Recipe("monitoring");
   const [port] = await freePorts(1);
-  const program = recipe.run("monitored.mjs", { QUORATE_URL: server.url, PORT: `${port}` });
+  const program = recipe.run("monitored.ts", { QUORATE_URL: server.url, PORT: `${port}` });
   t.after(() => program.child.kill("SIGKILL"));
   await program.waitForOutput("listening");
   assert.equal(valueOf(await scrape(`http://127.0.0.1:${port}`), readyIn("emails")), 1);

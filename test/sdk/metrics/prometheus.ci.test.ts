@@ -113,7 +113,8 @@ test("[MON-8] the rules, the dashboard and the guides name only exported metrics
   const all = exported.server + exported.library;
   const types = [...all.matchAll(/^# TYPE (\w+) (\w+)/gm)];
   const names = types.flatMap(([, name, type]) => [name, type === "histogram" && `${name}_bucket`]);
-  const used = [rules, ...queries, read("monitoring.md"), read("on-call.md")].join("\n");
+  const pages = ["monitoring.md", "on-call.md", "../reference/metrics.md"].map(read);
+  const used = [rules, ...queries, ...pages].join("\n");
   for (const [name] of used.matchAll(/\b(quorate|etcd)_\w+/g))
     assert.ok(names.includes(name), name);
   const selectors = [...used.matchAll(/(quorate_\w+)\{[^}]*state=~?"([^"]+)"/g)];
@@ -129,5 +130,5 @@ test("[MON-8] each alert has a section in the on-call guide, and each library me
   for (const alert of alerts)
     assert.ok(rules.includes(`on-call.md#${alert.toLowerCase()}\n`), alert);
   for (const [, name] of exported.library.matchAll(/^# TYPE (\w+)/gm))
-    assert.ok(read("monitoring.md").includes(`\`${name}\``), name);
+    assert.ok(read("../reference/metrics.md").includes(`\`${name}\``), name);
 });

@@ -14,6 +14,7 @@ for (const [name, guide] of Object.entries({ "take-over": "tests", "report-job":
       "utf8",
     );
     const program = source.replace(/^\/\*\*.*\*\/\n/, "");
-    assert.ok(page.includes(`\`\`\`ts\n${program}\`\`\``), name);
+    const withoutName = page.replace(`// ${name}.ts\n`, "");
+    assert.ok(withoutName.includes(`\`\`\`ts\n${program}\`\`\``), name);
   });
 }

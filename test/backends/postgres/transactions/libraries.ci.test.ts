@@ -236,13 +236,10 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
     const env = { DATABASE_URL: fixture.url, QUORATE_URL: "memory:" };
     using transactions = new Recipe("transactions");
     using guards = new Recipe("guards");
+    assert.equal(await transactions.run("order.ts", env).waitForExit(), "receipt for purchase 1\n");
+    assert.equal(await guards.run("row.ts", env).waitForExit(), "STALE_TOKEN\n");
     assert.equal(
-      await transactions.run("order.mjs", env).waitForExit(),
-      "receipt for purchase 1\n",
-    );
-    assert.equal(await guards.run("row.mjs", env).waitForExit(), "STALE_TOKEN\n");
-    assert.equal(
-      await guards.run("service.mjs", env).waitForExit(),
+      await guards.run("service.ts", { ...env, PORT: String(await freePort()) }).waitForExit(),
       "status 204\nstatus 204\nstatus 412\n",
     );
   });
@@ -250,16 +247,16 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
   test("[DOC-15] the example test of code that passes tx passes", async () => {
     using recipe = new Recipe("tests");
     const env = { DATABASE_URL: fixture.url, NODE_TEST_CONTEXT: "" };
-    assert.match(await recipe.run("checkout.test.mjs", env).waitForExit(), /^[#ℹ] pass 1$/m);
+    assert.match(await recipe.run("checkout.test.ts", env).waitForExit(), /^[#ℹ] pass 1$/m);
   });
 
   test("[BOX-4] the programs in the outbox guide deliver a message to the inbox", async (t) => {
     using recipe = new Recipe("outbox");
     const port = `${await freePort()}`;
-    const ledger = recipe.run("ledger.mjs", { DATABASE_URL: fixture.urlOf("copy"), PORT: port });
+    const ledger = recipe.run("ledger.ts", { DATABASE_URL: fixture.urlOf("copy"), PORT: port });
     t.after(() => ledger.child.kill());
     await ledger.waitForOutput("listening");
-    const shop = recipe.run("shop.mjs", {
+    const shop = recipe.run("shop.ts", {
       DATABASE_URL: fixture.url,
       LEDGER_URL: `http://127.0.0.1:${port}`,
     });

@@ -8,6 +8,7 @@ import { Recipe } from "../../../docs/guide/recipe.ts";
 import { postgresMissing } from "../postgres-process.ts";
 import { type Fixture, openFixture } from "./fixture.ts";
 import { withPg } from "./libraries.ts";
+import { freePort } from "../../../support/free-ports.ts";
 
 const never = (): never => assert.fail("this function must not run");
 
@@ -81,9 +82,12 @@ describe("a saga guard with tx", { skip: postgresMissing, timeout: 120_000 }, ()
   });
 
   test("[SAG-31] the bank of the guide keeps its balance in any order of charges and refunds", async () => {
-    using recipe = new Recipe("saga-guard");
+    using recipe = new Recipe("saga");
     await fixture.admin.query("create table accounts as select 'ann' as id, 1000 as cents");
-    const bank = recipe.run("bank.mjs", { DATABASE_URL: fixture.url, PORT: "0" });
+    const bank = recipe.run("bank.ts", {
+      DATABASE_URL: fixture.url,
+      PORT: String(await freePort()),
+    });
     await bank.waitForOutput("\n");
     const port = /listening on (\d+)/.exec(bank.output())?.[1] ?? assert.fail(bank.output());
     const log: string[] = [];

@@ -8,6 +8,7 @@ import { connect } from "../../../../src/sdk/index.ts";
 import { startServer } from "../../../../src/server/index.ts";
 import { Recipe, type RunningProgram } from "../../../docs/guide/recipe.ts";
 import { until } from "../../../support/until.ts";
+import { freePort } from "../../../support/free-ports.ts";
 
 test("[DOC-30] 4 pods call a supplier at most 100 times a minute, and limited users get 429 with Retry-After", async (t) => {
   const backend = await startServer({ listen: "127.0.0.1:0" });
@@ -23,7 +24,7 @@ test("[DOC-30] 4 pods call a supplier at most 100 times a minute, and limited us
   const env = {
     QUORATE_URL: backend.url,
     SUPPLIER_URL: `http://127.0.0.1:${(supplier.address() as AddressInfo).port}`,
-    PORT: "0",
+    PORT: String(await freePort()),
   };
   const start = (...args: readonly string[]): RunningProgram => {
     const program = recipe.start(process.execPath, args, env);
@@ -32,7 +33,7 @@ test("[DOC-30] 4 pods call a supplier at most 100 times a minute, and limited us
   };
   const startedAt = performance.now();
   const articles = Array.from({ length: 50 }, (_, at) => String(at));
-  for (let pod = 0; pod < 4; pod++) start("suppliers.mjs", ...articles);
+  for (let pod = 0; pod < 4; pod++) start("suppliers.js", ...articles);
   await until(
     () => calls >= 100,
     () => `${calls} calls`,
@@ -44,7 +45,7 @@ test("[DOC-30] 4 pods call a supplier at most 100 times a minute, and limited us
   // On a slow machine, the first calls may already have left the one-minute window.
   if (performance.now() - startedAt < 60_000) assert.deepEqual([next.ok, counted], [false, 100]);
 
-  const { output } = start("server.mjs");
+  const { output } = start("server.js");
   const port = await until(() => /listening on (\d+)\n/.exec(output())?.[1], output);
   const headers = { "x-user": "ann" };
   const responses = await Promise.all(
@@ -59,5 +60,5 @@ test("[DOC-30] 4 pods call a supplier at most 100 times a minute, and limited us
 
 test("[DOC-30] a customer who changes the plan keeps the earlier usage", async () => {
   using recipe = new Recipe("rate-limit");
-  await recipe.assertPrintsComments("plans.mjs", { QUORATE_URL: "memory:" });
+  await recipe.assertPrintsComments("plans.ts", { QUORATE_URL: "memory:" });
 });

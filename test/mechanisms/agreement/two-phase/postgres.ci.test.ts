@@ -180,7 +180,7 @@ describe("two databases of one server", { skip: postgresMissing, timeout: 120_00
   test("[TPC-10] the program in two-phase-commit.md moves money", async () => {
     using recipe = new Recipe("two-phase-commit");
     const env = { QUORATE_URL: server.url, EAST_URL: urls.east, WEST_URL: urls.west };
-    assert.equal(await recipe.run("transfer.mjs", env).waitForExit(), "committed\n");
+    assert.equal(await recipe.run("transfer.ts", env).waitForExit(), "committed\n");
     await using q = await connect("memory:");
     await using opened = openBank(q, urls);
     await assertBalances(opened, 7, 30);

@@ -5,10 +5,10 @@ import { Recipe } from "../../../docs/guide/recipe.ts";
 
 test("[GRP-18] a second poller takes two partitions, and gets the rest when the first stops", async (t) => {
   using recipe = new Recipe("groups");
-  const first = recipe.run("poller.mjs", {});
+  const first = recipe.run("poller.ts", {});
   t.after(() => first.child.kill("SIGKILL"));
   await first.waitForOutput("id % 4 = 3");
-  const second = recipe.run("poller.mjs", {});
+  const second = recipe.run("poller.ts", {});
   t.after(() => second.child.kill("SIGKILL"));
   await second.waitForOutput("id % 4 = 3");
   await first.waitForOutput("released partition 3");

@@ -129,7 +129,7 @@ export class Members<O extends Owned, Options extends MemberOptions> {
       // "A paused process can wake up and write after its partition has moved."
       const hasLost = !isHeld(earlier.owned) && world.now() >= earlier.member.mayLoseAt;
       world.check("one-owner", hasLost, what);
-      // "It calls the callback when the earlier call has ended, or after `drainMs`" (groups.md).
+      // "It calls the callback when the earlier call has ended, or after `drainMs`" (group.md).
       const drainedAt = (earlier.abortedAt ?? Infinity) + (member.options.drainMs ?? DRAIN_MS);
       const earlyMs = world.isExact ? 1 : 100 + world.stallMs;
       const mayBegin = earlier.member !== member || world.now() + earlyMs >= drainedAt;

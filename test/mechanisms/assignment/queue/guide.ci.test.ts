@@ -18,7 +18,7 @@ test("[WRK-9] the guide to workers prints the history of a failed job", async ()
   using recipe = new Recipe("workers");
   const page = readFileSync(join(root, "docs", "guide", "workers.md"), "utf8");
   const [, expected] = /```text\n([^]*?)```/.exec(page) ?? [];
-  assert.equal(await recipe.run("history.mjs", {}).waitForExit(), expected);
+  assert.equal(await recipe.run("history.ts", {}).waitForExit(), expected);
 });
 
 test("[DOC-31] each e-mail is sent once despite mail server errors and a killed worker", async (t) => {
@@ -51,12 +51,12 @@ test("[DOC-31] each e-mail is sent once despite mail server errors and a killed 
     t.after(() => program.child.kill("SIGKILL"));
     return program;
   };
-  await start("signup.mjs", ...addresses).waitForOutput("added welcome/user-0@example.org\n");
+  await start("signup.js", ...addresses).waitForOutput("added welcome/user-0@example.org\n");
 
-  const killed = start("worker.mjs");
+  const killed = start("worker.js");
   if (!busy.signal.aborted) await once(busy.signal, "abort");
   killed.child.kill("SIGKILL");
-  const worker = start("worker.mjs");
+  const worker = start("worker.js");
   if (!all.signal.aborted) await once(all.signal, "abort");
   worker.child.kill("SIGTERM");
   await worker.waitForExit();
@@ -65,13 +65,13 @@ test("[DOC-31] each e-mail is sent once despite mail server errors and a killed 
 
 test("[QUE-40] the guide's report job receives the results of its children", async () => {
   using recipe = new Recipe("queue");
-  const printed = await recipe.run("report.mjs", {}).waitForExit();
+  const printed = await recipe.run("report.ts", {}).waitForExit();
   assert.equal(printed, "{ ok: true, value: '120, 80, failed' }\n");
 });
 
 test("[QUE-50] the guide's program without a worker loop claims its job", async () => {
   using recipe = new Recipe("queue");
-  assert.equal(await recipe.run("drain.mjs", {}).waitForExit(), "sending to ann\n");
+  assert.equal(await recipe.run("drain.ts", {}).waitForExit(), "sending to ann\n");
 });
 
 test("[WRK-6] the guide's pool ends a thread that computes, after a cancellation and a timeout", async (t) => {
@@ -80,7 +80,7 @@ test("[WRK-6] the guide's pool ends a thread that computes, after a cancellation
   t.after(() => backend.close());
   await using q = await connect(backend.url);
   const primes = q.queue("primes", { timeoutMs: 600_000, keepResultMs: 3_600_000 });
-  const worker = recipe.run("threads.mjs", { QUORATE_URL: backend.url, THREADS: "1" });
+  const worker = recipe.run("threads.ts", { QUORATE_URL: backend.url, THREADS: "1" });
   t.after(() => worker.child.kill("SIGKILL"));
   const [short, endless, retry] = [{ below: 100 }, { below: 1e15 }, { attempts: 1 }];
   // The only thread can run each short job only if the endless one before it was ended.

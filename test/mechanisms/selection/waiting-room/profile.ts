@@ -10,7 +10,7 @@ const FOR_A_DAY = { admit: "100/s", inside: 1, stayMs: DAY_MS } as const;
 
 export const waitingRoomProfile: Profile = {
   introduction: {
-    guide: "waiting-room",
+    guide: "sell-tickets",
     afterLoss: "visitors may lose their places, and too many may be inside",
     example: `const place = await q.waitingRoom("sale", { admit: "10/s", inside: 500 }).enter("ann");
 console.log(place.ok ? "come in" : place.why);`,

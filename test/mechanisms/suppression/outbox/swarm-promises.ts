@@ -55,7 +55,7 @@ export class Promises {
     const before = this.sent.slice(0, index).findLast((m) => m.key === key && m.tx !== "rollback");
     if (before === undefined) return;
     const state = (await this.#box.get(before.id))?.state ?? "failed";
-    // "A failed job no longer holds back its key, so later jobs may start before its retry" (queue.md).
+    // "Later jobs can pass a job … that has failed for good" (queue.md).
     const holds = state === "failed" || mayBeRequeued(before);
     this.#world.check("key-order", holds, () => `${id} began while ${before.id} is ${state}`);
   }
@@ -64,7 +64,7 @@ export class Promises {
   told(payload: number): void {
     const message = this.sent[payload] as Sent;
     message.wasTold = true;
-    // "A final failure reaches `onError` at least once" (workers.md), so also after a retry.
+    // "A final failure reaches `onError` at least once" (queue.md), so also after a retry.
     if (message.wasRetried !== true) message.wasSeenFailed = true;
   }
 
@@ -107,7 +107,7 @@ export class Promises {
   /** Returns the messages that a receiver would accept, and that have not ended. */
   async overdue(timeoutMs: number): Promise<readonly string[]> {
     const open = (await this.look()).filter(({ state }) => state !== "failed");
-    // "From its fifth lost claim, a job or message with attempts left is delayed" (workers.md).
+    // "From its fifth lost claim, a job or message with attempts left is delayed" (queue.md).
     for (const { id, state, lostClaims, error } of open)
       if (state === "delayed" && lostClaims >= 5 && error?.includes("stopped reporting"))
         await this.#box.retry(id);
@@ -125,7 +125,7 @@ export class Promises {
   }
 
   untold(): readonly string[] {
-    // "If you cancel a failed job first, its failure may not be reported" (workers.md).
+    // "If you cancel a failed job first, its failure may not be reported" (queue.md).
     return this.sent
       .filter((m) => m.wasSeenFailed && m.wasTold !== true && m.cancelledAt === undefined)
       .map(({ id }) => id);

@@ -232,7 +232,7 @@ class Run {
     // The guide sets no deadline. This one has room for all attempts of all messages in a row.
     await world.until(hasDrained, claimMs + 6 * (attemptMs + world.slackMs) * promises.sent.length);
     world.check("accepted-work-ends", overdue.length === 0, () => overdue.join());
-    // "That can take two minutes, or `claimMs` and 30 s if that is longer" (workers.md).
+    // "That can take two minutes, or `claimMs` and 30 s if that is longer" (queue.md).
     await world.until(() => promises.untold().length === 0, Math.max(claimMs, 90_000) + 30_000);
     const untold = promises.untold();
     world.check("failure-reaches-listener", untold.length === 0, () => untold.join());
@@ -248,17 +248,17 @@ class Run {
     const left = (await this.#promises.look()).filter(
       ({ state }) => state !== "failed" && state !== "parked",
     );
-    // "A job that has lost two claims runs alone" (workers.md).
+    // "A job that has lost two claims runs alone" (queue.md).
     const alone = left.filter(({ lostClaims }) => lostClaims >= 2).length;
-    // "Other messages go before it" (outbox.md) holds once a message has failed.
+    // "Other messages go before a message" (outbox.md) holds once it has failed.
     const rounds = alone + 2 * Math.ceil(left.length / CONCURRENCY);
     if (rounds > 0) await world.advance(claimMs + rounds * attemptMs);
     const healthy = await this.#publish(3, {});
-    // "If that worker does not answer within a second, the others are woken" (workers.md).
+    // "If that worker does not answer within a second, the others are woken" (queue.md).
     const hasDead = this.#program.steps.some((step) =>
       ["kill", "crash", "stall"].includes(step.do),
     );
-    // `concurrency` is "how many handlers run at once" (workers.md), so all may hang until a timeout.
+    // `concurrency` limits the handlers that run at once, so all may hang until a timeout.
     const withinMs = (left.length < CONCURRENCY ? 0 : timeoutMs) + (hasDead ? 1_000 : 0);
     const isFast = await world.until(() => healthy.every((m) => m.isDelivered), withinMs + 20);
     world.check("healthy-work-regains-its-rate", isFast, () => `${left.length} keep failing`);

@@ -127,7 +127,10 @@ export class Declarations implements Disposable {
   exported(entry: string, name: string): Member {
     const find = (module: Named, wanted: string): Named =>
       this.#resolve(known(this.#checker.getMemberInModuleExports(module, wanted)));
-    return this.#member(find(find(this.#entries, entry), name), []);
+    const symbol = find(find(this.#entries, entry), name);
+    const member = this.#member(symbol, []);
+    // The comment of a constant belongs to its statement, not to its declaration.
+    return { ...member, doc: member.doc || this.#doc(symbol) };
   }
 
   #resolve(symbol: Named): Named {

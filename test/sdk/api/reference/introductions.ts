@@ -29,7 +29,7 @@ export interface Introduction {
 /** The other primitives have their introductions in their profiles. */
 export const WITHOUT_DESCRIPTOR: Readonly<Record<string, Introduction>> = {
   "saga-guard": {
-    guide: "saga-guard",
+    guide: "saga",
     afterLoss: "a step may run again, or after its compensation",
     example: `const charges = q.sagaGuard("charges", { keepMs: 86_400_000 });
 await charges.compensate("order-1/charge", () => console.log("refund"));
@@ -102,7 +102,7 @@ console.log(m.view().members, m.owner("cart/ann"));`,
     },
   },
   presence: {
-    guide: "presence",
+    guide: "mesh",
     entry: "mesh",
     example: `const lobby = presence(await mesh("chat"), "lobby");
 lobby.track("ann", { device: "phone" });
@@ -118,7 +118,7 @@ console.log(lobby.list());`,
     },
   },
   replicated: {
-    guide: "replicated-objects",
+    guide: "crdts",
     entry: "mesh",
     example: `const likes = replicated.pnCounter(await mesh("shop"), "likes");
 likes.increment();

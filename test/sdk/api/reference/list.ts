@@ -1,6 +1,6 @@
 /** Writes docs/reference/primitives.md: the list by mechanism, and what all pages share. */
 import type { Facts } from "./introductions.ts";
-import { blocks, capital, code, prose, table } from "./markdown.ts";
+import { blocks, capital, code, prose, series, table } from "./markdown.ts";
 import type { Subject } from "./page.ts";
 
 const QUESTIONS: Readonly<Record<Facts["mechanism"], string>> = {
@@ -14,6 +14,8 @@ const QUESTIONS: Readonly<Record<Facts["mechanism"], string>> = {
   convergence: "how changes merge",
   resilience: "a call that may fail",
 };
+
+const EVERYDAY = ["queue", "schedule", "once", "saga", "limit", "lock"];
 
 function row({ name, factory, entry, facts, afterLoss }: Subject): string[] {
   const needs = { mesh: "a mesh", structures: "nothing", backend: "any backend" }[
@@ -38,7 +40,9 @@ export function listPage(subjects: readonly Subject[]): string {
   return `# Primitives
 
 Each primitive has a page with its options, methods, errors, costs and its guarantee on each backend.
-The pages are generated from the package. \`q\` is the result of \`await connect(url)\`.
+The pages are generated from the package. \`q\` is the result of [\`await connect(url)\`](connect.md).
+
+Most applications need six: ${series(EVERYDAY.map((name) => `[${name}](primitives/${name}.md)`))}.
 
 ${blocks(...sections)}
 

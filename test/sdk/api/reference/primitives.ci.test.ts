@@ -3,7 +3,7 @@
  * `npm test -- --match api/reference --rewrite`.
  */
 import assert from "node:assert/strict";
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { must } from "../../../../src/base/assert.ts";
@@ -11,6 +11,7 @@ import { apis } from "../../../../src/mechanisms/apis.ts";
 import { define } from "../../../../src/sdk/define.ts";
 import { Primitives } from "../../../../src/sdk/quorate.ts";
 import { INTRODUCTIONS } from "../../../mechanisms/tables.ts";
+import { connectionPage } from "./connection.ts";
 import { Declarations, type Member } from "./declarations.ts";
 import { listPage } from "./list.ts";
 import { Page, type Subject } from "./page.ts";
@@ -19,6 +20,11 @@ const root = join(import.meta.dirname, "../../../../..");
 const folder = join(root, "docs", "reference");
 const read = (name: string): string => readFileSync(join(folder, name), "utf8");
 const camel = (name: string): string => name.replace(/-./, (pair) => pair.charAt(1).toUpperCase());
+
+/** Returns a page's last section, which is written by hand, or "" if it has none. */
+function detailsOf(name: string): string {
+  return existsSync(join(folder, name)) ? (/\n## Details\n[^]*/.exec(read(name))?.[0] ?? "") : "";
+}
 
 /** Returns a function and the methods of what it returns, such as `steps` and `steps.pivot`. */
 function withMembers(builder: Member): Member[] {
@@ -69,8 +75,11 @@ test("[API-7] the pages of the primitives have no gaps, and match the package", 
   const pages = subjects.map(
     (each) => [`${each.name}.md`, new Page(each, read("backends.md"))] as const,
   );
-  const texts = new Map(pages.map(([name, { text }]) => [`primitives/${name}`, text]));
+  const texts = new Map(
+    pages.map(([name, { text }]) => [`primitives/${name}`, text + detailsOf(`primitives/${name}`)]),
+  );
   texts.set("primitives.md", listPage(subjects));
+  texts.set("connect.md", connectionPage(declarations.exported("index", "connect")));
   if (process.env["QUORATE_REWRITE"] === "1") {
     rmSync(join(folder, "primitives"), { recursive: true, force: true });
     mkdirSync(join(folder, "primitives"));
