@@ -8,7 +8,7 @@
  * - I4 A task whose claim counts as its start does not wait. The next batch fills in the backend.
  */
 import type { Attempt } from "./attempt.ts";
-import { callBatch } from "./batch-results.ts";
+import { callBatch, isError } from "./batch-results.ts";
 import type { Claim } from "./claim.ts";
 import { traceProcess } from "./diagnostics.ts";
 import type { PrimitiveObject } from "./object.ts";
@@ -73,7 +73,7 @@ export class AttemptBatches<T extends Task, J, D> {
     await Promise.all(all.map((attempt) => attempt.prepare(claim)));
     const batch = all.filter((attempt) => attempt.confirmStart());
     const given = batch.map((attempt) => attempt.argument as J);
-    // Each attempt has a span for its outcome. The handler of several belongs to none of their traces.
+    // Each attempt has its own span. A handler call for several attempts gets a separate trace.
     const traced = (work: readonly J[]): unknown =>
       batch.length === 1
         ? handler(work)
@@ -82,8 +82,8 @@ export class AttemptBatches<T extends Task, J, D> {
     for (const [at, attempt] of batch.entries())
       void attempt.call(async () => {
         try {
-          const result = (await (results ??= callBatch(traced, given)))[at];
-          if (result instanceof Error) throw result;
+          const result = await (await (results ??= callBatch(traced, given)))[at];
+          if (isError(result)) throw result;
           return result;
         } catch (thrown) {
           // A batch that stops for one cancelled job costs the others no attempt.

@@ -6,7 +6,7 @@ import type { RunningJob } from "./running-job.ts";
  * Handles a batch of jobs. It may return an array with one result per job, in the order of `jobs`.
  * The results of `Promise.allSettled` are unwrapped. If a result is an Error or a rejection, only
  * that job's attempt fails. If the array has another length, or the handler has changed `jobs`, no
- * job gets a result, and an Error fails the attempts of all.
+ * job gets a result, and an Error fails the attempts of all. Promises in the array are awaited.
  */
 export type BatchHandler<T, Result = unknown> = (
   jobs: readonly RunningJob<T>[],

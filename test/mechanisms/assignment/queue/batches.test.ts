@@ -1,6 +1,7 @@
 /** Tests `workBatches` together with timeouts, concurrency, cancellations and stops. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { runInNewContext } from "node:vm";
 import { virtual } from "../../../../src/testing/index.ts";
 import { take } from "../../../support/shorthands.ts";
 
@@ -200,4 +201,33 @@ test("[QUE-25] a batch does not wait to fill if the next job must run alone", as
   jobs.workBatches((all) => void sizes.push(all.length), { size: 10, waitMs: Infinity });
   await world.clock.advance(500);
   assert.deepEqual(sizes, [1, 1, 10]);
+});
+
+for (const [what, failure] of [
+  ["a promise that rejects", () => Promise.reject(new Error("down"))],
+  ["a promise of an Error", () => Promise.resolve(new Error("down"))],
+  ["an Error of another realm", () => runInNewContext("new Error('down')") as unknown],
+] as const)
+  for (const matches of [true, false])
+    test(`[QUE-25] ${what} fails ${matches ? "its job" : "a batch with too few results"}`, async () => {
+      await using world = await virtual();
+      const jobs = world.q.queue("j", { retry: { attempts: 1 }, keepResultMs: 60_000 });
+      await jobs.addMany([{ payload: 1 }, { payload: 2 }]);
+      jobs.workBatches(() => (matches ? [failure(), 2] : [failure()]), {
+        size: 2,
+        onError: () => {},
+      });
+      await world.clock.advance(500);
+      assert.match((await jobs.get("#1"))?.error ?? "", /^Error: down/);
+      assert.equal((await jobs.get("#2"))?.state, matches ? "done" : "failed");
+    });
+
+test("[QUE-25] a job does not wait for the promise of another job", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("j", { keepResultMs: 60_000 });
+  await jobs.addMany([{ payload: 1 }, { payload: 2 }]);
+  jobs.workBatches(() => [world.clock.sleep(1_000), Promise.resolve(2)], { size: 2 });
+  await world.clock.advance(500);
+  assert.equal((await jobs.get("#2"))?.state, "done");
+  await world.clock.advance(1_000);
 });

@@ -13,7 +13,7 @@ import {
   type Partitioning,
   workPartitions,
 } from "../../../assignment/group/partitions.ts";
-import { callBatch } from "../../../kit/batch-results.ts";
+import { callBatch, isError } from "../../../kit/batch-results.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import { readDrainMs, type Work, WORK_OPTIONS } from "../../../kit/worker.ts";
 import type { TopicDefinition } from "../definition.ts";
@@ -60,8 +60,8 @@ export function workBatches<T>(
   on.requireCount("size", size);
   if (!isDuration(waitMs)) throw on.invalidValue("waitMs", waitMs, "Give milliseconds, 0 or more.");
   const handleBatch: Handling<T>["handler"] = async (events, onPartly) => {
-    const results = await callBatch(handler, events);
-    const index = results.findIndex((each) => each instanceof Error);
+    const results = await Promise.all(await callBatch(handler, events));
+    const index = results.findIndex(isError);
     if (index < 0) return;
     onPartly(index);
     throw results[index];

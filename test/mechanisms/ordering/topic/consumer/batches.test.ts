@@ -131,3 +131,18 @@ test("[CON-13] a handler that reorders its array does not pass the event that fa
   const { stopped, lag } = await lagOf(orders);
   assert.deepEqual({ stopped, lag }, { stopped: 1, lag: 4 });
 });
+
+test("[CON-13] an event runs again if its result is a promise that rejects", async () => {
+  await using world = await virtual();
+  const topic = world.q.topic("t");
+  let calls = 0;
+  const handle = async (): Promise<void> => {
+    await world.clock.sleep(10);
+    if (++calls === 1) throw new Error("down");
+  };
+  topic.workBatches((all) => all.map(handle), { group: "c", size: 2, onError: () => {} });
+  await world.clock.advance(500);
+  await topic.publish(1);
+  await world.clock.advance(10_000);
+  assert.equal(calls, 2);
+});
