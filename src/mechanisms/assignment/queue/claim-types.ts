@@ -119,7 +119,10 @@ export interface ClaimMethods<T, Result = unknown> {
     claimId: string,
     options: CompleteOptions<Result> & { readonly result: Result },
   ): Promise<Settled>;
-  /** Records a failed attempt. `error` is an `Error` or a text, and 1,000 characters are kept. */
+  /**
+   * Records a failed attempt. `error` is an `Error` or a text, and 1,000 characters are kept.
+   * The `retry` of a `JobError` applies, unless you give `final`, `at` or `delayMs`.
+   */
   fail(claimId: string, error: unknown, options?: FailOptions): Promise<Settled>;
   /** Makes the job ready again at once. The attempt does not count. */
   release(claimId: string, options?: CallOptions): Promise<Settled>;

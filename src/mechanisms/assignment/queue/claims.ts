@@ -180,8 +180,9 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const { atMs: retryAtMs } = parseWhen(on.object, options);
     if (final === true && (at ?? delayMs) !== undefined)
       throw on.invalid("was given final and a time for the retry", "Give one of them.");
-    const failure = { error: errorText(error), stack: stack && errorText(stack), final };
-    const outcome = { is: "failed", ...failure, retryAtMs, retryAfterMs: delayMs } as const;
+    const retry =
+      (final ?? at ?? delayMs) === undefined ? {} : { final, retryAtMs, retryAfterMs: delayMs };
+    const outcome = { ...failureOf(error), stack: stack && errorText(stack), ...retry };
     return await this.#report(claimId, outcome, options);
   }
 

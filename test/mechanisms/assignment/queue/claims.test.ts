@@ -5,6 +5,7 @@ import * as z from "zod";
 import { keysOf, reasonOf } from "../../../support/shorthands.ts";
 import { lostReply, wrapped } from "../../../support/wrapped.ts";
 import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
+import { JobError } from "../../../../src/mechanisms/kit/outcome.ts";
 import type { ClaimOptions, JobClaim, QueueHandle } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { checkQueue } from "./invariants.ts";
@@ -273,5 +274,23 @@ test("[QUE-53] a waiting claim sends no request that has no time for its reply",
     await world.q.queue("jobs").add(1);
     await Promise.all([ended, world.clock.advance(100)]);
     assert.equal((await world.q.queue("jobs").get("#1"))?.state, "ready");
+  }
+});
+
+test("[QUE-33] fail obeys a JobError, unless its options decide", async () => {
+  for (const [retry, options, state] of [
+    [false, {}, "failed"],
+    [{ delayMs: 60_000 }, {}, "delayed"],
+    [{ at: new Date("2100-01-01") }, {}, "delayed"],
+    [false, { final: false }, "ready"],
+    [false, { delayMs: 0 }, "ready"],
+    [{ delayMs: 60_000 }, { final: true }, "failed"],
+  ] as const) {
+    await using world = await virtual();
+    const jobs = world.q.queue("jobs");
+    await jobs.add(1);
+    await jobs.fail(await claimId(jobs), new JobError("no", { retry }), options);
+    await world.clock.advance(10_000);
+    assert.equal((await jobs.get("#1"))?.state, state);
   }
 });
