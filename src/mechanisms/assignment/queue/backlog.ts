@@ -4,7 +4,8 @@
  *
  * Invariant: the counter is the number of waiting jobs whose state entry sorts up to its cursor.
  */
-import { fail } from "../../../base/errors.ts";
+import { fail, type Failure } from "../../../base/errors.ts";
+import type { FlowPart } from "./flows.ts";
 import type { Jobs } from "./jobs.ts";
 import { keys, partText, queueOf, WAITING_LETTERS } from "./layout.ts";
 
@@ -75,7 +76,7 @@ export class Backlog {
         : (["INVALID", `Add at most ${maxWaiting} jobs at once`] as const);
     throw fail(code, {
       object: "queue",
-      what: `${queueOf(this.#jobs)} has no room${limit} is ${maxWaiting}`,
+      what: `${noRoomIn(this.#jobs)}${limit} is ${maxWaiting}`,
       remedy: `${advice}, or raise the limit.`,
       details: { maxWaiting, ...(tenant && { tenant }) },
     });
@@ -93,4 +94,23 @@ export class Backlog {
     this.#counter = [count, cursor];
     this.#jobs.put(keys.waiting, `${count} ${cursor}`);
   }
+}
+
+function noRoomIn(queue: { readonly prefix: string }): string {
+  return `${queueOf(queue)} has no room`;
+}
+
+/** Turns `failure` into INVALID if the flow alone exceeds its limit. The backend sees only one page. */
+export function failureOfFlow(failure: Failure, flow: readonly FlowPart[]): Failure {
+  const { maxWaiting, tenant } = failure.details ?? {};
+  if (typeof maxWaiting !== "number") return failure;
+  const own = flow.filter(
+    (part) =>
+      part !== "end" &&
+      failure.what.startsWith(noRoomIn(part)) &&
+      (tenant === undefined || tenant === partText(part.job.tenant ?? "")),
+  );
+  if (own.length <= maxWaiting) return failure;
+  const remedy = `Split the flow, or raise the limit to at least ${own.length}.`;
+  return { ...failure, code: "INVALID", remedy };
 }

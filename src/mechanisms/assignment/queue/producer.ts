@@ -25,6 +25,7 @@ import { keyPart, type Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
+import { failureOfFlow } from "./backlog.ts";
 import { definitionOf, QUEUE, type QueueDefinition, type QueueOptions } from "./definition.ts";
 import { policyOf, RETRY } from "./policy.ts";
 import type { FlowPart } from "./flows.ts";
@@ -282,8 +283,12 @@ export async function addFlow(
       // incomplete job tree times out.
       const [name, reason] = [`#${open[0].name}`, "its flow was not added completely"];
       await on.step(queueSteps, { do: "cancel", prefix, name, reason }).catch(() => {});
-      const remedy = `Some jobs of the flow may have run. ${error.failure.remedy}`;
-      throw new QuorateError({ ...error.failure, outcome: "indefinite", remedy }, error);
+      const failure = failureOfFlow(error.failure, [
+        { ...root, prefix, onFailure: "fail-parent" },
+        ...all,
+      ]);
+      const remedy = `Some jobs of the flow may have run. ${failure.remedy}`;
+      throw new QuorateError({ ...failure, outcome: "indefinite", remedy }, error);
     }
   }
 }

@@ -191,3 +191,19 @@ for (const keepMs of [0, 60_000])
       assert.equal(await jobs.get("#6"), undefined);
       await checkQueue(world.q, "flow");
     });
+
+test("[QUE-123] a flow of several pages is INVALID only if it exceeds a limit by itself", async () => {
+  for (const [policy, code] of [
+    [{ maxWaiting: 140 }, "INVALID"],
+    [{ maxWaiting: 141 }, "OVERLOADED"],
+    [{ perTenant: { maxWaiting: 139 } }, "INVALID"],
+    [{ perTenant: { maxWaiting: 140 } }, "OVERLOADED"],
+  ] as const) {
+    await using world = await virtual();
+    const jobs = world.q.queue("a flow/é", { ...policy, tenant: () => "a/é" });
+    await jobs.add("earlier");
+    const all = [...children, { queue: "other", tenant: "a/é" }];
+    const adding = jobs.add("root", { tenant: "b", children: all });
+    await assert.rejects(adding, { code, outcome: "indefinite" });
+  }
+});
