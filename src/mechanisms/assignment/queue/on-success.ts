@@ -59,10 +59,10 @@ export class StagedChanges implements OnSuccess {
     payload: In,
     options: Omit<JobOptions, "children"> = {},
   ): Promise<void> {
-    const definition = definitionOf(queue);
-    const target = objectOf({ commitment: this.#on.layer }, QUEUE, definition.name);
-    requireKnownOptions(target.object, options, JOB_OPTIONS);
     await this.#stage(async () => {
+      const definition = definitionOf(queue);
+      const target = objectOf({ commitment: this.#on.layer }, QUEUE, definition.name);
+      requireKnownOptions(target.object, options, JOB_OPTIONS);
       const job = await prepareJob(target, definition, payload, options);
       this.#targets.set(target.prefix, target);
       return { do: "add", prefix: target.prefix, ...job };

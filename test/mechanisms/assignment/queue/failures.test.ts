@@ -229,3 +229,14 @@ test("[QUE-10] the default of maxMs does not shorten a longer minMs", async () =
     assert.equal((await jobs.get("#1"))?.state, "delayed");
   }
 });
+
+test("[QUE-47] a job does not succeed without an invalid job of onSuccess", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue<object>("j");
+  await jobs.addMany([{ payload: { priority: 9_999 } }, { payload: { id: "a" } }]);
+  jobs.work((job) => job.onSuccess.add("next", 1, job.payload).catch(() => {}), {
+    onError: () => {},
+  });
+  await world.clock.advance(500);
+  for (const id of ["#1", "#2"]) assert.equal((await jobs.get(id))?.state, "failed");
+});
