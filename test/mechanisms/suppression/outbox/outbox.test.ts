@@ -196,3 +196,10 @@ for (const [what, failuresOf, failMs] of [
     await world.clock.advance(7_000);
     assert.deepEqual([...unsent], []);
   });
+
+test("[BOX-3] publish refuses a message for which key returns undefined", async () => {
+  await using world = await virtual();
+  const options = { key: () => undefined as never };
+  for (const box of [world.q.outbox("a", options), world.q.outbox(define.outbox("b", options))])
+    await assert.rejects(box.publish(1), { code: "INVALID", message: /key is undefined/ });
+});
