@@ -317,7 +317,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
 
 /**
  * Reports whether a ready job may be behind a step that gave the caller nothing. Adds the step's
- * jobs to `refused`. The search ends once one of them comes back, because they all would.
+ * jobs to `refused`. The search ends when one of them is claimed again. Otherwise it could loop forever.
  */
 function mayHideMore({ jobs, isCutShort }: Taken, refused: Set<string>): boolean {
   if (jobs.length === 0) return isCutShort === true;

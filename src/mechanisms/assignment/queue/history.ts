@@ -6,7 +6,7 @@
  * - I1 What was added, less what has ended, is the number of unfinished jobs. An owner counts its own items.
  * - I2 The attempts that have begun, less those that have ended, are the claims.
  * - I3 Producers, who share the job counter anyway, have their own lane.
- * - I4 A deadline spends one key on each queue. A request spends more on at most two queues.
+ * - I4 A deadline writes one history key for each queue. A request writes more for at most two queues.
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
@@ -101,7 +101,7 @@ export class History {
     this.#ends = `${JSON.stringify(end)}\n${this.#ends}`;
   }
 
-  /** Ends a step on this queue. `all` has each queue that the step has touched. A tight step, such as a deadline, cannot be split. */
+  /** Stores the history of `all` queues that a step has touched. A tight step cannot be split, so it must write few keys. */
   store(all: readonly Jobs[], isTight: boolean): void {
     this.#write(isTight, isTight);
     const others = all.filter(({ history }) => history !== this && history.#counts);
@@ -134,7 +134,7 @@ export class History {
   }
 }
 
-/** Returns the newest ends, and as many again for the runs of schedules, which take turns. */
+/** Returns the newest ends, and up to as many older ends of scheduled jobs. The schedules share those evenly. */
 function kept(lines: string): string {
   const [ends, ranks] = [newest(lines, ENDS_MAX), new Map<string, number>()];
   const turns: string[] = [];

@@ -193,8 +193,6 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
    * Adds any number of jobs in their order, and returns a result for each. If one is invalid, it
    * throws INVALID and adds none. Await the call before you change its jobs, or add one that must follow them.
    *
-   * A missing key or tenant is found by the backend, so it refuses only its page and the later ones.
-   *
    * With `tx`, all jobs commit together. Without it, only each page of up to 200 jobs is atomic, and
    * `timeoutMs` applies to each page. After an error, the first `error.details.added` jobs were added or
    * were duplicates. The next `error.details.unknown` jobs may have been added, and the rest were not.

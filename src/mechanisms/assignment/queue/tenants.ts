@@ -94,8 +94,8 @@ export class Tenants {
   }
 
   /**
-   * Notes that a tenant has a ready job. Returns true if it was in the tenant queue, or has joined
-   * others there, so that no worker was woken.
+   * Notes that a tenant has a ready job. Returns true if the job may start but other jobs were
+   * ready, so no worker was woken.
    *
    * A tenant whose other jobs are parked leaves the queue at each start, although it is not idle.
    * `ticket` is the one that it had then, or 0. A job without a `weight` keeps that of the ready ones.

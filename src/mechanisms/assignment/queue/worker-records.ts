@@ -26,7 +26,7 @@ export const ENDED_PAGE = 3;
  */
 const RETURN_MS = 30_000;
 
-/** Notes the request of a worker whose definition has `policy`, and returns the id of that. */
+/** Records that a worker with `policy` has called. Returns the id of its definition. */
 export function arrive(jobs: Jobs, policy: DefinedPolicy | undefined): string | undefined {
   const [before, id] = [jobs.stored.policy, policy && jobs.stored.arrive(policy)];
   // The awaited worker may be waiting out a rate that no longer applies.

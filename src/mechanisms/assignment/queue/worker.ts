@@ -58,7 +58,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   #turn = 0;
   /** True if the backend may have applied a turn whose reply never arrived. */
   #isReplyLost = false;
-  /** The epoch of the last turn. A lost report leaves a claim that the worker no longer knows. */
+  /** The epoch of the last turn. If the store has lost a report, the worker must fetch that claim again. */
   #epoch: number;
   #restMs: number | undefined;
   readonly #endRest = (): void => this.#events.flush();
