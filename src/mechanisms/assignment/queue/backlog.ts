@@ -4,15 +4,27 @@
  *
  * Invariant: the counter is the number of waiting jobs whose state entry sorts up to its cursor.
  */
-import { fail, type Failure } from "../../../base/errors.ts";
-import type { FlowPart } from "./flows.ts";
+import { fail, type QuorateError } from "../../../base/errors.ts";
+import * as is from "../../kit/schema.ts";
 import type { Jobs } from "./jobs.ts";
-import { keys, partText, queueOf, WAITING_LETTERS } from "./layout.ts";
+import { type JobRequest, keys, partText, queueOf, WAITING_LETTERS } from "./layout.ts";
+import { policySchema } from "./policy.ts";
 
 /** On etcd, each key of a page is one of 128 conditions. */
 const PAGE = 32;
 /** These cursors sort before and after all state entries. */
 const [BEGUN, COUNTED] = ["!", "~"];
+
+/** How many jobs a whole flow adds to one queue, and to its largest tenant there. */
+export const flowSizeSchema = is.shape({
+  prefix: is.prefix,
+  count: is.count,
+  tenant: is.optional(is.bytes),
+  tenantCount: is.count,
+  /** The policy that the flow stores if the queue has none. */
+  policy: is.optional(policySchema),
+});
+export type FlowSize = is.Read<typeof flowSizeSchema>;
 
 export class Backlog {
   readonly #jobs: Jobs;
@@ -64,19 +76,31 @@ export class Backlog {
     if (maxWaiting && !replaced) this.#admit(this.#read()[0], maxWaiting);
   }
 
+  /** Throws INVALID if a flow alone exceeds a limit. */
+  requireFit({ count, tenant = "", tenantCount, policy }: FlowSize): void {
+    this.#jobs.stored.offer(policy);
+    const { maxWaiting, tenantMaxWaiting: most } = this.#jobs.policy;
+    if (most && tenantCount > most) throw this.#noRoom("INVALID", most, partText(tenant));
+    if (maxWaiting && count > maxWaiting) throw this.#noRoom("INVALID", maxWaiting);
+  }
+
   /** Throws INVALID instead if this step alone exceeds the limit, because no retry could succeed. */
   #admit(waiting: number, maxWaiting: number, tenant = ""): void {
     const own = (this.#added ??= new Map<string, number>()).get(tenant) ?? 0;
     this.#added.set(tenant, own + 1);
     if (waiting < maxWaiting) return;
+    throw this.#noRoom(own < maxWaiting ? "OVERLOADED" : "INVALID", maxWaiting, tenant);
+  }
+
+  #noRoom(code: "OVERLOADED" | "INVALID", maxWaiting: number, tenant = ""): QuorateError {
     const limit = tenant ? ` for tenant ${tenant}: perTenant.maxWaiting` : ": maxWaiting";
-    const [code, advice] =
-      own < maxWaiting
-        ? (["OVERLOADED", "Try again when the workers have caught up"] as const)
-        : (["INVALID", `Add at most ${maxWaiting} jobs at once`] as const);
-    throw fail(code, {
+    const advice =
+      code === "INVALID"
+        ? `Add at most ${maxWaiting} jobs at once`
+        : "Try again when the workers have caught up";
+    return fail(code, {
       object: "queue",
-      what: `${noRoomIn(this.#jobs)}${limit} is ${maxWaiting}`,
+      what: `${queueOf(this.#jobs)} has no room${limit} is ${maxWaiting}`,
       remedy: `${advice}, or raise the limit.`,
       details: { maxWaiting, ...(tenant && { tenant }) },
     });
@@ -96,21 +120,18 @@ export class Backlog {
   }
 }
 
-function noRoomIn(queue: { readonly prefix: string }): string {
-  return `${queueOf(queue)} has no room`;
-}
-
-/** Turns `failure` into INVALID if the flow alone exceeds its limit. The backend sees only one page. */
-export function failureOfFlow(failure: Failure, flow: readonly FlowPart[]): Failure {
-  const { maxWaiting, tenant } = failure.details ?? {};
-  if (typeof maxWaiting !== "number") return failure;
-  const own = flow.filter(
-    (part) =>
-      part !== "end" &&
-      failure.what.startsWith(noRoomIn(part)) &&
-      (tenant === undefined || tenant === partText(part.job.tenant ?? "")),
-  );
-  if (own.length <= maxWaiting) return failure;
-  const remedy = `Split the flow, or raise the limit to at least ${own.length}.`;
-  return { ...failure, code: "INVALID", remedy };
+/** Counts the jobs of a flow. It leaves out a queue with one job, which fits any limit. */
+export function sizesOf(flow: readonly { prefix: string; job: JobRequest }[]): FlowSize[] {
+  const [sizes, byTenant] = [new Map<string, FlowSize>(), new Map<string, number>()];
+  for (const { prefix, job } of flow) {
+    const size = { prefix, count: 0, tenantCount: 0, ...sizes.get(prefix) };
+    sizes.set(prefix, size);
+    size.count++;
+    if (Object.keys(size.policy ?? {}).length === 0) size.policy = job.policy;
+    if (job.tenant === undefined) continue;
+    const count = (byTenant.get(prefix + job.tenant) ?? 0) + 1;
+    byTenant.set(prefix + job.tenant, count);
+    if (count > size.tenantCount) [size.tenant, size.tenantCount] = [job.tenant, count];
+  }
+  return [...sizes.values()].filter(({ count }) => count > 1);
 }

@@ -6,6 +6,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
+import { type FlowSize, flowSizeSchema } from "./backlog.ts";
 import {
   callerStepFields,
   claim,
@@ -108,6 +109,8 @@ interface AddStep extends Addition {
    * For a parent job, the first page of its descendants. Further pages follow in `extend` requests.
    */
   readonly parts?: readonly FlowPart[] | undefined;
+  /** These cover the later pages too. */
+  readonly sizes?: readonly FlowSize[] | undefined;
 }
 
 type Ended = "done" | "failed";
@@ -137,6 +140,7 @@ export type QueueStep = QueueArgs &
         readonly do: "extend";
         readonly open: readonly JobRef[];
         readonly parts: readonly FlowPart[];
+        readonly sizes?: AddStep["sizes"];
       }
     | ({ readonly do: "cancel"; readonly reason: string } & NamedJob)
     /** With `childrenFirst`, it refuses a parent unless all of its descendants are done. */
@@ -152,18 +156,23 @@ export type QueueStep = QueueArgs &
     | { readonly do: "pause" | "resume"; readonly tenant?: string | undefined }
   );
 
+const sizesField = is.optional(is.list(flowSizeSchema));
 const queueStep = is.variants<QueueStep, "do", "prefix">(
   "do",
   { prefix: is.prefix },
   {
     ...workerStepFields,
     ...callerStepFields,
-    add: { ...additionFields, parts: is.optional(is.list(partSchema)) },
+    add: { ...additionFields, parts: is.optional(is.list(partSchema)), sizes: sizesField },
     addMany: {
       jobs: is.list(is.struct<Addition>(additionFields), PAGE_JOBS),
       missing: is.optional(is.list(is.oneOf("key", "tenant"), 2)),
     },
-    extend: { open: is.list(is.struct<JobRef>(refFields)), parts: is.list(partSchema) },
+    extend: {
+      open: is.list(is.struct<JobRef>(refFields)),
+      parts: is.list(partSchema),
+      sizes: sizesField,
+    },
     cancel: { ...namedFields, reason: is.text },
     retry: { ...namedFields, edit: is.optional(newJobSchema), childrenFirst: is.optional(is.flag) },
     delete: { ...namedFields, state: is.optional(is.oneOf("done", "failed")) },
@@ -356,6 +365,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "override":
         return changePolicy(jobs, step);
       case "extend":
+        requireFit(jobs, step.sizes);
         return extend(jobs, [...step.open], step.parts);
       case "claims":
         return claimsOf(jobs, step.worker, step.knows);
@@ -425,7 +435,12 @@ function setPaused(jobs: Jobs, isPaused: boolean, tenant: string | undefined): Q
   return { is: "ok" };
 }
 
-function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: Omit<AddStep, "do">): QueueReply {
+function requireFit(jobs: Jobs, sizes: readonly FlowSize[] = []): void {
+  for (const size of sizes) jobs.other(size.prefix).backlog.requireFit(size);
+}
+
+function add(jobs: Jobs, step: Omit<AddStep, "do">): QueueReply {
+  const { job, atMs, delayMs, replace, parts, sizes } = step;
   let owner = ownerOf(jobs, job.id, replace === true ? "replace" : "add");
   // As a duplicate, the new job would be lost when the deletion reaches the old one.
   if (owner.action === "refuse" && isToBeDeleted(jobs, owner.name)) {
@@ -434,6 +449,7 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: Omit<AddStep, "
   }
   if (job.isParent === true && owner.action === "refuse") requireComplete(jobs, owner.name);
   if (owner.action === "refuse") return { is: "taken", name: owner.name };
+  requireFit(jobs, sizes);
   if (owner.action === "remove" && owner.found !== undefined)
     endWaiting(jobs, owner.found, { is: "cancelled", isReplaced: true });
   if (owner.action === "delete" && owner.found !== undefined)

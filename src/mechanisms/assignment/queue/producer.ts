@@ -25,7 +25,7 @@ import { keyPart, type Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
-import { failureOfFlow } from "./backlog.ts";
+import { sizesOf } from "./backlog.ts";
 import { definitionOf, QUEUE, type QueueDefinition, type QueueOptions } from "./definition.ts";
 import { policyOf, RETRY } from "./policy.ts";
 import type { FlowPart } from "./flows.ts";
@@ -265,30 +265,33 @@ export async function addFlow(
 ): Promise<QueueReply> {
   const { prefix } = on;
   let open: readonly JobRef[] = [];
-  for (let [sent, pageSize] = [0, PARTS_MAX]; ;) {
-    const parts = all.slice(sent, sent + pageSize);
+  const flow = [{ prefix, ...root }, ...all.filter((part) => part !== "end")];
+  const unchecked = sizesOf(flow);
+  for (let [sent, pageSize, sizesMax] = [0, PARTS_MAX, Infinity]; ;) {
+    const sizes = unchecked.slice(0, sizesMax);
+    // No child is added until the limits of all queues are checked.
+    const parts = sizes.length < unchecked.length ? [] : all.slice(sent, sent + pageSize);
     const isFirst = open.length === 0;
     const step = isFirst ? { do: "add" as const, ...root } : { do: "extend" as const, open };
     try {
-      const reply = await on.step(queueSteps, { ...step, prefix, parts }, call);
+      const reply = await on.step(queueSteps, { ...step, prefix, parts, sizes }, call);
       if (reply.is !== "open") return reply;
+      unchecked.splice(0, sizes.length);
       [open, sent, pageSize] = [reply.open, sent + parts.length, pageSize || PARTS_MAX];
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
       pageSize = Math.floor(parts.length / 2);
-      // The smallest page has one job. In the first page, that is the root.
-      if (parts.length > (isFirst ? 0 : 1) && exceedsLimit(error)) continue;
+      if (parts.length === 0) sizesMax = Math.ceil(sizes.length / 2);
+      // The smallest page has one child or one size. The first page has the root instead of a child.
+      const canShrink = parts.length + sizes.length > 1 || (isFirst && parts.length > 0);
+      if (canShrink && exceedsLimit(error)) continue;
       if (open[0] === undefined) throw error;
       // Cancel the root job so that a retry can reuse its id. If the cancellation fails too, the
       // incomplete job tree times out.
       const [name, reason] = [`#${open[0].name}`, "its flow was not added completely"];
       await on.step(queueSteps, { do: "cancel", prefix, name, reason }).catch(() => {});
-      const failure = failureOfFlow(error.failure, [
-        { ...root, prefix, onFailure: "fail-parent" },
-        ...all,
-      ]);
-      const remedy = `Some jobs of the flow may have run. ${failure.remedy}`;
-      throw new QuorateError({ ...failure, outcome: "indefinite", remedy }, error);
+      const remedy = `Some jobs of the flow may have run. ${error.failure.remedy}`;
+      throw new QuorateError({ ...error.failure, outcome: "indefinite", remedy }, error);
     }
   }
 }

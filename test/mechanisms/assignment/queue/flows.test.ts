@@ -6,7 +6,12 @@ import { test } from "node:test";
 import { fail } from "../../../../src/base/errors.ts";
 import { wrapped } from "../../../support/wrapped.ts";
 import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
-import type { ChildJob, QueueHandle, Quorate } from "../../../../src/sdk/index.ts";
+import {
+  type ChildJob,
+  define,
+  type QueueHandle,
+  type Quorate,
+} from "../../../../src/sdk/index.ts";
 import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { checkQueue } from "./invariants.ts";
@@ -204,6 +209,31 @@ test("[QUE-123] a flow of several pages is INVALID only if it exceeds a limit by
     await jobs.add("earlier");
     const all = [...children, { queue: "other", tenant: "a/é" }];
     const adding = jobs.add("root", { tenant: "b", children: all });
-    await assert.rejects(adding, { code, outcome: "indefinite" });
+    await assert.rejects(adding, { code, outcome: code === "INVALID" ? "definite" : "indefinite" });
+    if (code === "INVALID") assert.equal((await jobs.add("next")).id, "#2");
   }
+});
+
+test("[QUE-123] a flow is refused at once for a new queue of its last page, unless it is a duplicate", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("flow");
+  const last = { queue: define.queue("small", { maxWaiting: 1 }) };
+  const flow = { id: "it", children: [...children, last, last] };
+  await assert.rejects(jobs.add("root", flow), { code: "INVALID", outcome: "definite" });
+  assert.equal((await jobs.add("root", { id: "it" })).duplicate, false);
+  assert.equal((await jobs.add("root", flow)).duplicate, true);
+});
+
+test("[QUE-123] a flow can have more queues than one request can check", async () => {
+  await using world = await virtual();
+  const refusal = fail("TOO_MANY_OPERATIONS", { object: "flow", what: "is large", remedy: "" });
+  const on = wrapped(world.q, (inner) => ({
+    run: (...all) =>
+      JSON.stringify(all).split("q/other").length > 4 ? Promise.reject(refusal) : inner.run(...all),
+  }));
+  const flow = { children: Array.from("aabbccddeeffgg", (name) => ({ queue: `other-${name}` })) };
+  await queue(on, "flow").add("root", flow);
+  await world.q.queue("other-g", { maxWaiting: 1 }).setPolicy();
+  await assert.rejects(queue(on, "flow").add("root", flow), { code: "INVALID" });
+  for (const name of "ag") assert.equal((await world.q.queue(`other-${name}`).explain()).ready, 2);
 });
