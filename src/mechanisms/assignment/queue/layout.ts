@@ -246,6 +246,8 @@ export const PRIORITY_MAX = 500;
 const JOB_MARGIN_BYTES: number = 512 << 10;
 /** What parsing a new job may cost. The rest of a record's budget is for its end. */
 export const JOB_STEPS_MAX: number = 0.9 * RECORD_STEPS_MAX;
+/** The end of a child parses its record, its result, its parent and the next job of its key. */
+export const FLOW_JOB_STEPS_MAX: number = JOB_STEPS_MAX / 2;
 export const PROGRESS_BYTES_MAX: number = 64 << 10;
 export const LOG_BYTES_MAX: number = 256 << 10;
 

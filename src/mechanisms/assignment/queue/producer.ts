@@ -33,6 +33,7 @@ import type { JobToAdd } from "./jobs.ts";
 import {
   CHILD_POLICIES,
   type ChildPolicy,
+  FLOW_JOB_STEPS_MAX,
   formatJobId,
   JOB_STEPS_MAX,
   type JobRef,
@@ -266,6 +267,12 @@ export async function addFlow(
   const { prefix } = on;
   let open: readonly JobRef[] = [];
   const flow = [{ prefix, ...root }, ...all.filter((part) => part !== "end")];
+  for (const { job } of flow)
+    requireParsable(
+      `${on.object}, job of a flow`,
+      utf8(JSON.stringify(job)),
+      FLOW_JOB_STEPS_MAX - ADDED_STEPS,
+    );
   const unchecked = sizesOf(flow);
   for (let [sent, pageSize, sizesMax] = [0, PARTS_MAX, Infinity]; ;) {
     const sizes = unchecked.slice(0, sizesMax);

@@ -237,3 +237,13 @@ test("[QUE-123] a flow can have more queues than one request can check", async (
   await assert.rejects(queue(on, "flow").add("root", flow), { code: "INVALID" });
   for (const name of "ag") assert.equal((await world.q.queue(`other-${name}`).explain()).ready, 2);
 });
+
+test("[QUE-72] neither add nor an edit gives a flow a job with too many items", async () => {
+  await using world = await virtual();
+  const [jobs, payload] = [world.q.queue("flow"), Array.from({ length: 110_000 }, () => [])];
+  const refusal = { code: "TOO_LARGE", outcome: "definite" };
+  await assert.rejects(jobs.add(payload, { children }), refusal);
+  await assert.rejects(jobs.add(0, { children: [...children, { payload }] }), refusal);
+  await jobs.add(0, { children: [{ delayMs: 1_000 }] });
+  await assert.rejects(jobs.retry("#2", { payload }), refusal);
+});

@@ -88,21 +88,24 @@ const manyItems = (): unknown[] => upTo(210_000).map(() => []);
 
 for (const how of ["work", "claim"])
   plainTest(
-    `[QUE-72] a job with many items ends although its parent and the next jobs have as many (${how})`,
+    `[QUE-72] a child stores a large result although it, its parent and the next jobs have the most items (${how})`,
     async () => {
       await using world = await virtual();
       const [jobs, payload] = [world.q.queue("jobs", { keepResultMs: 60_000 }), manyItems()];
       await jobs.add(payload);
-      await jobs.add(payload, { children: [{ payload, key: "k", priority: 1 }] });
+      const [half, result] = [payload.slice(0, 107_000), payload.slice(0, 130_000)];
+      await jobs.add(half, { children: [{ payload: half, key: "k", priority: 1 }] });
       await jobs.add(payload, { key: "k" });
       if (how === "work") {
-        jobs.work((job) => (job.progress(1), "ok"), { onError: () => {} });
+        jobs.work((job) => (job.progress(1), job.id === "#3" ? result : "ok"), {
+          onError: () => {},
+        });
         await world.clock.advance(1_000);
       } else {
         const [{ claimId } = assert.fail()] = (await jobs.claim()).jobs;
-        await jobs.complete(claimId, { result: "ok" });
+        await jobs.complete(claimId, { result });
       }
-      assert.deepEqual(await jobs.result("#3", { waitMs: 0 }), { ok: true, value: "ok" });
+      assert.deepEqual(await jobs.result("#3", { waitMs: 0 }), { ok: true, value: result });
     },
   );
 
