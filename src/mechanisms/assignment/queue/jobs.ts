@@ -563,7 +563,7 @@ export class Jobs {
     this.addEntry(keys.timed("delayed", atMs, name), name, tries);
     this.put(keys.delay(name), encodeInstant(atMs) + since);
     if (since) this.put(ranges.rateWaits + since + name, encodeInstant(atMs));
-    this.scheduleRipen("delayed", atMs);
+    this.scheduleRipen(since ? "rate" : "delayed", atMs);
   }
 
   /** Deletes the keys that `delay` has stored beside the state entry. */
@@ -675,9 +675,13 @@ export class Jobs {
    * Sets a deadline for `atMs` or slightly later. The deadline releases delayed jobs and deletes expired
    * entries.
    */
-  scheduleRipen(kind: TimedKind, atMs: number): void {
-    const delayedAt = Math.ceil(atMs / DELAYED_STEP_MS) * DELAYED_STEP_MS;
-    const dueAt = kind === "delayed" ? delayedAt : retentionDeadlineAt(this.tx.now, atMs);
+  scheduleRipen(kind: TimedKind | "rate", atMs: number): void {
+    // A later deadline would lower a rate. Its waits already share 16 deadlines in each period.
+    const stepMs = kind === "rate" ? 1 : DELAYED_STEP_MS;
+    const isWait = kind === "rate" || kind === "delayed";
+    const dueAt = isWait
+      ? Math.ceil(atMs / stepMs) * stepMs
+      : retentionDeadlineAt(this.tx.now, atMs);
     this.tx.setDeadline(dueAt, this.prefix, this.deadlines.ripen, { prefix: this.prefix });
   }
 }

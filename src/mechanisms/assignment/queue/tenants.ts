@@ -169,7 +169,7 @@ export class Tenants {
     next.isHeld = Number(startsAt > now);
     const checkAt = next.hasReady + next.waiting + next.running > 0 ? startsAt : expiresAt;
     next.checkAt = checkAt > now && checkAt < Infinity ? checkAt : 0;
-    if (next.checkAt && next.checkAt !== before.checkAt) jobs.scheduleRipen("delayed", checkAt);
+    if (next.checkAt && next.checkAt !== before.checkAt) jobs.scheduleRipen("rate", checkAt);
     const isFirst = isQueued(next) && !isQueued(before) && this.#join(next);
     const [old, wanted] = [keysOf(name, before), keysOf(name, next)];
     for (const key of old.keys()) if (!wanted.has(key)) jobs.delete(key);

@@ -81,3 +81,23 @@ test("[QUE-72] a worker gets the largest job although large failures wait for it
   await world.clock.advance(1_000);
   assert.equal(runs, 1);
 });
+
+for (const [rule, scope] of [
+  ["QUE-21", "perKey"],
+  ["QUE-121", "perTenant"],
+] as const)
+  test(`[${rule}] a backlog starts at most 6% slower than ${scope}.rate`, async () => {
+    for (const [rate, periodMs] of [
+      ["2/s", 1_000],
+      ["2/3s", 3_000],
+    ] as const) {
+      await using world = await virtual();
+      const jobs = world.q.queue("jobs", { key: () => "k", tenant: () => "t", [scope]: { rate } });
+      await jobs.addMany(upTo(41).map((payload) => ({ payload })));
+      const starts: number[] = [];
+      jobs.work(() => void starts.push(world.clock.elapsedMs));
+      await world.clock.advance((20 * periodMs) / 0.94);
+      assert.equal(starts.length, 41, rate);
+      assert.ok(starts.every((atMs, at) => atMs - (starts[at - 2] ?? -Infinity) >= periodMs));
+    }
+  });
