@@ -15,8 +15,10 @@ import { type Change, CHANGES_MAX } from "./reports.ts";
  * Up to 8 changes that take effect exactly once, if and when the job succeeds. They are dropped if
  * the attempt fails, the job is cancelled, or another worker has claimed it.
  *
- * The methods do no I/O, and throw INVALID for invalid arguments. If the backend refuses the
- * changes, the job fails for good. Cost: they travel with the job's outcome. On PostgreSQL, that
+ * The methods do no I/O, and throw INVALID for invalid arguments or a ninth change. The job fails for
+ * good if the handler catches that error and returns, or if the backend refuses the changes.
+ *
+ * Cost: the changes travel with the job's outcome. On PostgreSQL, that
  * first waits one round trip for the calls that transactions have committed to each queue of `add`.
  */
 export interface OnSuccess {
@@ -38,6 +40,8 @@ export class StagedChanges implements OnSuccess {
   readonly #on: PrimitiveObject;
   readonly #changes: (Change | Promise<Change>)[] = [];
   readonly #targets = new Map<string, PrimitiveObject>();
+  /** Why the first refused change was not staged. */
+  #refusal: string | undefined;
   #isFinished: boolean;
 
   constructor(on: PrimitiveObject, isFinished: boolean) {
@@ -46,8 +50,10 @@ export class StagedChanges implements OnSuccess {
   }
 
   put(key: Name, value: string): void {
-    if (typeof value !== "string") throw this.#on.invalidValue("value", value, "Give a string.");
-    this.#stage(() => ({ do: "write", key: utf8(nameText(key, "key")), value: utf8(value) }));
+    this.#stage(() => {
+      if (typeof value !== "string") throw this.#on.invalidValue("value", value, "Give a string.");
+      return { do: "write", key: utf8(nameText(key, "key")), value: utf8(value) };
+    });
   }
 
   delete(key: Name): void {
@@ -72,6 +78,7 @@ export class StagedChanges implements OnSuccess {
   /** Returns all changes. A handler cannot succeed with only some of them. */
   async finish(): Promise<readonly Change[]> {
     this.#isFinished = true;
+    if (this.#refusal !== undefined) throw unstorableResult(this.#refusal);
     const changes = this.#changes.map(async (each) => await each);
     return await Promise.all(changes).catch((error: unknown) => {
       throw unstorableResult(errorText(error));
@@ -88,13 +95,18 @@ export class StagedChanges implements OnSuccess {
   #stage<C extends Change | Promise<Change>>(create: () => C): C {
     if (this.#isFinished)
       throw this.#on.invalid("onSuccess was used after the handler returned", "Use it earlier.");
-    if (this.#changes.length >= CHANGES_MAX)
-      throw this.#on.invalid(
-        `onSuccess has more than ${CHANGES_MAX} changes`,
-        "Add one job that makes the other changes.",
-      );
-    const change = create();
-    this.#changes.push(change);
-    return change;
+    try {
+      if (this.#changes.length >= CHANGES_MAX)
+        throw this.#on.invalid(
+          `onSuccess has more than ${CHANGES_MAX} changes`,
+          "Add one job that makes the other changes.",
+        );
+      const change = create();
+      this.#changes.push(change);
+      return change;
+    } catch (error) {
+      this.#refusal ??= errorText(error);
+      throw error;
+    }
   }
 }

@@ -240,3 +240,25 @@ test("[QUE-47] a job does not succeed without an invalid job of onSuccess", asyn
   await world.clock.advance(500);
   for (const id of ["#1", "#2"]) assert.equal((await jobs.get(id))?.state, "failed");
 });
+
+for (const [what, misuse] of Object.entries<(changes: RunningJob<unknown>["onSuccess"]) => unknown>(
+  {
+    "an invalid value": (changes) => changes.put("key", 1 as never),
+    "an invalid key": (changes) => changes.delete(""),
+    "a ninth write": (changes) => Array.from("23456789", (key) => changes.put(key, "")),
+    "a ninth job": (changes) => Promise.all(Array.from("23456789", (n) => changes.add("next", n))),
+  },
+))
+  test(`[QUE-47] a job fails although its handler catches the error of ${what}`, async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue("j");
+    await jobs.add(1);
+    const handle = async ({ onSuccess }: RunningJob<unknown>): Promise<void> => {
+      onSuccess.put("first", "");
+      await assert.rejects(async () => await misuse(onSuccess), { code: "INVALID" });
+    };
+    jobs.work(handle, { onError: () => {} });
+    await world.clock.advance(100);
+    assert.equal((await jobs.get("#1"))?.state, "failed");
+    assert.equal(await world.q.kv.get("first"), undefined);
+  });
