@@ -116,7 +116,7 @@ export function applyRequest(runs: Runs, request: RunRef & RunRequest): RunReply
   const run = runs.decode(id);
   if (request.do === "start") {
     if (run !== undefined && !(hasExpired(run, runs.jobs.tx.now) && remove(runs, id).is === "ok")) {
-      // It throws, so that a staged call is set aside and not dropped.
+      // Throw instead of refusing, so that a call with `tx` is set aside and reported.
       requireSameInput("saga", text(id as Bytes), run, request);
       return { is: "exists" };
     }
@@ -443,7 +443,7 @@ function unrunnable(
   return active.every((each) => stuck.includes(each) || isSkipped(each.step)) ? stuck : [];
 }
 
-/** `purge` may come late, by a share of `keepMs`. */
+/** Reports whether the run's retention has passed. `purge` may not have deleted it yet. */
 function hasExpired({ endedAt = Infinity, keepMs }: Run, now: number): boolean {
   return endedAt + keepMs <= now;
 }

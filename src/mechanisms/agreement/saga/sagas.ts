@@ -81,7 +81,7 @@ export class Sagas {
     }
   }
 
-  /** Ends a request to the saga with `prefix`. `isTight` is true if no smaller form can be sent. */
+  /** Ends a request to the saga with `prefix`. `isTight` is true if the caller cannot retry with a smaller transaction. */
   finish(prefix: string, isTight: boolean): void {
     this.drain();
     for (const [key, target] of this.#due)

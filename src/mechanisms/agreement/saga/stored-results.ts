@@ -42,7 +42,7 @@ export async function readStepResult(
   if (items === undefined) return { value: result };
   const { count, counts, collects, resultBytes } = items;
   let all: Pick<Item, "isOk" | "result" | "error">[] = [];
-  if (resultBytes === 0 && (!collects || counts["done"] === count))
+  if (resultBytes === 0 && (!collects || (counts["done"] ?? 0) === count))
     all = Array.from({ length: count }, () => ({ isOk: true }));
   else {
     const read = async (largestBytes: number): Promise<void> => {
