@@ -49,6 +49,14 @@ export function hasFailedAgain({ command, state, isSpent }: Item): boolean {
   );
 }
 
+/** A replacement for such a child would run the pivot again, with another key. */
+function hasKeptPivot(child: Run | undefined): boolean {
+  return (
+    child?.state === "compensated" &&
+    child.steps.some(({ kind, state }) => kind === "pivot" && state === "done")
+  );
+}
+
 export class FanOut {
   readonly items: Items;
   readonly record: FanOutRecord;
@@ -169,7 +177,7 @@ export class FanOut {
     const problem = action === "run" ? this.#setResult(item, end.result) : undefined;
     if (action === "compensate") {
       item.state = end.is === "done" ? "compensated" : "compensation-skipped";
-      // This offsets the longer name of the state, so compensation needs no space in a full store.
+      // Drop `claims` so that the record does not grow. A full store can then still compensate.
       item.claims = undefined;
     } else if (end.is === "cancelled" || (action === "prepare" && record.cause !== undefined)) {
       const held = record.skips === "all" ? "skipped" : "pending";
@@ -202,7 +210,11 @@ export class FanOut {
       item.state = isUndoing ? "compensation-failed" : "needs-attention";
       item.error = shortened(`${name} needs attention: ${failuresOf(run)}`);
     } else if (!isUndoing) {
-      if (run.state === "compensated") failed(turnedBackText(run));
+      if (hasKeptPivot(run))
+        failed(
+          `has kept its pivot, so retry does not replace it. Finish its work by hand, and skip it. It ${turnedBackText(run)}`,
+        );
+      else if (run.state === "compensated") failed(turnedBackText(run));
       else if (this.record.cause !== undefined) this.#command(item, "undo");
       else if (run.state === "done") this.#start(item);
       else item.state = "waiting";
@@ -300,6 +312,7 @@ export class FanOut {
   #retry(item: Item): void {
     if (!this.#canRepeat(item)) return;
     if (item.child !== undefined && item.state !== "failed") return this.#command(item, "retry");
+    if (item.isSpent && item.child && hasKeptPivot(this.#effects.readChild(item.child))) return;
     if (item.isSpent) item.child = item.isSpent = item.command = item.commands = undefined;
     item.error = item.stack = item.isLost = undefined;
     this.#start(item);

@@ -225,3 +225,21 @@ test("[SAG-56] a child that is past its own pivot is not provisional", async () 
   await parent.start();
   assert.deepEqual(await child.runs.result(await child.id()), { ok: true, results: {} });
 });
+
+test("[SAG-59] retry does not replace a compensated child whose pivot is done", async () => {
+  await using world = await virtualSagas();
+  const [parent, child] = [world.make("parent"), world.make("child")];
+  child.work(
+    child.steps.pivot("pay", { run: world.note }).step("mail", { run: () => assert.fail("no") }),
+  );
+  parent.work(parent.steps.pivot("p", { run: () => {} }).child("c", child.asChild));
+  await parent.start();
+  await child.runs.compensate(await child.id());
+  await parent.get();
+  await parent.runs.retryAll();
+  const { why } = await parent.get();
+  assert.deepEqual(world.log, ["pay"]);
+  assert.match(why, /has kept its pivot.*skip/);
+  await parent.runs.skip("1", "c");
+  assert.equal(await parent.state(), "done");
+});
