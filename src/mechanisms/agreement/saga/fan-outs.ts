@@ -41,13 +41,14 @@ export class FanOuts {
 
   create(ref: FanOutRef, run: Run, step: Step, { values, ...settings }: List): void {
     const { tenant, weight, traceparent, tracedAt } = run;
-    // Further fields would be dropped by the next read, which would then store the record.
+    // Keep only the fields of an `ItemRef`. Otherwise the next read would write the record again.
     const parent = itemRefSchema.read(run.parent);
     const items = new Items(this.#runs.jobs, ref, {
       ...settings,
       ...{ count: values.length, counts: { pending: values.length }, begun: 0 },
       ...{ resultBytes: 0, largestBytes: 0, tenant, weight, traceparent, tracedAt, parent },
       depth: (run.parent?.depth ?? 0) + 1,
+      rank: run.rank,
       heldLocks: heldLocksOf(run),
       hasCompensation: step.hasCompensation,
       isSingle: step.kind === "child" || undefined,

@@ -15,7 +15,12 @@
  */
 import { type Bytes, text as textOf, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import { encodeInstant, queueOf, tenantFields } from "../../assignment/queue/layout.ts";
+import {
+  encodeInstant,
+  PRIORITY_MAX,
+  queueOf,
+  tenantFields,
+} from "../../assignment/queue/layout.ts";
 import { policySchema } from "../../assignment/queue/policy.ts";
 import { attemptFields } from "../../kit/attempt-history.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
@@ -155,6 +160,8 @@ export interface Run {
   bytes: number;
   /** Until a worker has claimed this job, the run has no steps. */
   firstJob?: string | undefined;
+  /** The rank of the version that gave the run its steps. See `versions.ts`. */
+  rank?: number | undefined;
   steps: readonly Step[];
   /** The signals that no step has taken yet. */
   signals?: readonly Signal[] | undefined;
@@ -180,6 +187,10 @@ export const runId: is.Schema<string> = is.where(
 );
 const lockName = is.where(runId, "1 to 512 bytes without /", (name) => !name.includes("/"));
 const isSet = is.optional(is.oneOf(true));
+
+/** Each rank needs a priority above that of new runs. */
+export const RANK_MAX: number = PRIORITY_MAX - 1;
+export const rankField = is.optional(is.integerBetween(0, RANK_MAX));
 
 export const runRefFields = { prefix: is.prefix, id: runId };
 const fanOutRefFields = { ...runRefFields, nonce: is.shortText, step: stepName };
@@ -268,6 +279,8 @@ const plannedFields = {
   hasCompensation: isSet,
   /** Set if the definition has a schema for the step's result or signal. */
   hasSchema: isSet,
+  /** Set for `onFailure: "collect"`, which changes the form of the result. */
+  collects: isSet,
   /** Set if the step runs beside the one before it. */
   isParallel: isSet,
   /** Only in the list of a worker. New runs leave the step out. */
@@ -365,6 +378,7 @@ export const runRecord: StoredRecord<Run> = record(
     isForced: is.optional(is.flag),
     bytes: is.count,
     firstJob: is.optional(is.key),
+    rank: rankField,
     steps: stepsSchema(stepSchema),
     // A run takes `STEPS_MAX` signals of any name before it has steps, and then one for each step.
     signals: is.optional(is.list(signalSchema, 2 * STEPS_MAX)),

@@ -40,9 +40,9 @@ import {
   type RunReply,
   type RunRequest,
 } from "./requests.ts";
-import { type Assignment, BEGUN_PRIORITY, isNewData, type Runs } from "./runs.ts";
+import { type Assignment, isNewData, type Runs } from "./runs.ts";
 import { purgeSchema, type SagaDeadlines, Sagas } from "./sagas.ts";
-import { Versions, type WorkerVersion } from "./versions.ts";
+import { priorityOf, Versions, type WorkerVersion } from "./versions.ts";
 
 /** The wake-ups that run within a request, and further ones for each report of a turn. */
 const WAKE_UPS = 8;
@@ -81,8 +81,8 @@ function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {
     );
   runs.sagas.isFull = isFull;
   const versions = new Versions(jobs);
-  const version = versions.arrive(step.plan);
-  const priority = versions.isNewest(version) ? undefined : BEGUN_PRIORITY;
+  const { id: version, rank } = versions.arrive(step.plan);
+  const priority = versions.isNewest(version) ? undefined : priorityOf(rank);
   const turn = versions.count(step.worker, () => {
     const taken = takeTurn(jobs, { ...step, version, priority });
     const isIdle = taken.is === "claimed" && taken.idleSince !== undefined;
@@ -93,7 +93,7 @@ function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {
   // The reply's list of failures is complete. Store later failures for any worker to take.
   jobs.reporter = undefined;
   const result = withAssignments(runs, turn, (name, id) => {
-    const claimed = runs.claim(name, id, step.plan);
+    const claimed = runs.claim(name, id, step.plan, rank);
     return isFull && claimed && isNewData(claimed) ? { ...claimed, lacksRoom: true } : claimed;
   });
   runs.sagas.drain();

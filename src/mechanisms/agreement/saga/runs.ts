@@ -10,7 +10,7 @@
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { Jobs, retentionDeadlineAt, type End, type JobOwner } from "../../assignment/queue/jobs.ts";
-import type { Job, JobRequest, Tries } from "../../assignment/queue/layout.ts";
+import { type Job, type JobRequest, keys, type Tries } from "../../assignment/queue/layout.ts";
 import { addNotice } from "../../assignment/queue/notices.ts";
 import { cancel } from "../../assignment/queue/procedures.ts";
 import type { FanOut } from "./fan-out.ts";
@@ -43,10 +43,8 @@ import {
 import { Locks, prefixOf } from "./locks.ts";
 import { type Effects, isPastPivot, Machine } from "./machine.ts";
 import type { Sagas } from "./sagas.ts";
-import { Versions } from "./versions.ts";
+import { priorityOf, Versions } from "./versions.ts";
 
-/** Runs that have begun go before new ones, whose first job has no priority. */
-export const BEGUN_PRIORITY = 1;
 /** After this many rounds or items, a step queues behind new runs, so that it cannot starve them. */
 const PREFERRED_MAX = 32;
 /** A step fails when it has lost this many claims. Its attempts are up to the worker's policy. */
@@ -203,24 +201,30 @@ export class Runs implements JobOwner {
     this.sagas.drain();
   }
 
-  /** Records a claim. A run that has not begun takes the steps of the worker, `plan`. */
-  claim(name: string, payload: unknown, plan: readonly PlannedStep[]): Assignment | undefined {
-    const plannedAs = (step: string, number = 0): PlannedStep | undefined => {
-      const planned = plan.find((each) => each.name === step);
-      // An older worker may have to run this job. Older workers claim only jobs with this priority.
-      if (planned === undefined || (number >= PREFERRED_MAX && !this.#takesTurns(number)))
-        this.jobs.setPriority(name, BEGUN_PRIORITY);
-      return planned;
-    };
+  /** Records a claim. A run that has not begun takes the `plan` and the `rank` of the worker. */
+  claim(
+    name: string,
+    payload: unknown,
+    plan: readonly PlannedStep[],
+    rank: number | undefined,
+  ): Assignment | undefined {
     const item = itemRefSchema.read(payload);
-    if (item !== undefined) return this.fanOuts.claim(item, name, plannedAs(item.step, item.index));
+    if (item !== undefined) {
+      const planned = plan.find((each) => each.name === item.step);
+      const claimed = this.fanOuts.claim(item, name, planned);
+      return (
+        claimed &&
+        this.#offerToOlder(name, claimed, planned, item.index, this.fanOuts.get(item)?.record.rank)
+      );
+    }
     const { id, run } = this.#runOf(payload);
     if (run === undefined) return this.#handOverOf(payload);
     return this.change(id, run, (machine) => {
+      if ((rank ?? 0) > (run.rank ?? 0) && this.#isRefusedAtStart(run, name)) run.firstJob = name;
       if (run.firstJob === name) {
         machine.bind(plan);
-        // Let older workers claim this job too. After a rollback, only they are left to run it.
-        this.jobs.setPriority(name, BEGUN_PRIORITY);
+        run.rank = rank;
+        this.jobs.setPriority(name, priorityOf(rank));
       }
       const step = run.steps.find(({ job }) => job === name);
       if (step === undefined) return undefined;
@@ -229,7 +233,7 @@ export class Runs implements JobOwner {
       if (step.claims === 0) step.isFinal = undefined;
       machine.countClaim(step, 1);
       // This worker may run a newer version of the step, so record its compensation too.
-      const planned = plannedAs(step.name, step.rounds);
+      const planned = plan.find((each) => each.name === step.name);
       step.hasCompensation ??= planned?.hasCompensation;
       if (
         (step.kind ?? "pivot") === "pivot" &&
@@ -237,7 +241,13 @@ export class Runs implements JobOwner {
         actionOf(step) === "run"
       )
         step.isFinal = true;
-      return assignmentOf(id, run, step);
+      return this.#offerToOlder(
+        name,
+        assignmentOf(id, run, step),
+        planned,
+        step.rounds ?? 0,
+        run.rank,
+      );
     });
   }
 
@@ -283,12 +293,12 @@ export class Runs implements JobOwner {
   /** Adds the first job of a run, or one of the round or item with this number. */
   addJob(
     payload: string | ItemRef | HandOver,
-    { tenant, weight }: Tenant,
+    { tenant, weight, rank }: Tenant & Pick<Run, "rank">,
     number: number | "first",
     concurrency = 1,
   ): string {
     const waits = number === "first" || this.#takesTurns(number % (PREFERRED_MAX + concurrency));
-    const priority = waits ? undefined : BEGUN_PRIORITY;
+    const priority = waits ? undefined : priorityOf(rank);
     const job = { payload, priority, tenant, weight, retry: [LOST_CLAIMS_MAX], keep: [] };
     return this.jobs.create(job, { delayMs: 0 });
   }
@@ -310,6 +320,28 @@ export class Runs implements JobOwner {
     const { failures = [] } = this.jobs.reporter ?? {};
     const own = failures.pop();
     if (own) failures.push({ ...own, job: { ...own.job, payload }, hasPayload: true });
+  }
+
+  /** Raises the priority of a claimed job if an older worker may have to run it. Returns `claimed`. */
+  #offerToOlder(
+    name: string,
+    claimed: Assignment,
+    planned: PlannedStep | undefined,
+    number: number,
+    rank: number | undefined,
+  ): Assignment {
+    const needsCompensation = claimed.action === "compensate" && claimed.step.hasCompensation;
+    if (planned === undefined || (needsCompensation && !planned.hasCompensation))
+      this.jobs.setPriority(name, priorityOf(0));
+    else if (number >= PREFERRED_MAX && !this.#takesTurns(number))
+      this.jobs.setPriority(name, priorityOf(rank));
+    return claimed;
+  }
+
+  /** Reports whether `job` is the only job that the run has had, and workers have only refused it. */
+  #isRefusedAtStart({ steps: [first, second], history, cause }: Run, job: string): boolean {
+    if (first?.job !== job || first.claims || second?.isParallel || history || cause) return false;
+    return this.jobs.get(keys.refused(job)) !== undefined;
   }
 
   #takeOver(target: Target): void {

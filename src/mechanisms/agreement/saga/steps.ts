@@ -130,11 +130,11 @@ export class StepList {
       throw invalidValue(object, "concurrency", concurrency, `Give 1 to ${CONCURRENCY_MAX}.`);
     if (onFailure !== "fail-step" && onFailure !== "collect")
       throw invalidValue(object, "onFailure", onFailure, 'Give "fail-step" or "collect".');
-    const settings = { concurrency, hasChildren, collects: onFailure === "collect" || undefined };
+    const collects = onFailure === "collect" || undefined;
     const prepare: Call<Preparation> = async (context) => ({
-      list: { ...settings, values: storableList(await items(context)) },
+      list: { concurrency, hasChildren, collects, values: storableList(await items(context)) },
     });
-    return this.#add({ name, kind: "each" }, options, prepare, code);
+    return this.#add({ name, kind: "each", collects }, options, prepare, code);
   }
 
   child(name: string, options: AnyChild): StepList {

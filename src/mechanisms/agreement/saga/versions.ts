@@ -1,18 +1,20 @@
 /**
- * Decides which workers may begin runs during a deployment. A version is all that a run stores about
+ * Decides which workers serve a run during a deployment. A version is all that a run stores about
  * its steps. The key `V` lists the versions, which the kit's `Definitions` orders.
  *
  * Invariants:
  * - I1 Only the workers of the newest live version begin runs.
  * - I2 A version is live while it has workers, unless none of them takes a turn for `claimMs` while
  *   a run waits. An idle worker is silent, so only waiting work shows that it is dead.
+ * - I3 The jobs of a run have the priority of its version, and newer versions have lower ones. Unless
+ *   its version is the newest live one, a worker claims no job below its own priority.
  */
 import type { Jobs } from "../../assignment/queue/jobs.ts";
-import { keys, workerOf } from "../../assignment/queue/layout.ts";
+import { keys, PRIORITY_MAX, workerOf } from "../../assignment/queue/layout.ts";
 import { OUTAGE_MS } from "../../kit/attempt-history.ts";
 import { WAKE_TIMEOUT_MS } from "../../kit/idle-workers.ts";
 import * as is from "../../kit/schema.ts";
-import type { PlannedStep } from "./layout.ts";
+import { type PlannedStep, RANK_MAX, rankField } from "./layout.ts";
 import {
   type Appeared,
   appearedFields,
@@ -24,6 +26,8 @@ import {
 interface Version extends Appeared {
   /** The names of the steps, separated by spaces. */
   readonly steps: string;
+  /** How many versions came before it, up to `RANK_MAX`. Default: 0. */
+  readonly rank?: number | undefined;
   /** While a run waits for this version: when one of its workers must have taken a turn. */
   dueAt?: number | undefined;
   /** Set if none did. */
@@ -36,6 +40,7 @@ const versionsSchema = is.list(
   is.struct<Version>({
     ...appearedFields,
     steps: is.text,
+    rank: rankField,
     dueAt: is.optional(is.instantMs),
     isSilent: is.optional(is.flag),
   }),
@@ -69,12 +74,14 @@ export class Versions {
       .toReversed();
   }
 
-  /** Registers a worker that is about to take a turn. Returns the id of its version. */
-  arrive(plan: readonly PlannedStep[]): string {
+  /** Registers a worker that is about to take a turn. Returns its version. */
+  arrive(plan: readonly PlannedStep[]): Pick<Version, "id" | "rank"> {
     const steps = plan.flatMap(({ name, isRetired }) => (isRetired ? [] : name)).join(" ");
+    const last = this.#versions.all.at(-1);
     const own = this.#versions.arrive({
       id: definitionId([steps, plan.map(traitsOf).join()]),
       steps,
+      rank: last && Math.min(RANK_MAX, (last.rank ?? 0) + 1),
     });
     if (own.dueAt !== undefined) this.#jobs.idle.arrive(ANY_WORKER);
     [own.dueAt, own.isSilent] = [undefined, undefined];
@@ -83,7 +90,7 @@ export class Versions {
       // Older workers take a turn at `dueAt`. If this one is late, assume an outage of the backend.
       if (lateMs >= 0) [newer.dueAt, newer.isSilent] = [undefined, lateMs <= OUTAGE_MS];
     }
-    return own.id;
+    return own;
   }
 
   isNewest(version: string): boolean {
@@ -91,7 +98,7 @@ export class Versions {
   }
 
   /**
-   * Notes that a worker of `version` has left a new run to newer ones. Until one of those takes a
+   * Notes that a worker of `version` has left a run to newer ones. Until one of those takes a
    * turn, all idle workers are woken once a second: newer ones to answer, older ones to take over.
    */
   awaitNewerThan(version: string): void {
@@ -117,8 +124,14 @@ export class Versions {
   }
 }
 
+/** Runs that have begun go before new ones, whose first job has no priority. */
+export function priorityOf(rank = 0): number {
+  return PRIORITY_MAX - rank;
+}
+
 function traitsOf(step: PlannedStep): string {
   const flags = [step.isParallel, step.hasCondition, step.hasCompensation, step.hasSchema];
+  if (step.collects) flags.push(true);
   return (
     (step.isRetired ? step.name : (step.kind ?? "")) + flags.map((flag) => (flag ? 1 : 0)).join("")
   );

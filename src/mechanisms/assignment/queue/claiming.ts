@@ -45,7 +45,7 @@ export interface ClaimedJob extends Pick<
 const PAYLOAD_BYTES = 1_048_576;
 /** A turn skips jobs whose ordering key is rate-limited. It examines this many extra jobs instead. */
 const SKIPPED_MAX = 4;
-/** A worker that takes only one priority skips up to this many tenants whose next job has a different one. */
+/** A worker with a minimum priority skips up to this many tenants whose next job has a lower one. */
 const PASSED_MAX = 8;
 
 export function claimedJob(
@@ -107,7 +107,7 @@ type Wanted = Pick<Turn, "want" | "busyMs" | "priority"> & {
 export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimResult {
   const { worker, want, busyMs = Infinity, priority } = wanted;
   const [{ tx, tenants }, { concurrency, rate }] = [jobs, jobs.policy];
-  const onlyPriority = priority === undefined ? "" : priorityText(priority);
+  const lowest = priority === undefined ? undefined : priorityText(priority);
   const taken: ClaimedJob[] = [];
   if (want === 0 || jobs.get(keys.paused) !== undefined) return { taken, isCutShort: false };
   first ??= promoteMessage(jobs);
@@ -132,7 +132,8 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
       : jobs.scan(ranges.ready(tenant), room);
     first = undefined;
     for (const { rest, value } of entries) {
-      if (isTurnFull() || !rest.startsWith(onlyPriority) || !tenants.mayStart(tenant)) break;
+      const isTooLow = lowest !== undefined && rest.slice(0, 2) > lowest;
+      if (isTurnFull() || isTooLow || !tenants.mayStart(tenant)) break;
       const name = rest.slice(2);
       const kv = jobs.get(keys.job(name));
       // A reply has room for one job of the largest size, but for little else.

@@ -39,7 +39,7 @@ export interface Turn {
   readonly busyMs?: number | undefined;
   /** True if the worker is stopping, so its entry can be deleted. */
   readonly leaves?: boolean | undefined;
-  /** If set, the worker stops claiming at the first job with another priority. */
+  /** If set, the worker stops claiming at the first job with a lower priority. */
   readonly priority?: number | undefined;
   /** If set, the worker stops claiming at the first job with an id. See `Replacements`. */
   readonly stopsAtId?: boolean | undefined;

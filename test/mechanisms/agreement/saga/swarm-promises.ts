@@ -2,7 +2,7 @@
 import type { RunInfo, StepInfo } from "../../../../src/sdk/index.ts";
 import type { World } from "../../swarm/world.ts";
 import { isWait, type Plan } from "./swarm-program.ts";
-import type { Call, Run, Workers } from "./swarm-workers.ts";
+import type { Call, Run, Worker, Workers } from "./swarm-workers.ts";
 
 /** `calls` are those that had begun before `info` was read, or all if the run has ended. */
 export interface View {
@@ -97,6 +97,14 @@ function checkCalls(view: View, step: StepInfo): void {
     check(view, "attempts-are-limited", failures <= rounds * attemptsOf(view), step);
   }
   for (const call of [...forward, ...back]) {
+    // A paused worker begins its call long after the claim.
+    if (isSound(view, call))
+      check(
+        view,
+        "old-workers-leave-new-runs",
+        mayServe(view, call.worker, step, call.beganAt),
+        step,
+      );
     const [code, isDisturbed] = [abortOf(call), call.worker.disturbedAt < Infinity];
     // "It aborts when the run is cancelled, or when the attempt times out."
     const causes: Record<string, boolean> = {
@@ -144,8 +152,11 @@ function checkOutcome(view: View, step: StepInfo): void {
   const needsResult = state === "done" && kind !== "sleep" && kind !== "lock";
   check(view, "results-are-true", result === undefined ? !needsResult : isKnown, step);
   const isExcluded = run.start.options[`when ${name}`] === false;
-  // "Open runs keep theirs": another release may have no condition.
-  if (isExcluded && plannedIn(view, step).every((each) => each.hasCondition))
+  const hasCondition = (version: number): boolean =>
+    workers.program.plans[version]?.every((s) => s.name !== name || s.hasCondition) === true;
+  const deciders = workers.all.filter((each) => mayServe(view, each, step, all[0]?.beganAt));
+  // The run's list must have the condition, and so must each worker that may evaluate it.
+  if (isExcluded && [...releasesOf(view), ...deciders.map((w) => w.version)].every(hasCondition))
     check(view, "conditions-skip", all.length === 0 && state !== "waiting", step);
   const isSkippable = isExcluded || plannedIn(view, step).some((each) => each.isOptional);
   if (state === "skipped")
@@ -257,16 +268,17 @@ function shapeOf(steps: Plan): string {
   return steps.map(({ name, kind, isParallel }) => `${name} ${kind} ${!!isParallel}`).join();
 }
 
-/** "Only the workers with the newest list begin runs." Releases count in the order of their first start. */
-function checkVersion(view: View): void {
-  const { world, workers, info } = view;
-  const beganAt = Number(info.steps[0]?.startedAt);
-  const { plans } = workers.program;
-  const texts = plans.map(
+/** Releases count in the order of their first start. Returns -1 for one that has not started. */
+function orderOf({ workers }: View, version: number): number {
+  const texts = workers.program.plans.map(
     (plan) => shapeOf(plan) + plan.map((s) => [s.hasCondition, s.hasCompensation]).join(),
   );
-  const age = (version: number): number =>
-    workers.all.findIndex((each) => texts[each.version] === texts[version]);
+  return workers.all.findIndex((each) => texts[each.version] === texts[version]);
+}
+
+/** Returns the releases that may have begun the run. */
+function releasesOf(view: View): readonly number[] {
+  const { workers, info } = view;
   // No view names the release of a run. Only the history of a step that is done shows whether it had
   // a condition, unless the history has lost its middle. A wait is prepared in either case.
   const fits = ({ name, kind, hasCondition = false }: Plan[number], at: number): boolean =>
@@ -274,13 +286,36 @@ function checkVersion(view: View): void {
     info.steps[at]?.state !== "done" ||
     info.history.length >= 32 ||
     hasCondition === info.history.some(({ step, action }) => step === name && action === "prepare");
-  const own = plans.flatMap((plan, at) =>
-    shapeOf(plan) === shapeOf(info.steps) && plan.every(fits) ? age(at) : [],
+  return workers.program.plans.flatMap((plan, at) =>
+    shapeOf(plan) === shapeOf(info.steps) && plan.every(fits) && orderOf(view, at) >= 0 ? at : [],
   );
+}
+
+/** SAG-67: reports whether `worker` may have claimed the step at some time before `until`. */
+function mayServe(view: View, worker: Worker, step: StepInfo, until = view.world.now()): boolean {
+  const [{ world, workers }, own] = [view, orderOf(view, worker.version)];
+  if (releasesOf(view).some((version) => orderOf(view, version) <= own)) return true;
+  const isUndone =
+    step.state.startsWith("compensat") && plannedIn(view, step).some((s) => s.hasCompensation);
+  const lacksCode = ({ version }: Worker): boolean =>
+    !workers.program.plans[version]?.some(
+      (s) => s.name === step.name && (s.hasCompensation || !isUndone),
+    );
+  const isSteady = ({ readyAt, disturbedAt }: Worker): boolean =>
+    readyAt <= Number(step.startedAt) && until + world.slackMs < disturbedAt;
+  const newer = workers.all.filter(({ version }) => orderOf(view, version) > own);
+  return newer.some(lacksCode) || !newer.some(isSteady);
+}
+
+/** "Only the workers with the newest list begin runs." */
+function checkVersion(view: View): void {
+  const { world, workers, info } = view;
+  const beganAt = Number(info.steps[0]?.startedAt);
+  const own = releasesOf(view).map((version) => orderOf(view, version));
   // "After a rollback, the old workers begin runs again as soon as the new ones have stopped."
   for (const { version, readyAt, disturbedAt } of workers.all)
     if (readyAt < beganAt && beganAt + world.slackMs < disturbedAt)
-      check(view, "the-newest-workers-begin-runs", age(version) <= Math.max(...own));
+      check(view, "the-newest-workers-begin-runs", orderOf(view, version) <= Math.max(...own));
 }
 
 /** "All sagas of a namespace share these locks." The views are of one moment. */
