@@ -83,6 +83,7 @@ function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {
   const versions = new Versions(jobs);
   const { id: version, rank } = versions.arrive(step.plan);
   const priority = versions.isNewest(version) ? undefined : priorityOf(rank);
+  runs.topPriority = priority ?? versions.lowestPriority;
   const turn = versions.count(step.worker, () => {
     const taken = takeTurn(jobs, { ...step, version, priority });
     const isIdle = taken.is === "claimed" && taken.idleSince !== undefined;

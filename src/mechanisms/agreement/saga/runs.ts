@@ -81,6 +81,7 @@ export class Runs implements JobOwner {
   readonly sagas: Sagas;
   readonly jobs: Jobs;
   readonly fanOuts: FanOuts = new FanOuts(this);
+  topPriority: number | undefined;
   /** Set while `cancelJob` runs, whose caller records the end itself. */
   #cancelling: { tries?: Tries } | undefined;
   /** A turn ends one step of a run and claims the next. This saves decoding the run twice. */
@@ -191,7 +192,9 @@ export class Runs implements JobOwner {
       });
   }
 
-  returned(name: string, job: Job): void {
+  returned(name: string, job: Job, isRefused: boolean): void {
+    // An older worker may have the code or the schema that this one lacks.
+    if (isRefused) this.jobs.setPriority(name, priorityOf(0));
     const item = itemRefSchema.read(job.payload);
     if (item !== undefined) this.fanOuts.returned(item, name);
     else this.#changeStep(name, job, (machine, step) => machine.countClaim(step, -1));

@@ -8,6 +8,7 @@
  *   a run waits. An idle worker is silent, so only waiting work shows that it is dead.
  * - I3 The jobs of a run have the priority of its version, and newer versions have lower ones. Unless
  *   its version is the newest live one, a worker claims no job below its own priority.
+ * - I4 These priorities do not order the jobs. Otherwise older runs could starve newer ones.
  */
 import type { Jobs } from "../../assignment/queue/jobs.ts";
 import { keys, PRIORITY_MAX, workerOf } from "../../assignment/queue/layout.ts";
@@ -72,6 +73,11 @@ export class Versions {
       .newerThan()
       .map(({ steps, workers = 0 }) => ({ steps: steps.split(" "), workers }))
       .toReversed();
+  }
+
+  /** The lowest priority of a run that has begun. */
+  get lowestPriority(): number {
+    return priorityOf(this.#versions.all.at(-1)?.rank);
   }
 
   /** Registers a worker that is about to take a turn. Returns its version. */

@@ -47,6 +47,8 @@ const PAYLOAD_BYTES = 1_048_576;
 const SKIPPED_MAX = 4;
 /** A worker with a minimum priority skips up to this many tenants whose next job has a lower one. */
 const PASSED_MAX = 8;
+/** The number of further scans for old jobs with lower priorities. See `JobOwner.topPriority`. */
+const MERGED_MAX = 8;
 
 export function claimedJob(
   name: string,
@@ -129,7 +131,7 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
     let served = 0;
     const entries = first
       ? [{ rest: priorityText(first.job.priority) + first.name, value: triesText(first.tries) }]
-      : jobs.scan(ranges.ready(tenant), room);
+      : nextReady(jobs, tenant, room);
     first = undefined;
     for (const { rest, value } of entries) {
       const isTooLow = lowest !== undefined && rest.slice(0, 2) > lowest;
@@ -187,6 +189,22 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
   const isCutShort = isTurnFull() || (limit > 0 && left === 0);
   const isAtLimit = taken.length >= allowed;
   return { taken, pauseMs: pauseMs || undefined, isCutShort, isAtLimit, hasMetId, awaits };
+}
+
+/** Returns a tenant's first ready jobs, in the order in which a turn claims them. */
+function nextReady(jobs: Jobs, tenant: string, limit: number): ReturnType<Jobs["scan"]> {
+  let page = jobs.scan(ranges.ready(tenant), limit);
+  if (jobs.owner?.topPriority === undefined) return page;
+  const [top, found] = [priorityText(jobs.owner.topPriority), [...page]];
+  for (let scans = 0; scans < MERGED_MAX; scans++) {
+    const reached = page[limit - 1]?.rest.slice(0, 2);
+    if (reached === undefined || reached >= top) break;
+    // "~" sorts after all job names, so this page begins at the next priority.
+    page = jobs.scan(ranges.ready(tenant), limit, undefined, `${reached}~`);
+    found.push(...page);
+  }
+  const orderOf = (rest: string): string => (rest < top ? top + rest.slice(2) : rest);
+  return found.toSorted((a, b) => (orderOf(a.rest) < orderOf(b.rest) ? -1 : 1)).slice(0, limit);
 }
 
 function storeClaim(jobs: Jobs, by: Wanted, name: string, job: Job, tries: Tries): ClaimedJob {

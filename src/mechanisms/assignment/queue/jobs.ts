@@ -150,9 +150,11 @@ export interface ExpireArgs extends QueueArgs {
  * event, and may create and cancel jobs there.
  */
 export interface JobOwner {
+  /** If set, a turn claims the jobs with this or a higher priority oldest first. */
+  readonly topPriority: number | undefined;
   ended(name: string, job: Job, tries: Tries, end: End): void;
   /** A worker has claimed the job, and returned it without starting its handler. */
-  returned(name: string, job: Job): void;
+  returned(name: string, job: Job, isRefused: boolean): void;
   /** A turn has applied its reports. It can still claim the jobs that are created now. */
   beforeClaims(): void;
 }

@@ -158,7 +158,7 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
     return succeed(jobs, job, tries, report);
   const hasRun = outcome !== "refused" && report.isUnstarted !== true;
   if (!hasRun) {
-    jobs.owner?.returned(name, job);
+    jobs.owner?.returned(name, job, outcome === "refused");
     refundRates(jobs, job, tries.startedAt ?? 0);
   }
   const uncounted = { ...tries, count: Math.max(0, tries.count - 1), startedAt: undefined };

@@ -68,3 +68,34 @@ test("[SAG-68] a run whose input an old worker has refused gets the steps of the
   await world.clock.advance(60_000);
   assert.deepEqual([await next.state(), world.log], ["done", ["review", "pay"]]);
 });
+
+test("[SAG-67] old workers continue a new run whose input the new workers refuse", async () => {
+  await using world = await virtualSagas();
+  const [old, next] = [world.make("s"), world.make("s", { input: z.number() })];
+  old.work(old.steps.step("pay", { run: world.note }).step("ship", world.logged));
+  await world.clock.advance(10);
+  next.work(next.steps.step("pay", world.logged).step("ship", world.logged));
+  await world.clock.advance(10);
+  await old.start("1", "book");
+  await world.clock.advance(60_000);
+  assert.deepEqual([await old.state(), world.log], ["done", ["pay", "ship"]]);
+});
+
+test("[SAG-67] the loops of older runs do not starve a newer run that has begun", async () => {
+  await using world = await virtualSagas();
+  const [saga, loops] = [world.make("s"), ["a", "b", "c"]];
+  const list = saga.steps.signal("go").repeat("poll", {
+    run: () => world.clock.sleep(500),
+    until: ({ id, round }) => id === "1" || round === 10,
+  });
+  saga.work(list, 1);
+  for (const id of loops) await saga.start(id);
+  saga.work(list.step("mail", world.logged), 1);
+  await world.clock.advance(10);
+  await saga.start();
+  for (const id of [...loops, "1"]) await saga.runs.signal(id, "go", 1);
+  await world.clock.advance(3_000);
+  const state = await saga.state();
+  await world.clock.advance(10_000);
+  assert.equal(state, "done");
+});
