@@ -49,7 +49,7 @@ export interface NodeResponse {
   readonly write: Method;
   readonly end: (body?: Uint8Array) => unknown;
   readonly destroy: () => unknown;
-  readonly emit: (event: "close") => unknown;
+  readonly emit: (event: "close" | "finish") => unknown;
 }
 
 /** The parts of Node's `Socket` that the middleware uses. */
@@ -67,6 +67,9 @@ interface Http2Stream {
 
 /** The methods of an `EventEmitter` that add or remove a listener. */
 const LISTENER_METHODS = /^(on|once|off|(add|prepend|prependOnce|remove)Listener)$/;
+
+/** Frameworks and handlers read these flags to decide whether their next step still runs. */
+const ENDED_FLAGS = ["writableEnded", "headersSent"];
 
 /** A readable stream that is piped into a response. */
 interface Source {
@@ -194,12 +197,14 @@ class ResponseRecorder {
    */
   send(replacement: HttpResponse | undefined): void {
     this.#restore();
-    if (this.#isDisconnected) this.#emitDisconnect();
-    else if (this.#res.headersSent || this.#head === undefined) this.#res.end(this.#last);
+    this.#finishBeforeClose();
+    // Earlier middleware needs `end` even without a client, for example to save a session.
+    if (this.#res.headersSent || this.#head === undefined) this.#res.end(this.#last);
     else {
       clearHeaders(this.#res);
       sendNode(this.#res, replacement ?? { ...this.#head, body: this.#last });
     }
+    if (this.#isDisconnected) this.#emitDisconnect();
   }
 
   destroy(): void {
@@ -221,8 +226,26 @@ class ResponseRecorder {
 
   /** Emits the events that `#emit` has held back. */
   #emitDisconnect(): void {
-    if (this.#stream !== undefined) this.#call("emit", ["finish"]);
+    // Without a connection, `end` may never set these flags.
+    for (const flag of this.#hasEnded ? ENDED_FLAGS : [])
+      Object.defineProperty(this.#res, flag, { value: true, configurable: true });
+    if (this.#stream !== undefined) this.#res.emit("finish");
     this.#res.emit("close");
+  }
+
+  /**
+   * A retry does not run the handler, so work that waits for "finish" must run even without a client.
+   * Node's own listener throws if the event comes twice, or if the response has no socket.
+   */
+  #finishBeforeClose(): void {
+    let isOver = false;
+    const emit = (event: string, ...args: unknown[]): unknown => {
+      if (event === "finish" && isOver) return false;
+      if (event === "close" && Reflect.get(this.#res, "socket")) emit("finish");
+      isOver ||= event === "finish" || event === "close";
+      return this.#call("emit", [event, ...args]);
+    };
+    Object.assign(this.#res, { emit });
   }
 
   #onInterrupted(): void {
@@ -374,9 +397,7 @@ class ResponseRecorder {
     this.#undoOnError(() => this.#recordChunk(part ?? "", encoding));
     for (const done of args)
       if (typeof done === "function") this.#res.once("finish", done as () => void);
-    // Frameworks and handlers read these flags to decide whether their next step still runs.
-    for (const flag of ["writableEnded", "headersSent"])
-      this.#override(this.#res, flag, () => true);
+    for (const flag of ENDED_FLAGS) this.#override(this.#res, flag, () => true);
     const body = this.#size > BODY_BYTES_MAX ? undefined : concatBytes(this.#parts);
     if (this.#head !== undefined) this.#resolve({ ...this.#head, body });
     return this.#res;
