@@ -65,6 +65,12 @@ interface Http2Stream {
   readonly destroyed: boolean;
 }
 
+/** The parts of Node's `EventEmitter` that the middleware uses. */
+interface Emitter {
+  on(event: string, listener: Method): unknown;
+  listenerCount(event: string): number;
+}
+
 /** The methods of an `EventEmitter` that add or remove a listener. */
 const LISTENER_METHODS = /^(on|once|off|(add|prepend|prependOnce|remove)Listener)$/;
 
@@ -153,6 +159,7 @@ class ResponseRecorder {
   readonly #res: NodeResponse;
   readonly #original: InterceptedMethods;
   readonly #parts: Uint8Array[] = [];
+  readonly #movedDrainListeners: Method[] = [];
   #size = 0;
   #unsentBytes = 0;
   #head: Pick<HttpResponse, "status" | "headers"> | undefined;
@@ -187,6 +194,7 @@ class ResponseRecorder {
       },
       emit: (event: string, ...args: unknown[]) => this.#emit(event, args),
     });
+    this.#trackDrainListeners();
     if (this.#socket !== undefined) this.#hideDisconnect(request, this.#socket);
     if (this.#stream !== undefined) this.#hideReset(this.#stream);
   }
@@ -221,6 +229,7 @@ class ResponseRecorder {
   #onDisconnect(): void {
     this.#isDisconnected = true;
     this.#setOpenFlags(true);
+    this.#override(this.#res, "writableNeedDrain", () => false);
     this.#run.allowResolve();
   }
 
@@ -262,6 +271,19 @@ class ResponseRecorder {
       if (own === undefined) Reflect.deleteProperty(object, name);
       else Object.defineProperty(object, name, "value" in own ? { ...own, value: real } : own);
     });
+  }
+
+  /** `compression` moves "drain" listeners to its own stream, which never drains without a client. */
+  #trackDrainListeners(): void {
+    const res = this.#res as NodeResponse & Emitter;
+    const on = res.on.bind(res);
+    res.on = (event, listener) => {
+      const count = res.listenerCount(event);
+      const result = on(event, listener);
+      if (event === "drain" && res.listenerCount(event) === count)
+        this.#movedDrainListeners.push(listener);
+      return result;
+    };
   }
 
   /** Fastify and `sendFile` give up a response if its request or socket shows a disconnect. */
@@ -412,6 +434,7 @@ class ResponseRecorder {
     if (event === "finish" && this.#stream !== undefined) return false;
     if (event !== "close") return this.#call("emit", [event, ...args]);
     this.#onDisconnect();
+    for (const listener of this.#movedDrainListeners.splice(0)) listener.call(this.#res);
     return this.#call("emit", ["drain"]);
   }
 }

@@ -118,3 +118,30 @@ test("[HTT-8] pipelined requests are stored after a disconnect", async () => {
   await turn();
   assert.equal(finishes, 1);
 });
+
+test("[HTT-8] a disconnect resumes a source that waits behind compression", async () => {
+  await using server = await serve(
+    (_req, res) => turn(Readable.from(["a", "b"]).pipe(res)).then(disconnect),
+    (res) => {
+      const [on, zlib] = [res.on.bind(res), new EventEmitter()];
+      Object.assign(res, {
+        write: () => false,
+        on: (name: string, listener: () => void) =>
+          name === "drain" ? zlib.on(name, listener) : on(name, listener),
+      });
+    },
+  );
+  await server.post();
+  await server.reaches("done");
+  assert.deepEqual(await server.post(), [200, "ab"]);
+});
+
+test("[HTT-8] a source that is piped after a disconnect does not wait for the full socket", async () => {
+  await using server = await serve(async (_req, res) => {
+    res.write(Buffer.alloc(16 << 20));
+    await disconnect(res);
+    Readable.from(["a"]).pipe(res);
+  });
+  await server.post();
+  await server.reaches("done");
+});
