@@ -79,8 +79,8 @@ const ENDED_FLAGS = ["writableEnded", "headersSent"];
 
 /** A readable stream that is piped into a response. */
 interface Source {
-  readonly readableEnded: boolean;
-  once(event: "close", listener: () => void): unknown;
+  readonly readableEnded?: boolean;
+  once(event: "close" | "end", listener: () => void): unknown;
 }
 
 /**
@@ -164,6 +164,8 @@ class ResponseRecorder {
   #unsentBytes = 0;
   #head: Pick<HttpResponse, "status" | "headers"> | undefined;
   #last: Uint8Array = new Uint8Array();
+  /** The state of the source that was piped last. */
+  #piped = { hasFailed: false };
   #hasEnded = false;
   #isDisconnected = false;
   #resolve = (_response: HttpResponse): void => {};
@@ -231,6 +233,7 @@ class ResponseRecorder {
     this.#setOpenFlags(true);
     this.#override(this.#res, "writableNeedDrain", () => false);
     this.#run.allowResolve();
+    if (this.#piped.hasFailed && !this.#res.headersSent) this.#onInterrupted();
   }
 
   /** Emits the events that `#emit` has held back. */
@@ -425,11 +428,23 @@ class ResponseRecorder {
     return this.#res;
   }
 
+  /** If a source fails before the response has begun, the application can still send another one. */
+  #watchSource(source: Source): void {
+    const piped = { hasFailed: false };
+    this.#piped = piped;
+    // A legacy stream has no `readableEnded`.
+    let hasEnded = source.readableEnded === true;
+    source.once("end", () => void (hasEnded = true));
+    source.once("close", () => {
+      if (hasEnded) return;
+      piped.hasFailed = true;
+      if (this.#res.headersSent || (this.#isDisconnected && this.#piped.hasFailed))
+        this.#onInterrupted();
+    });
+  }
+
   #emit(event: string, args: readonly unknown[]): unknown {
-    if (event === "pipe") {
-      const source = args[0] as Source;
-      source.once("close", () => void (source.readableEnded || this.#onInterrupted()));
-    }
+    if (event === "pipe") this.#watchSource(args[0] as Source);
     // HTTP/2 also emits "finish" when the client resets the stream.
     if (event === "finish" && this.#stream !== undefined) return false;
     if (event !== "close") return this.#call("emit", [event, ...args]);

@@ -145,3 +145,44 @@ test("[HTT-8] a source that is piped after a disconnect does not wait for the fu
   await server.post();
   await server.reaches("done");
 });
+
+const failing = (): Readable => new Readable().destroy(new Error("the source is gone"));
+
+const PIPING: Record<string, (res: Response) => unknown> = {
+  "a second source": (res) =>
+    failing()
+      .on("error", () => Readable.from(["ok"]).pipe(res))
+      .pipe(res),
+  "an error handler": (res) =>
+    failing()
+      .on("error", () => void turn().then(() => res.end("ok")))
+      .pipe(res),
+  "the handler of a legacy stream": async (res) => {
+    const source = new Stream();
+    source.pipe(res, { end: false });
+    for (const name of ["data", "end", "close"]) source.emit(name, "ok");
+    (await turn(res)).end();
+  },
+};
+
+for (const [name, handler] of Object.entries(PIPING))
+  test(`[HTT-9] ${name} can complete a response whose source has closed`, async () => {
+    await using server = await serve((_req, res) => handler(res));
+    assert.deepEqual(await server.post(), [200, "ok"]);
+    await server.reaches("done");
+  });
+
+for (const moment of ["before", "after"])
+  test(`[HTT-9] an ignored error of a source ${moment} a disconnect leaves the outcome unknown`, async () => {
+    await using server = await serve(async (_req, res) => {
+      if (moment === "after") await disconnect(res);
+      await turn(
+        failing()
+          .on("error", () => {})
+          .pipe(res),
+      );
+      res.req.socket.destroy();
+    });
+    await server.post();
+    await server.reaches("unknown");
+  });
