@@ -32,6 +32,7 @@ type Method = (...args: never[]) => unknown;
 export interface NodeRequest {
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;
   readonly readableDidRead?: boolean;
+  readonly readableEnded?: boolean;
   readonly socket?: object;
 }
 
@@ -118,7 +119,9 @@ export async function handleNode(
   next: (run: HandlerRun) => void,
 ): Promise<HttpResponse | undefined> {
   const { "content-length": length, "transfer-encoding": coding } = raw.headers;
-  if (raw.readableDidRead === false && (coding !== undefined || Number(length ?? 0) > 0)) {
+  // An empty chunked body ends without a read.
+  const mayHaveChunks = coding !== undefined && raw.readableEnded !== true;
+  if (raw.readableDidRead === false && (mayHaveChunks || Number(length ?? 0) > 0)) {
     const detail =
       "No parser has read the body. The server must install a body parser before `idempotent`.";
     return problem(415, "body-unread", "The type of the body is not supported", detail);

@@ -186,3 +186,9 @@ for (const moment of ["before", "after"])
     await server.post();
     await server.reaches("unknown");
   });
+
+test("[HTT-2] an empty chunked body counts as read", async () => {
+  await using server = await serve((_req, res) => res.sendStatus(201));
+  const rest = "content-type: application/json\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n";
+  assert.match(String(await event(server.sendRaw(headOf("k") + rest), "data")), /^HTTP\/1.1 201/);
+});
