@@ -3,6 +3,7 @@
  * fencing tokens.
  */
 import type {} from "hono";
+import { fail } from "../../base/errors.ts";
 import type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
@@ -96,6 +97,12 @@ export function idempotent<C = ScopeContext>(
       isOwnResponse = !isAnswered;
       const unmark = markResponses(c, own);
       await begin((slot.attempt = own.once));
+      // Reading `c.res` would create an empty response with status 200.
+      if ((c as { finalized?: boolean }).finalized === false) {
+        const what = "the handler returned no response";
+        const remedy = "Return a response or await next() in each handler and middleware.";
+        throw fail("INVALID", { object: "idempotent", what, remedy, outcome: "indefinite" });
+      }
       own.hasThrown = c.error !== undefined;
       unmark();
       // The body of an earlier response belongs to the server that sends it.

@@ -359,3 +359,13 @@ test("[HTT-3] a request that passes idempotent twice does not wait for itself", 
     }
   }
 });
+
+test("[HTT-6] in Hono, a handler that returns no response leaves the outcome unknown", async () => {
+  await using q = await connect("memory:");
+  const once = q.once("o", hold);
+  const app = new Hono().onError((_error, c) => c.text("failed", 500));
+  app.use(forHono.idempotent(once, ann), () => Promise.resolve());
+  const { status, headers } = await app.request("/", WITHOUT_BODY);
+  const seen = [status, headers.get("idempotent-outcome"), await endedState(once)];
+  assert.deepEqual(seen, [500, "unknown", "unknown"]);
+});
