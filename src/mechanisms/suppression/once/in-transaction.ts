@@ -69,8 +69,10 @@ export async function runInTransaction(
     signal,
     forget: () => void (isForgotten = true),
   };
+  let hasReturned = false;
   try {
     const copy = toJsonData(await work(given), "result");
+    hasReturned = true;
     if ("problem" in copy) throw unstorable(copy.problem, JSON_REMEDY);
     const until = Math.ceil(seen.now + clock.monotonicMs() - beganAt);
     const ended = { print, claim, salt, counter, attempt, until, keep: UNTIL_STORED, keepMs };
@@ -86,14 +88,13 @@ export async function runInTransaction(
         rerun: true,
       });
     else if ((await isFirstUse?.()) === true) write = raiseCounter(key, ended);
-    await joined.finish(key, write).catch((error: unknown) => {
-      if (!QuorateError.is(error, "TOO_LARGE")) throw error;
-      throw unstorable("result is too large", "Return less data.");
-    });
+    await joined.finish(key, write);
     return { ok: true, value: copy.value, duplicate: false };
   } catch (error) {
     // A caller that catches the error must not commit half of the work.
     await joined.abort();
+    if (hasReturned && QuorateError.is(error, "TOO_LARGE"))
+      throw unstorable("result is too large", "Return less data.");
     throw error;
   }
 }

@@ -201,3 +201,10 @@ for (const [waiter, owner] of [
     if (waiter !== owner) assert.ok(clock.elapsedMs < 1_000);
     await clock.runUntil(first);
   });
+
+test("[ONC-6] with tx, a result with too many items gives an indefinite error", async () => {
+  await using world = await virtual();
+  const [pay, items] = [world.q.once("pay", OPTIONS), Array.from({ length: 900_000 }, () => 0)];
+  const running = world.transaction((tx) => pay.run("k", () => items, { tx }));
+  await assert.rejects(running, { code: "INVALID", outcome: "indefinite" });
+});
