@@ -89,7 +89,8 @@ export function idempotent<C = ScopeContext>(
     let isOwnResponse = false;
     const run = async (own: HandlerRun): Promise<Response> => {
       const isAnswered = (c as { finalized?: boolean }).finalized === true;
-      // An error comes from a timeout. Any other response promises that the handler runs.
+      // Earlier middleware has responded. A status of 400 or more counts as a timeout, so skip the
+      // handler. A lower status accepts the request, so run it.
       if (isAnswered && c.res.status >= 400) {
         own.once.forget();
         return new Response();

@@ -130,7 +130,8 @@ export async function handleNode(
   try {
     const replacement = await handleIdempotent(once, storage, request, async (run) => {
       if (res.writableEnded) {
-        // An error comes from a timeout. Any other response promises that the handler runs.
+        // Earlier middleware has responded. A status of 400 or more counts as a timeout, so skip the
+        // handler. A lower status accepts the request, so run it.
         if (res.statusCode >= 400) run.once.forget();
         else next(run);
         return { status: res.statusCode, headers: [], body: undefined };

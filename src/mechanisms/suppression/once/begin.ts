@@ -46,7 +46,7 @@ export interface Wanted {
 
 /** Upper bound of `retryAfterMs` for a key that is in flight. */
 const RETRY_MS = 1_000;
-/** The most tries while a staged write has not reached the record. A refused write never does. */
+/** Limits the tries while a staged write is pending, because a refused write never arrives. */
 const STALE_MAX = 3;
 
 /** Starts the time limits of a call. Throws INVALID for an invalid key or payload. */

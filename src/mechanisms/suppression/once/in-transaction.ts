@@ -5,7 +5,7 @@
  * Invariants:
  * - I1 The record of a key and the writes of the work commit atomically.
  * - I2 If the work throws, the transaction cannot commit.
- * - I3 Every statement runs in the user's transaction, so the call needs no other connection.
+ * - I3 The call completes without another connection. Only `recordUse` writes outside the transaction.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";

@@ -44,7 +44,10 @@ export interface OnceAttempt {
   readonly forget: () => void;
 }
 
-/** The HTTP middleware sets this on an attempt whose end it may never see. Renewals store it. */
+/**
+ * The HTTP middleware sets this if the response may never end. The next renewal stores it, and
+ * `resolve` then accepts the running key.
+ */
 export interface Resolvable {
   isResolvable?: true;
 }
