@@ -237,7 +237,7 @@ class ResponseRecorder {
     this.#setOpenFlags(true);
     this.#override(this.#res, "writableNeedDrain", () => false);
     this.#run.allowResolve();
-    if (this.#piped.hasFailed && !this.#res.headersSent) this.#onInterrupted();
+    if (this.#piped.hasFailed) this.#onInterrupted();
   }
 
   /** Emits the events that `#emit` has held back. */

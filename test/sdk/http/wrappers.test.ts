@@ -187,6 +187,17 @@ for (const moment of ["before", "after"])
     await server.reaches("unknown");
   });
 
+test("[HTT-9] a heartbeat after a failed source does not keep the key running without a client", async () => {
+  await using server = await serve(async (_req, res) => {
+    const source = failing().on("error", () => {});
+    await turn(source.pipe(res));
+    res.write(" ");
+    await disconnect(res);
+  });
+  await server.post();
+  await server.reaches("unknown");
+});
+
 test("[HTT-2] an empty chunked body counts as read", async () => {
   await using server = await serve((_req, res) => res.sendStatus(201));
   const rest = "content-type: application/json\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n";
