@@ -82,8 +82,8 @@ export function define(
   }
   const own = definitions.arrive({ id });
   own.inherits = inherits || undefined;
-  own.isOvertaken = undefined;
-  if (!isExplicit) own.isCall = undefined;
+  if (isExplicit) own.isOvertaken = undefined;
+  else own.isCall = undefined;
   if (isExplicit || how === "unheld") own.isSet = true;
   if (id === inForce)
     return {

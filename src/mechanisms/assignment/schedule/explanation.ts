@@ -12,6 +12,7 @@ import type { ScheduleReply } from "./procedures.ts";
 import type { ScheduleState } from "./state.ts";
 import { type ScheduleStatus, statusOf } from "./status.ts";
 import {
+  hasRunAtOtherTime,
   jobId,
   LATE_MS,
   loadOwedTimes,
@@ -42,7 +43,8 @@ export async function explainSchedule(
   const { plan, run, paused } = state;
   const nextTime = await loadPlannedTimes(plan.times, state.since);
   const next: { plannedAt: Date }[] = [];
-  for (let at = nextTime(now); !paused && at !== undefined && next.length < 5; at = nextTime(at))
+  const mayRun = !paused && !hasRunAtOtherTime(state);
+  for (let at = nextTime(now); mayRun && at !== undefined && next.length < 5; at = nextTime(at))
     next.push({ plannedAt: dateOf(at) });
   const { target } = plan;
   const details = { policy: policyOf(plan, state.since), queue: target?.queue, next, ...status };

@@ -177,6 +177,27 @@ for (const how of ["work", "addTo"] as const) {
     assert.deepEqual(ran, [100]);
   });
 
+  for (const third of [at(300), { everyMs: 300_000 }])
+    for (const isSet of [false, true])
+      test(`[SCH-27] ${how}: after a rollback from ${Object.keys(third)[0]}, a run that was moved earlier ${isSet ? "can be set again" : "does not repeat"}`, async () => {
+        await using world = await virtual();
+        const { ran, start, expectAfter } = deploymentOf(world, how);
+        for (const times of [at(200), at(30), third]) {
+          const pod = await start(times);
+          await world.clock.advance(20_000);
+          await pod.close();
+        }
+        await start(at(200));
+        await expectAfter(40_000, at(200));
+        if (isSet) await world.q.schedule("s").setPolicy(at(200));
+        await start(at(200));
+        const { next } = await world.q.schedule("s").explain();
+        await world.clock.advance(300_000);
+        assert.deepEqual(ran, isSet ? [30, 200] : [30]);
+        assert.equal(next.length, isSet ? 1 : 0);
+        assert.equal((await world.q.schedule("s").explain()).trouble, undefined);
+      });
+
   test(`[SCH-28] ${how}: a rollback that overtakes another ends with its own definition`, async () => {
     await using world = await virtual();
     const { start, expectAfter } = deploymentOf(world, how);
