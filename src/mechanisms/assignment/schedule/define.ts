@@ -47,9 +47,10 @@ export function readHolders(tx: Tx, key: string, id: string, limit: number): rea
 /** Returns the state after the request. It is the same object if nothing changes. */
 export function define(
   tx: Tx,
-  { key, plan, how, by, takeover }: Define & { readonly key: string },
+  { key, plan: given, how, by, takeover }: Define & { readonly key: string },
   state: ScheduleState | undefined,
 ): { readonly after: ScheduleState | undefined; readonly later?: Later } {
+  const plan = how === "set" && state !== undefined ? keepDelay(given, state) : given;
   const installer = plan.target && by;
   if (state === undefined)
     return { after: how === "repeat" ? state : { ...withPlan(tx, plan, state), installer } };
@@ -104,6 +105,15 @@ export function define(
   const isOver = (oneShotTime(state.plan.times, state.since) ?? Infinity) <= state.last;
   const after = withPlan(tx, plan, state, since, hasNewJob && isOver);
   return { after: { ...after, installer, definitions: definitions.all } };
+}
+
+/** `explain` shows a delay as `at`. If that time replaced the delay, the next release would begin it again. */
+function keepDelay(given: Plan, { plan, since, last }: ScheduleState): Plan {
+  const { at } = given.times;
+  if (at === undefined || at !== oneShotTime(plan.times, since)) return given;
+  // Another job would restart a delay that is over, but the caller has asked for a fixed time.
+  const restarts = at <= last && idOfPlan({ ...plan, target: given.target }) !== idOfPlan(plan);
+  return restarts ? given : { ...given, times: plan.times };
 }
 
 function withPlan(

@@ -355,6 +355,24 @@ test("[SCH-30] a delay that is over begins again only for an explicit call with 
   assert.deepEqual(ran, ["first", "second"]);
 });
 
+for (const call of ["setPolicy", "replace"])
+  for (const afterMs of [5_000, 15_000])
+    test(`[SCH-30] ${call} with the policy from explain keeps a delay after ${afterMs} ms`, async () => {
+      await using world = await virtual();
+      const { ran, start } = deploymentOf(world, call === "replace" ? "addTo" : "work");
+      await start({ delayMs: 10_000 });
+      await world.clock.advance(afterMs);
+      const { policy = assert.fail("no policy") } = await world.q.schedule("s").explain();
+      const edited = world.q.schedule("s", { ...policy, misfire: "all" });
+      await (call === "replace"
+        ? edited.addTo("jobs", null, { replace: true })
+        : edited.setPolicy());
+      await world.clock.advance(20_000);
+      await start({ delayMs: 10_000, misfire: "skip" });
+      await world.clock.advance(20_000);
+      assert.deepEqual(ran, [10]);
+    });
+
 test("[SCH-27] the worker of a single run ends, although its policy has changed during the run", async () => {
   await using world = await virtual();
   const { q, clock } = world;
