@@ -99,7 +99,7 @@ export function define(
     throw fail("INVALID", {
       object: "schedule",
       what: "would never add this job, because the run of that time or of a later one has begun",
-      remedy: "Give a later time, or delete the schedule first.",
+      remedy: "Give a later time.",
     });
   // A single run that is over is planned again. Otherwise the new job would never be added.
   const isOver = (oneShotTime(state.plan.times, state.since) ?? Infinity) <= state.last;

@@ -12,7 +12,7 @@
  * Cost: each step reads at most five keys and writes at most five, unless it cancels a job, deletes
  * the last runs or looks at the holders of definitions.
  */
-import type { Bytes } from "../../../base/bytes.ts";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { ProcedureName, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure, unwrapStep } from "../../kit/batch.ts";
@@ -46,6 +46,7 @@ import {
 } from "./state.ts";
 import {
   isRunRequested,
+  jobId,
   LATE_MS,
   markBusy,
   markStarted,
@@ -168,7 +169,7 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
     const { after, later } =
       step.do === "define" ? define(tx, step, before) : { after: change(tx, step, before) };
     const target = step.do === "define" && step.how !== "repeat" ? step.plan.target : undefined;
-    if (target !== undefined && after?.plan !== before?.plan) requireAddable(tx, target);
+    if (target && after && after.plan !== before?.plan) requireAddable(tx, target, after);
     if (after !== undefined && after !== before) store(tx, key, after, step.do);
     // The user of the deadline may have been deleted. This replaces that user, and skips no time.
     if (step.do === "resume" && before?.dueAt !== undefined) store(tx, key, before, step.do);
@@ -196,10 +197,23 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
   },
 );
 
-/** Throws INVALID if the job lacks a required key or tenant. When the schedule fires, no caller could get that error. */
-function requireAddable(tx: Tx, { queue, job }: Target): void {
-  const prefix = queuePrefix(queue);
-  if (tx.may("read", prefix)) jobsOf(tx, prefix).requireParts(missingParts([job]));
+/** Throws INVALID if the queue would refuse or drop the job. When the schedule fires, no caller could get that error. */
+function requireAddable(tx: Tx, target: Target, { plan, last }: ScheduleState): void {
+  const prefix = queuePrefix(target.queue);
+  if (!tx.may("read", prefix)) return;
+  const [jobs, { at }] = [jobsOf(tx, prefix), plan.times];
+  jobs.requireParts(missingParts([target.job]));
+  if (at === undefined || at <= last) return;
+  // A deleted schedule may have left a job with the same id.
+  const name = jobs.ownerOf(utf8(jobId(target, at)));
+  const old = name === undefined ? undefined : jobs.job(name);
+  if (old === undefined || old.end !== undefined) return;
+  if (JSON.stringify(old.payload) !== JSON.stringify(target.job.payload))
+    throw fail("INVALID", {
+      object: "schedule",
+      what: `would never add this job, because job ${jobId(target, at)} has another payload and has not ended`,
+      remedy: "Give a later time, or wait until that job has ended.",
+    });
 }
 
 export function queuePrefix(queue: string): Bytes {

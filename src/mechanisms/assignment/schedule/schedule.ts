@@ -92,7 +92,8 @@ export interface ScheduleHandle {
    * those with the later one. An identical call changes nothing, so it is safe to retry after any
    * error. Throws INVALID (definite) if the times never occur or the payload is invalid. It also does
    * if the schedule's name begins with `#` or has over 487 bytes, because job ids contain it.
-   * With `replace`, it does if a new queue or payload has an `at` that can no longer run.
+   * With `replace`, it throws INVALID if the queue or payload is new and `at` can no longer run.
+   * After `delete`, it throws INVALID while an unfinished job has the same `at` and another payload.
    *
    * Cost: one round trip and flush.
    */

@@ -266,3 +266,21 @@ test("[SCH-30] replace adds another job for a skipped time, and refuses it for a
   assert.deepEqual(await replace("first"), { ok: true, duplicate: true });
   await assert.rejects(replace("second"), { code: "INVALID", message: /never add this job/ });
 });
+
+test("[SCH-18] addTo refuses a single run while an unfinished job with another payload has its id", async () => {
+  await using world = await virtual({ strict: true });
+  const [{ q, clock }, ran] = [world, [] as unknown[]];
+  const jobs = q.queue("jobs", { keepResultMs: 60_000 });
+  jobs.work(({ payload }) => clock.sleep(10_000).then(() => ran.push(payload)));
+  const schedule = q.schedule("grüße", { at: second(1) });
+  for (const payload of ["öld", "öld"]) {
+    await schedule.addTo("jobs", payload);
+    await clock.advance(2_000);
+    await schedule.delete();
+  }
+  await assert.rejects(schedule.addTo("jobs", "new"), { code: "INVALID", message: /not ended/ });
+  await clock.advance(10_000);
+  await schedule.addTo("jobs", "new");
+  await clock.advance(11_000);
+  assert.deepEqual(ran, ["öld", "new"]);
+});
