@@ -124,7 +124,7 @@ export class Declaration {
     }
   }
 
-  /** A held key blocks older definitions. The oldest needs none, nor does one that an explicit call stored. */
+  /** A key keeps older definitions from returning. The oldest definition and one from an explicit call need no key. */
   get #needsKey(): boolean {
     const { definitions = [] } = this.#reply?.state ?? {};
     return definitions.findIndex(({ id, isSet }) => id === this.id && !isSet) > 0;

@@ -35,7 +35,12 @@ export const defineFields = {
 };
 export type Define = is.Shape<typeof defineFields>;
 
-/** Why the caller's definition does not apply: a later one was set, has a live process, or has lost its last one. */
+/**
+ * Why the caller's definition does not apply.
+ * - `set`: an explicit call stored a later one, or the caller's single run has begun.
+ * - `alive`: a process holds a later one.
+ * - `gone`: no process holds the later one any more.
+ */
 export type Later = "set" | "alive" | "gone";
 
 /** Returns up to `limit` of the keys that are held for the definitions whose ids begin with `id`. */

@@ -44,7 +44,7 @@ export type ScheduleTimes =
       readonly delayMs: number;
     };
 
-/** The options that a schedule stores. Each worker has the others for itself. */
+/** The options that a schedule stores. `timeoutMs` and `claimMs` belong to each worker. */
 export type SchedulePolicy = ScheduleTimes & {
   /**
    * The policy for planned times that become due before the previous run or job has ended.
@@ -157,7 +157,7 @@ export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
   return { times, overlap, misfire, ...parseRetry(on.object, RETRY, retry) };
 }
 
-/** Returns a plan in the words of the options. With `since`, a delay is the time at which it ends. */
+/** Converts a plan to options. With `since`, it converts `delayMs` to `at`. */
 export function policyOf(plan: Plan, since?: number): SchedulePolicy {
   const { times, overlap, misfire, attempts, minMs, maxMs, target } = plan;
   const { cron, timeZone = "UTC", everyMs, delayMs } = times;

@@ -171,7 +171,7 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
     const target = step.do === "define" && step.how !== "repeat" ? step.plan.target : undefined;
     if (target && after && after.plan !== before?.plan) requireAddable(tx, target, after);
     if (after !== undefined && after !== before) store(tx, key, after, step.do);
-    // The user of the deadline may have been deleted. This replaces that user, and skips no time.
+    // Set the deadline again as the caller, because the user who set it may have been deleted.
     if (step.do === "resume" && before?.dueAt !== undefined) store(tx, key, before, step.do);
     if (after?.ended && after.ended !== before?.ended) keepRun(tx, key, after);
     const ok = after !== undefined && didClaim(step, after);

@@ -87,7 +87,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   #hasFailed = false;
   /** Until this monotonic time, the worker takes over no run, because an outage has just ended. */
   #graceUntil = 0;
-  /** How long the latest reply took, if it showed an expired claim. Otherwise 0. */
+  /** The duration of the latest request if it found an expired claim, or 0. An equally slow one is no outage. */
   #usualMs = 0;
 
   constructor(
