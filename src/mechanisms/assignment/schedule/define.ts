@@ -18,7 +18,14 @@ import * as is from "../../kit/schema.ts";
 import { Definitions, DEFINITIONS_MAX } from "../../kit/stored-policy.ts";
 import { requireRoom } from "../queue/layout.ts";
 import { idOfPlan, type Plan, planSchema, type ScheduleState } from "./state.ts";
-import { changeTimes, hasHadItsRun, intervalStart, oneShotTime, resumedSince } from "./times.ts";
+import {
+  changeTimes,
+  hasHadItsRun,
+  hasRunAtOtherTime,
+  intervalStart,
+  oneShotTime,
+  resumedSince,
+} from "./times.ts";
 
 export const defineFields = {
   plan: planSchema,
@@ -97,6 +104,8 @@ export function define(
         ? state
         : { ...state, definitions: definitions.all },
     };
+  if (!isExplicit && isSame(plan.times, state.plan.times) && hasRunAtOtherTime(state))
+    own.isOvertaken = true;
   if (current !== undefined) current.since = intervalStart(state.plan.times, state.since, tx.now);
   const since = isExplicit ? undefined : resumedSince(state, plan.times, own.since, tx.now);
   const hasNewJob = isExplicit && plan.target !== undefined && hasOtherTarget();

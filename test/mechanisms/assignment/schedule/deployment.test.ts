@@ -191,6 +191,7 @@ for (const how of ["work", "addTo"] as const) {
         await expectAfter(40_000, at(200));
         if (isSet) await world.q.schedule("s").setPolicy(at(200));
         await start(at(200));
+        await start({ ...at(200), misfire: "all" });
         const { next } = await world.q.schedule("s").explain();
         await world.clock.advance(300_000);
         assert.deepEqual(ran, isSet ? [30, 200] : [30]);
