@@ -18,14 +18,7 @@ import * as is from "../../kit/schema.ts";
 import { Definitions, DEFINITIONS_MAX } from "../../kit/stored-policy.ts";
 import { requireRoom } from "../queue/layout.ts";
 import { idOfPlan, type Plan, planSchema, type ScheduleState } from "./state.ts";
-import {
-  changeTimes,
-  hasHadItsRun,
-  hasRunAtOtherTime,
-  intervalStart,
-  oneShotTime,
-  resumedSince,
-} from "./times.ts";
+import { changeTimes, hasHadItsRun, intervalStart, oneShotTime, resumedSince } from "./times.ts";
 
 export const defineFields = {
   plan: planSchema,
@@ -95,8 +88,8 @@ export function define(
   }
   const own = definitions.arrive({ id });
   own.inherits = inherits || undefined;
-  if (isExplicit) own.isOvertaken = undefined;
-  else own.isCall = undefined;
+  own.isOvertaken = undefined;
+  if (!isExplicit) own.isCall = undefined;
   if (isExplicit || how === "unheld") own.isSet = true;
   if (id === inForce)
     return {
@@ -104,8 +97,6 @@ export function define(
         ? state
         : { ...state, definitions: definitions.all },
     };
-  if (!isExplicit && isSame(plan.times, state.plan.times) && hasRunAtOtherTime(state))
-    own.isOvertaken = true;
   if (current !== undefined) current.since = intervalStart(state.plan.times, state.since, tx.now);
   const since = isExplicit ? undefined : resumedSince(state, plan.times, own.since, tx.now);
   const hasNewJob = isExplicit && plan.target !== undefined && hasOtherTarget();

@@ -12,7 +12,6 @@ import type { ScheduleReply } from "./procedures.ts";
 import type { ScheduleState } from "./state.ts";
 import { type ScheduleStatus, statusOf } from "./status.ts";
 import {
-  hasRunAtOtherTime,
   jobId,
   LATE_MS,
   loadOwedTimes,
@@ -43,8 +42,7 @@ export async function explainSchedule(
   const { plan, run, paused } = state;
   const nextTime = await loadPlannedTimes(plan.times, state.since);
   const next: { plannedAt: Date }[] = [];
-  const mayRun = !paused && !hasRunAtOtherTime(state);
-  for (let at = nextTime(now); mayRun && at !== undefined && next.length < 5; at = nextTime(at))
+  for (let at = nextTime(now); !paused && at !== undefined && next.length < 5; at = nextTime(at))
     next.push({ plannedAt: dateOf(at) });
   const { target } = plan;
   const details = { policy: policyOf(plan, state.since), queue: target?.queue, next, ...status };

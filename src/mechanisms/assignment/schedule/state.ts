@@ -117,7 +117,7 @@ export const scheduleState = record(
           isCall: is.optional(is.flag),
           /** Stored by `setPolicy`, with the queue and payload of a release. A rollback of that release ends it. */
           inherits: is.optional(is.flag),
-          /** The single run of another definition has begun. It counts as this definition's single run. */
+          /** Another definition replaced this one, and its single run has begun. */
           isOvertaken: is.optional(is.flag),
         }),
         DEFINITIONS_MAX,

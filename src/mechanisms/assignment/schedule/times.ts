@@ -68,7 +68,7 @@ export async function loadOwedTimes(state: ScheduleState): Promise<OwedTimes> {
 /** The synchronous version of `loadOwedTimes`, for procedures, which cannot await an import. */
 export function owedTimes(state: ScheduleState, readCron: ReadCron | undefined): OwedTimes {
   const { plan, since, backfill, former = [] } = state;
-  const current = hasRunAtOtherTime(state) ? undefined : plannedTimes(plan.times, since, readCron);
+  const current = plannedTimes(plan.times, since, readCron);
   const nextOf = (
     old: { times: Plan["times"]; since: number },
     after: number,
@@ -81,7 +81,7 @@ export function owedTimes(state: ScheduleState, readCron: ReadCron | undefined):
     }
   };
   const regular: NextTime = (after) => {
-    const next = current?.(Math.max(after, startOf(plan.times, since)));
+    const next = current(Math.max(after, startOf(plan.times, since)));
     for (const old of former) {
       const at = after < old.to ? nextOf(old, Math.max(after, old.from)) : undefined;
       if (at !== undefined && at <= old.to) return Math.min(at, next ?? at);
@@ -181,14 +181,7 @@ export function hasHadItsRun(
   return (oneShotTime(own.times, known.since ?? Infinity) ?? Infinity) <= begun;
 }
 
-/** Returns true if a rollback has restored a single run that was moved, and has begun at its new time. */
-export function hasRunAtOtherTime({ plan, since, definitions }: ScheduleState): boolean {
-  if (definitions === undefined || oneShotTime(plan.times, since) === undefined) return false;
-  const inForce = idOfPlan(plan);
-  return definitions.some(({ id, isOvertaken }) => id === inForce && isOvertaken);
-}
-
-/** When a single run begins, marks the other definitions so that a rollback does not repeat it. */
+/** Marks the other definitions as overtaken when a single run begins. It may be theirs, moved to a new time. */
 function overtake(state: ScheduleState, at: number): ScheduleState["definitions"] {
   const { plan, since, definitions } = state;
   if (definitions === undefined || at !== oneShotTime(plan.times, since)) return definitions;

@@ -177,27 +177,23 @@ for (const how of ["work", "addTo"] as const) {
     assert.deepEqual(ran, [100]);
   });
 
-  for (const third of [at(300), { everyMs: 300_000 }])
-    for (const isSet of [false, true])
-      test(`[SCH-27] ${how}: after a rollback from ${Object.keys(third)[0]}, a run that was moved earlier ${isSet ? "can be set again" : "does not repeat"}`, async () => {
-        await using world = await virtual();
-        const { ran, start, expectAfter } = deploymentOf(world, how);
-        for (const times of [at(200), at(30), third]) {
-          const pod = await start(times);
-          await world.clock.advance(20_000);
-          await pod.close();
-        }
-        await start(at(200));
-        await expectAfter(40_000, at(200));
-        if (isSet) await world.q.schedule("s").setPolicy(at(200));
-        await start(at(200));
-        await start({ ...at(200), misfire: "all" });
-        const { next } = await world.q.schedule("s").explain();
-        await world.clock.advance(300_000);
-        assert.deepEqual(ran, isSet ? [30, 200] : [30]);
-        assert.equal(next.length, isSet ? 1 : 0);
-        assert.equal((await world.q.schedule("s").explain()).trouble, undefined);
-      });
+  for (const isSet of [false, true])
+    test(`[SCH-27] ${how}: a rollback keeps a single run that ${isSet ? "setPolicy" : "a release"} has planned again`, async () => {
+      await using world = await virtual();
+      const { ran, start } = deploymentOf(world, how);
+      const release = async (options: ScheduleOptions) => {
+        const pod = await start(options);
+        await world.clock.advance(20_000);
+        await pod.close();
+      };
+      for (const times of [at(200), at(30)]) await release(times);
+      const again = { ...at(200), misfire: "all" } as const;
+      if (isSet) await world.q.schedule("s").setPolicy(again);
+      await release(isSet ? at(300) : again);
+      await start(at(200));
+      await world.clock.advance(300_000);
+      assert.deepEqual(ran, [30, 200]);
+    });
 
   test(`[SCH-28] ${how}: a rollback that overtakes another ends with its own definition`, async () => {
     await using world = await virtual();
