@@ -16,7 +16,12 @@ import {
   type IdempotentOptions,
 } from "./idempotency.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
-import { checkLimit, type Limit, type RateLimitOptions } from "./rate-limit.ts";
+import {
+  checkLimit,
+  type Limit,
+  type RateLimitOptions,
+  requireLimitOptions,
+} from "./rate-limit.ts";
 import {
   addHeaders,
   handleNode,
@@ -121,6 +126,7 @@ export function rateLimit<R = ExpressRequest>(
   limit: Limit,
   options: RateLimitOptions<R>,
 ): Middleware {
+  requireLimitOptions(options);
   return (req, res, next) => {
     const check = async (): Promise<void> => {
       const { headers, refusal } = await checkLimit(limit, options, req as R);

@@ -21,7 +21,12 @@ import {
   type NodeResponse,
 } from "./node-response.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
-import { checkLimit, type Limit, type RateLimitOptions } from "./rate-limit.ts";
+import {
+  checkLimit,
+  type Limit,
+  type RateLimitOptions,
+  requireLimitOptions,
+} from "./rate-limit.ts";
 import { waitingResponse, type WaitInLineOptions } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
 export type { OnceAttempt, OnceHandle } from "../../mechanisms/suppression/once/once.ts";
@@ -114,6 +119,7 @@ export function idempotent<R = FastifyRequest>(
  * backend is unavailable and `onOutage` is "closed".
  */
 export function rateLimit<R = FastifyRequest>(limit: Limit, options: RateLimitOptions<R>): Hook {
+  requireLimitOptions(options);
   return (request, reply, done) => {
     const check = async (): Promise<void> => {
       const { headers, refusal } = await checkLimit(limit, options, request as R);

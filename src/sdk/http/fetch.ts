@@ -9,7 +9,12 @@ import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/
 import { fetchRequest, handleFetch, refuseFetch } from "./fetch-response.ts";
 import { isSafe, attemptWithoutKey, type IdempotentOptions } from "./idempotency.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
-import { checkLimit, type Limit, type RateLimitOptions } from "./rate-limit.ts";
+import {
+  checkLimit,
+  type Limit,
+  type RateLimitOptions,
+  requireLimitOptions,
+} from "./rate-limit.ts";
 import { waitingResponse, type WaitInLineOptions } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
 export type { OnceAttempt, OnceHandle } from "../../mechanisms/suppression/once/once.ts";
@@ -61,6 +66,7 @@ export function rateLimit<More extends readonly unknown[]>(
   options: RateLimitOptions<Request>,
   handler: (request: Request, ...more: More) => Response | Promise<Response>,
 ): (request: Request, ...more: More) => Promise<Response> {
+  requireLimitOptions(options);
   return async (request, ...more) => {
     const { headers, refusal } = await checkLimit(limit, options, request);
     if (refusal !== undefined) return refuseFetch(request, refusal);

@@ -20,7 +20,12 @@ import {
   type IdempotentOptions,
 } from "./idempotency.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
-import { checkLimit, type Limit, type RateLimitOptions } from "./rate-limit.ts";
+import {
+  checkLimit,
+  type Limit,
+  type RateLimitOptions,
+  requireLimitOptions,
+} from "./rate-limit.ts";
 import { waitingResponse, type WaitInLineOptions } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
 export type { OnceAttempt, OnceHandle } from "../../mechanisms/suppression/once/once.ts";
@@ -128,6 +133,7 @@ export function rateLimit<C = ScopeContext>(
   limit: Limit,
   options: RateLimitOptions<C>,
 ): Middleware {
+  requireLimitOptions(options);
   return async (c, next) => {
     const { headers, refusal } = await checkLimit(limit, options, c as C);
     if (refusal !== undefined) return refuse(c, refusal);

@@ -1,4 +1,5 @@
 /** Applies a rate limit to HTTP requests, independently of any framework. */
+import { requireKnownOptions } from "../../contract/call-options.ts";
 import { httpOf } from "../../mechanisms/aggregation/limit/result.ts";
 import type { Name } from "../../mechanisms/kit/name.ts";
 import { problem, type HttpResponse } from "./idempotency.ts";
@@ -33,6 +34,11 @@ export interface RateLimitOptions<R> {
   readonly cost?: number | ((request: R) => number | Promise<number>) | undefined;
   /** How long the backend may be silent before the `onOutage` policy applies. Default: 1 s. */
   readonly timeoutMs?: number | undefined;
+}
+
+/** Throws INVALID for an unknown option. */
+export function requireLimitOptions<R>(options: RateLimitOptions<R>): void {
+  requireKnownOptions("rateLimit", options, { key: true, cost: true, timeoutMs: true });
 }
 
 export interface Admission {

@@ -1,7 +1,10 @@
 /** Tests the rate limit middleware with each adapter. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import * as forExpress from "../../../src/sdk/http/express.ts";
+import * as forFastify from "../../../src/sdk/http/fastify.ts";
 import { rateLimit } from "../../../src/sdk/http/fetch.ts";
+import * as forHono from "../../../src/sdk/http/hono.ts";
 import type { Limit, RateLimitOptions } from "../../../src/sdk/http/rate-limit.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { servers } from "./servers.ts";
@@ -69,4 +72,15 @@ test("[HTT-17] an undefined key does not compile, and its error says what to do"
   assert.ok(true satisfies undefined extends Key ? false : true);
   const limited = rateLimit(api, { key: () => undefined as never }, () => new Response());
   await assert.rejects(limited(new Request("http://a")), /limit api: the key is undefined/);
+});
+
+test("[HTT-17] each adapter refuses an unknown option", () => {
+  const options = { key: () => "ann", skip: () => true };
+  for (const create of [
+    () => rateLimit(limit, options, () => new Response()),
+    () => forExpress.rateLimit(limit, options),
+    () => forFastify.rateLimit(limit, options),
+    () => forHono.rateLimit(limit, options),
+  ])
+    assert.throws(create, { code: "INVALID", message: /no option skip/ });
 });
