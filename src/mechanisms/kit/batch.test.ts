@@ -124,3 +124,28 @@ test("[REM-22] the steps of a key run once and in order, although requests overt
   }
   assert.ok(overtaken > 20);
 });
+
+test("[LIM-22] other keys pass a slow backlog, and the steps of each key stay in order", async () => {
+  const { call, pending, advance } = backend(keyed, false);
+  void call(300, {}, () => ["hot"]);
+  for (const keys of [["hot", "group"], ["group"], ["other"]]) void call(1, {}, () => keys);
+  const sent: number[] = [];
+  for (await nextTurn(); pending.length > 0; await nextTurn()) {
+    advance(300);
+    sent.push(...(pending[0]?.steps ?? []).map(({ number }) => number));
+    pending.pop()?.end();
+  }
+  assert.deepEqual(sent, [...Array(302).keys()].toSpliced(128, 0, 302));
+});
+
+test("[LIM-22] few requests of a backlog are too large, and their size recovers", async () => {
+  const { call, pending } = backend(keyed, false);
+  void call(2_000);
+  const sizes: number[] = [];
+  for (await nextTurn(); pending.length > 0; await nextTurn()) {
+    const size = pending[0]?.steps.length ?? 0;
+    pending.pop()?.end(sizes.push(size) <= 30 && size > 32 ? tooLarge("definite") : undefined);
+  }
+  assert.ok(sizes.slice(0, 30).filter((size) => size > 32).length <= 5, sizes.join());
+  assert.equal(sizes.at(-2), 128);
+});

@@ -24,6 +24,10 @@ import { json, list, type Schema } from "./schema.ts";
 
 /** The maximum number of calls that are combined into one request. */
 const STEPS_MAX = 128;
+/** A request that is too large wastes the backend's work, so this many keep the smaller size. */
+const STEADY_BATCHES = 8;
+/** In a backlog, the keys that are being served let the others pass this often. */
+const TURN_MS = 250;
 /** Each step is checked separately, so that an invalid one does not fail the others. */
 const ANY_STEPS = list(json, BATCH_KEYS_MAX);
 
@@ -103,6 +107,8 @@ class StepBatcher<S, R> extends Batcher<S, R> {
   /** The busy batchers of this procedure and connection, by namespace. */
   readonly #busy: Map<string, unknown>;
   #batchSize = STEPS_MAX;
+  #steadyBatches = 0;
+  #turnBeganAt = this.layer.clock.monotonicMs();
   /** Set while the callers of one of two batches get their results, and send their next calls. */
   #handingOut: Promise<void> | undefined;
 
@@ -164,6 +170,21 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     this.#handingOut = undefined;
   }
 
+  /** Keeps the backlog of a few keys from delaying all other keys. */
+  #letOthersPass(served: readonly S[]): void {
+    const { keysOf } = this.#procedure;
+    const now = this.layer.clock.monotonicMs();
+    if (keysOf === undefined || now - this.#turnBeganAt < TURN_MS) return;
+    this.#turnBeganAt = now;
+    const behind = new Set(served.flatMap(keysOf));
+    this.postpone((step) => {
+      if (!keysOf(step).some((key) => behind.has(key))) return false;
+      // Later steps of its other keys must stay behind it (I1).
+      for (const key of keysOf(step)) behind.add(key);
+      return true;
+    });
+  }
+
   protected override async sendNext(waiting: readonly Call<S, R>[]): Promise<void> {
     const { keyspace, prefix, clock } = this.layer;
     const batch = this.take(this.#nextSize(waiting));
@@ -178,7 +199,9 @@ class StepBatcher<S, R> extends Batcher<S, R> {
       const { result } = await keyspace.run(this.#procedure, args, { signal, timeoutMs, prefix });
       if (this.#handingOut !== undefined) await this.#handingOut;
       else if (this.inFlight.length > 1) this.#handingOut = this.#handOutAlone();
-      this.#batchSize = Math.min(2 * this.#batchSize, STEPS_MAX);
+      if (this.#steadyBatches > 0) this.#steadyBatches--;
+      else this.#batchSize = Math.min(2 * this.#batchSize, STEPS_MAX);
+      this.#letOthersPass(steps);
       calls.forEach((call, at) => {
         const outcome = must(result[at], "a result for each step");
         if ("result" in outcome) call.resolve(outcome.result);
@@ -189,6 +212,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
       if (calls.length === 1 || !isDefinite || !shouldSplit(error)) throw error;
       // No step was applied. Halve the batch until it fits or the offending step is isolated.
       this.#batchSize = Math.ceil(calls.length / 2);
+      if (exceedsLimit(error)) this.#steadyBatches = STEADY_BATCHES;
       this.putBack(batch);
     }
   }

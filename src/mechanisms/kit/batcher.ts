@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - I1 Calls are sent in their order, and one batch is in flight at a time. A subclass can allow a
- *   second one.
+ *   second one, and can postpone calls.
  * - I2 A call that is aborted or times out is definite only if no part of it can have been applied.
  *   It joins no later batch.
  * - I3 A batch whose callers have all given up is aborted or times out, so it is not sent later.
@@ -146,6 +146,14 @@ export abstract class Batcher<Item, Result> {
     batch.mayBeApplied = false;
     this.#forget(batch);
     this.#waiting.unshift(...batch.calls.filter((call) => !call.isSettled));
+  }
+
+  /** Moves the waiting calls that match to the end of the queue. It tests them in their order. */
+  protected postpone(matches: (item: Item) => boolean): void {
+    const first: Call<Item, Result>[] = [];
+    const last: Call<Item, Result>[] = [];
+    for (const call of this.#waiting) (matches(call.item) ? last : first).push(call);
+    this.#waiting = first.concat(last);
   }
 
   /** Fails a call that may still be waiting. */
