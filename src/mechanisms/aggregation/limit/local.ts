@@ -25,7 +25,7 @@ export function decideLocally(
   const held = step.keys.map((key) =>
     lru(keyspace, `limit outage ${prefix}${key}`, { state: [] as State, cost: 1 }),
   );
-  // A smaller burst would cut off the bookings of costly calls, so it stays until they have expired.
+  // A costly call raises the burst until the state expires. A smaller burst would undercount it.
   const costs = held.map((old) => Math.max(step.cost, (old.state[0] ?? 0) > now ? old.cost : 1));
   const policies = step.policies.map((policy, i) => {
     const burst = Math.max(costs[i] ?? 1, Math.floor(policy.burst * OUTAGE_SHARE));

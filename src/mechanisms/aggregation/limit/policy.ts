@@ -18,7 +18,8 @@ export interface LimitOptions {
    * How to treat calls while the backend is unavailable.
    * - `open`: admit them, unless the backend has refused the key and its delay has not passed.
    * - `closed`: refuse them with the reason `outage`.
-   * - `local-share`: each process admits a tenth of the rate on its own.
+   * - `local-share`: each process uses its own token bucket, with a tenth of the rate and of the
+   *   burst. A call that costs more raises that burst to its cost.
    */
   readonly onOutage: "open" | "closed" | "local-share";
   /**

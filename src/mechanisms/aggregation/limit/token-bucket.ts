@@ -55,7 +55,7 @@ function takenAt(level: Level, at: number, policy: Policy): number {
   return Math.max(0, level.taken - tokensIn(at - level.at, policy));
 }
 
-/** Adds the cost of a booking. Its calls were admitted, so they do not overdraw the bucket. */
+/** Adds the cost of a booking, up to the burst. Its calls were admitted, so they cannot exceed it. */
 function plus(taken: number, { from, to, cost, times }: Booking, policy: Policy): number {
   const add = (a: number, b: number): number => Math.max(a, Math.min(policy.burst, a + b));
   const first = add(taken, cost);

@@ -12,7 +12,7 @@ import { lru } from "../../kit/lru.ts";
 import type { Policy } from "./rules.ts";
 
 const TOLERANCE_MS_MIN = 250;
-/** Shares of the time in which a burst refills: the tolerance, and the longest work of one waiter. */
+/** Fractions of a burst's refill time. The first limits lateness, and the second one waiter's work. */
 const [TOLERANCE_SHARE, WORK_SHARE] = [0.05, 0.5];
 /** A turn belongs to a clump if it comes at most this long after the clump woke. */
 const CLUMP_MS = 250;
@@ -23,7 +23,7 @@ function shareOfRefillMs(policies: readonly Policy[], share: number): number {
 }
 
 interface Clump {
-  /** When a waiter last woke in time for a turn that had not been due before. */
+  /** When the first waiter of this clump woke. */
   wokeAt: number;
   /** When the latest waiter began its work. */
   usedAt: number;
