@@ -8,6 +8,7 @@ import { prng, type Prng } from "../../../src/base/prng.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { KeyValue } from "../../../src/contract/requests.ts";
 import { unpackReply } from "../../../src/mechanisms/aggregation/limit/admission.ts";
+import { encodeEntry } from "../../../src/mechanisms/aggregation/limit/entry.ts";
 import { take, type TakeStep } from "../../../src/mechanisms/aggregation/limit/procedures.ts";
 import type { Policy } from "../../../src/mechanisms/aggregation/limit/rules.ts";
 import { unwrapStep } from "../../../src/mechanisms/kit/batch.ts";
@@ -131,6 +132,36 @@ onRedis("the script of rate limits", (test) => {
     let calls = 0;
     for (const seed of seeds({ count: Infinity, ms: 3_000 })) calls += await compare(pair, seed);
     t.diagnostic(`${calls} calls`);
+  });
+
+  test("[RED-30] [LIM-21] it refuses the same waiters when a key or a group is full", async (scene) => {
+    const { keyspace, model, setTime } = await openPair(scene);
+    for (const algorithm of ["token-bucket", ...WINDOWS] as const)
+      for (const full of ["t1/ann", "T1/"]) {
+        const [prefix, now] = [`l/${algorithm}-${full[0]}/`, (model.now = 1_800_000_000_000)];
+        const policy = { algorithm, count: 1, periodMs: 1_000, burst: 1 };
+        // The bucket is full, and each window has room for one more turn.
+        const data =
+          algorithm === "token-bucket"
+            ? [[1, 0], ...Array.from({ length: 999 }, (_, i) => [now + 9_000 * (i + 1), 1, 1, 1])]
+            : Array.from({ length: 1_999 }, (_, i) => [now + 1_000 * (i + 1), 1]);
+        const state = [now + 1e7, now, ...data.flat()];
+        const key = (prefix + full) as Bytes;
+        const value = encodeEntry({ state, blockedUntil: 0, since: 0 }, policy, now);
+        await keyspace.call({ kind: "put", key, value });
+        model.run({ ...take, run: (tx) => (tx.put(key, value), []) }, []);
+        const keys = [`${prefix}t1/ann`, `${prefix}T1/`];
+        const step = { prefix, keys, policies: [policy, policy], cost: 1, waitMs: 1e9 };
+        const admitted = [];
+        for (const forwardMs of [0, 0, 20_000]) {
+          model.now += forwardMs;
+          await setTime();
+          const { result } = await keyspace.run(take, [step], { timeoutMs: Infinity });
+          assert.deepEqual(result, model.run(take, [step]));
+          admitted.push(unpackReply(unwrapStep(result[0])).ok);
+        }
+        assert.deepEqual(admitted, [algorithm !== "token-bucket", false, true], prefix);
+      }
   });
 
   for (const [correct, wrong, seed] of BUGS)

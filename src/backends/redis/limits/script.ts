@@ -7,7 +7,11 @@
  * - I2 All writes come last, because Redis does not undo a script that fails.
  * - I3 A full Redis still counts the keys that it knows.
  */
-import { ROUNDS_MAX, SHARE_OF_FREE } from "../../../mechanisms/aggregation/limit/admission.ts";
+import {
+  ROUNDS_MAX,
+  SHARE_OF_FREE,
+  STATE_MAX,
+} from "../../../mechanisms/aggregation/limit/admission.ts";
 import { TAGS } from "../../../mechanisms/aggregation/limit/entry.ts";
 import { CLOCK_SKEW_MS_MAX } from "../../../mechanisms/aggregation/limit/procedures.ts";
 import { KEEP_MS } from "../../../mechanisms/aggregation/limit/token-bucket.ts";
@@ -51,6 +55,11 @@ local function decide(found, step, blockedUntil)
   end
   local at = fitsAt(states, policies, cost, now + afterMs)
   local ok, ownAt, groupAt = at - now <= waitMs, at, now
+  for i = 1, #policies do
+    if ok and at > now and cost > 0 and #states[i] + 4 > ${STATE_MAX} then
+      ok = #policies[i].rules.take(states[i], now, policies[i], cost, at) <= max(${STATE_MAX}, #states[i])
+    end
+  end
   if at > now and #policies > 1 then
     ownAt = policies[1].rules.availableAt(states[1], now, policies[1], cost)
     groupAt = policies[2].rules.availableAt(states[2], now, policies[2], cost)

@@ -72,6 +72,12 @@ function fitsAt(states: readonly State[], request: TakeRequest, from: number): n
   return at;
 }
 
+/**
+ * Each call reads its whole state, so waiters may not grow one beyond this many numbers. That is
+ * 2,000 times in a window, or about 1,000 bookings in a token bucket.
+ */
+export const STATE_MAX = 4_002;
+
 export interface Decided {
   readonly reply: Reply;
   /** Undefined if nothing changes. */
@@ -96,7 +102,14 @@ export function decide(found: readonly State[], request: TakeRequest, backendNow
     return state;
   });
   const at = fitsAt(states, request, now + afterMs);
-  const ok = at - now <= waitMs;
+  // A stored state still has the turns that have passed, so measure the state after the call.
+  const overflows = (policy: Policy, i: number): boolean => {
+    const state = states[i] ?? UNUSED;
+    if (state.length + 4 <= STATE_MAX) return false;
+    const { length } = RULES[policy.algorithm].take(state, now, policy, cost, at);
+    return length > Math.max(STATE_MAX, state.length);
+  };
+  const ok = at - now <= waitMs && !(at > now && cost > 0 && policies.some(overflows));
   const [ownAt = at, groupAt = now] =
     at > now && policies.length > 1
       ? policies.map((each, i) =>
@@ -119,6 +132,11 @@ export function decide(found: readonly State[], request: TakeRequest, backendNow
   const reply = { ok, delayMs: Math.ceil(at - now), refusedBy, taken, blockedMs: 0, left };
   const hasChanged = taken > 0 || back !== undefined;
   return { reply, states: hasChanged ? states : undefined, exceedsOwn: ownAt - now > waitMs };
+}
+
+/** Reports whether a call was refused only because its turn would exceed `STATE_MAX`. */
+export function isQueueFull({ ok, blockedMs, delayMs }: Reply, { waitMs }: TakeRequest): boolean {
+  return !ok && blockedMs === 0 && delayMs <= waitMs;
 }
 
 /**

@@ -49,7 +49,7 @@ export interface LimitExplanation extends Explanation<"limit"> {
 
 export const ALGORITHMS = Object.keys(RULES) as Algorithm[];
 const SHOWN = 20;
-/** An entry of a sliding log can have 16 kB, so a page is sized by the entries before it. */
+/** An entry with many waiters can have 32 kB, so a page is sized by the entries before it. */
 const PAGE = { first: 16, most: 512, bytes: 128 << 10 };
 /** `explain` stops when it has read this much. */
 const EXPLAINED = { keys: 1_000, bytes: 256 << 10 };

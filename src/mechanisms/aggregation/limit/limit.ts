@@ -9,7 +9,7 @@
  *   own reason, because it is not the caller's fault.
  */
 import { utf8 } from "../../../base/bytes.ts";
-import { QuorateError } from "../../../base/errors.ts";
+import { fail, QuorateError } from "../../../base/errors.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
@@ -23,7 +23,7 @@ import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../k
 import { type Accepted, type Deleted, deleteResult } from "../../kit/results.ts";
 import { interruptionError } from "../../kit/retry-waiting.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
-import { type Reply, unpackReply } from "./admission.ts";
+import { isQueueFull, type Reply, unpackReply } from "./admission.ts";
 import { ASK_AGAIN_MS, decideCall, type Decision, forgetRefusals } from "./decision.ts";
 import { explainLimit, type LimitExplanation, type LimitKey, listKeys } from "./explanation.ts";
 import { decideLocally } from "./local.ts";
@@ -39,7 +39,10 @@ export const LIMIT: Kind = {
   requires: { consistency: "linearizable" },
 };
 
-/** A wait that has asked again this often accepts a late reply. Its process may stall all the time. */
+/**
+ * After this many missed turns, a wait accepts a reply despite a stall. Otherwise a process that
+ * often stalls would never get a turn.
+ */
 const MISSES_MAX = 3;
 
 export interface CostOptions {
@@ -52,7 +55,7 @@ export interface Reservation extends Admitted {
   readonly delayMs: number;
   /**
    * Cancels an unused reservation and refunds its capacity. Capacity that has already refilled is
-   * not refunded again. Never throws. If it certainly had no effect, another call tries again.
+   * not refunded again. Never throws. If the refund certainly failed, you can call `cancel` again.
    */
   cancel(): Promise<Accepted | Refused<"outage">>;
 }
@@ -78,7 +81,7 @@ export interface LimitHandle {
   allow(key: Name, options?: CallOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /**
    * Like `allow`, but the reservation can be cancelled. With `waitMs` (default 0), it may reserve a
-   * future slot (see `delayMs`).
+   * future slot (see `delayMs`). Throws TOO_LARGE if the queue is full, as `wait` does.
    */
   reserve(key: Name, options?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted>;
   /**
@@ -87,6 +90,9 @@ export interface LimitHandle {
    * in `allow`, and does not end the wait. If a paused process misses the turn, the call asks for a
    * new one within the rest of `waitMs`. A request in flight can outlast `waitMs`. `remaining` and
    * `headers` describe the time at which the turn was booked.
+   *
+   * Throws TOO_LARGE if the queue of the key or its group is full. A window algorithm holds calls at
+   * 2,000 different times. A token bucket holds about 1,000 runs of adjacent or evenly spaced turns.
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /**
@@ -168,6 +174,13 @@ class Limit implements LimitHandle {
     if (waiting?.hasMissed === true) step.blockMs = undefined;
     const decision = await this.#book(step, waiting, call);
     const result = this.#result(key, decision);
+    // Throw, because a caller that waits without a time limit may not check `ok`.
+    if (!decision[1] && isQueueFull(decision[0], step))
+      throw fail("TOO_LARGE", {
+        object: this.#object.object,
+        what: "has too many waiting calls for one key or group",
+        remedy: "Start fewer calls at once, or give a shorter waitMs.",
+      });
     if (!result.ok) return result;
     let cancelling: ReturnType<Reservation["cancel"]> | undefined;
     const cancel: Reservation["cancel"] = async () => {
