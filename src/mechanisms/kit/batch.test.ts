@@ -149,3 +149,28 @@ test("[LIM-22] few requests of a backlog are too large, and their size recovers"
   assert.ok(sizes.slice(0, 30).filter((size) => size > 32).length <= 5, sizes.join());
   assert.equal(sizes.at(-2), 128);
 });
+
+test("[LIM-22] a backlog that is spread over many keys keeps its order", async () => {
+  const { call, pending, advance } = backend(keyed, false);
+  let made = 0;
+  void call(600, {}, () => [`${made++ % 200}`]);
+  const sent: number[] = [];
+  for (await nextTurn(); pending.length > 0; await nextTurn()) {
+    advance(300);
+    sent.push(...(pending[0]?.steps ?? []).map(({ number }) => number));
+    pending.pop()?.end();
+  }
+  assert.deepEqual(sent, [...Array(600).keys()]);
+});
+
+test("[LIM-22] requests grow again at once after a single step was too large", async () => {
+  const { call, pending } = backend(keyed, false);
+  void call(8);
+  const sizes: number[] = [];
+  for (await nextTurn(); pending.length > 0; await nextTurn()) {
+    const steps = pending[0]?.steps ?? [];
+    sizes.push(steps.length);
+    pending.pop()?.end(steps[0]?.number === 0 ? tooLarge("definite") : undefined);
+  }
+  assert.deepEqual(sizes, [8, 4, 2, 1, 1, 2, 4]);
+});

@@ -26,8 +26,10 @@ import { json, list, type Schema } from "./schema.ts";
 const STEPS_MAX = 128;
 /** A request that is too large wastes the backend's work, so this many keep the smaller size. */
 const STEADY_BATCHES = 8;
-/** In a backlog, the keys that are being served let the others pass this often. */
+/** In a backlog, hot keys let the others pass this often. */
 const TURN_MS = 250;
+/** A key is hot above this share of a batch. Postponing other keys would only make their calls late. */
+const HOT_SHARE = 1 / 16;
 /** Each step is checked separately, so that an invalid one does not fail the others. */
 const ANY_STEPS = list(json, BATCH_KEYS_MAX);
 
@@ -176,7 +178,11 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     const now = this.layer.clock.monotonicMs();
     if (keysOf === undefined || now - this.#turnBeganAt < TURN_MS) return;
     this.#turnBeganAt = now;
-    const behind = new Set(served.flatMap(keysOf));
+    const counts = new Map<string, number>();
+    for (const key of served.flatMap(keysOf)) counts.set(key, (counts.get(key) ?? 0) + 1);
+    const most = Math.max(1, HOT_SHARE * served.length);
+    const behind = new Set([...counts].filter(([, count]) => count > most).map(([key]) => key));
+    if (behind.size === 0) return;
     this.postpone((step) => {
       if (!keysOf(step).some((key) => behind.has(key))) return false;
       // Later steps of its other keys must stay behind it (I1).
@@ -209,6 +215,8 @@ class StepBatcher<S, R> extends Batcher<S, R> {
       });
     } catch (error) {
       const isDefinite = QuorateError.is(error) && error.outcome === "definite";
+      // This step caused the splits, so the others need no smaller size.
+      if (calls.length === 1) this.#steadyBatches = 0;
       if (calls.length === 1 || !isDefinite || !shouldSplit(error)) throw error;
       // No step was applied. Halve the batch until it fits or the offending step is isolated.
       this.#batchSize = Math.ceil(calls.length / 2);
