@@ -27,6 +27,7 @@ import { isQueueFull, type Reply, unpackReply } from "./admission.ts";
 import { ASK_AGAIN_MS, decideCall, type Decision, forgetRefusals } from "./decision.ts";
 import { explainLimit, type LimitExplanation, type LimitKey, listKeys } from "./explanation.ts";
 import { decideLocally } from "./local.ts";
+import { type NoRoom, Overflow } from "./overflow.ts";
 import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
 import { requireSweepable, take, type TakeStep } from "./procedures.ts";
 import { Results, type Admitted, type NotAdmitted } from "./result.ts";
@@ -81,7 +82,7 @@ export interface LimitHandle {
   allow(key: Name, options?: CallOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /**
    * Like `allow`, but the reservation can be cancelled. With `waitMs` (default 0), it may reserve a
-   * future slot (see `delayMs`). Throws TOO_LARGE if the queue is full, as `wait` does.
+   * future slot (see `delayMs`). Throws TOO_LARGE if the queue of the key or its group is full.
    */
   reserve(key: Name, options?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted>;
   /**
@@ -91,8 +92,9 @@ export interface LimitHandle {
    * new one within the rest of `waitMs`. A request in flight can outlast `waitMs`. `remaining` and
    * `headers` describe the time at which the turn was booked.
    *
-   * Throws TOO_LARGE if the queue of the key or its group is full. A window algorithm holds calls at
-   * 2,000 different times. A token bucket holds about 1,000 runs of adjacent or evenly spaced turns.
+   * The backend's queue for a key or group holds about 1,000 turns or more. If it is full, the call
+   * waits in this process for room. Until then, later calls can pass it, and it can still be refused
+   * because of `waitMs`.
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /**
@@ -161,26 +163,50 @@ class Limit implements LimitHandle {
 
   async reserve(key: Name, call?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted> {
     requireCallOptions(this.#object.object, call, { cost: true, waitMs: true });
-    return await this.#reserve(key, call, undefined);
-  }
-
-  async #reserve(
-    key: Name,
-    call: (WaitOptions & CostOptions) | undefined,
-    waiting: { readonly hasSlot: boolean; readonly hasMissed: boolean } | undefined,
-  ): Promise<Reservation | NotAdmitted> {
     const step = { ...this.#step(key, call), mayRefund: true };
-    // A refusal after a missed turn starts no block, because the key has not exceeded its rate.
-    if (waiting?.hasMissed === true) step.blockMs = undefined;
-    const decision = await this.#book(step, waiting, call);
-    const result = this.#result(key, decision);
-    // Throw, because a caller that waits without a time limit may not check `ok`.
+    const decision = await this.#book(step, undefined, call);
+    const result = this.#reservation(key, step, decision);
+    // Throw, because a caller that accepts any delay may not check `ok`.
     if (!decision[1] && isQueueFull(decision[0], step))
       throw fail("TOO_LARGE", {
         object: this.#object.object,
         what: "has too many waiting calls for one key or group",
-        remedy: "Start fewer calls at once, or give a shorter waitMs.",
+        remedy: "Use wait, reserve fewer calls at once, or give a shorter waitMs.",
       });
+    return result;
+  }
+
+  async #askForTurn(
+    key: Name,
+    call: WaitOptions & CostOptions,
+    waiting: { readonly hasSlot: boolean; readonly hasMissed: boolean },
+    overflow: Overflow,
+  ): Promise<Reservation | NotAdmitted | NoRoom> {
+    const step = { ...this.#step(key, call), mayRefund: true };
+    // A refusal of a call that has already waited starts no block. The key has kept to its rate.
+    if (waiting.hasMissed || overflow.hasWaited) step.blockMs = undefined;
+    const noRoom = ({ refusedBy, delayMs }: Reply, isRefused: boolean): NoRoom => ({
+      key: step.keys[refusedBy] ?? "",
+      delayMs,
+      isRefused,
+    });
+    if (step.keys.some((each) => overflow.mustYield(each))) {
+      // A call that fits now needs no room in the queue.
+      const now = await this.#book({ ...step, waitMs: 0, blockMs: undefined }, waiting, call);
+      if (now[0].ok || now[1]) return this.#reservation(key, step, now);
+      const behind = noRoom(now[0], false);
+      if (isQueueFull(now[0], step) && overflow.mustYield(behind.key)) return behind;
+    }
+    const decision = await this.#book(step, waiting, call);
+    const [reply, isOutage] = decision;
+    // A block that began later does not end a wait.
+    const judged = overflow.hasWaited ? { ...reply, blockedMs: 0 } : reply;
+    if (!isOutage && isQueueFull(judged, step)) return noRoom(reply, true);
+    return this.#reservation(key, step, decision);
+  }
+
+  #reservation(key: Name, step: TakeStep, decision: Decision): Reservation | NotAdmitted {
+    const result = this.#result(key, decision);
     if (!result.ok) return result;
     let cancelling: ReturnType<Reservation["cancel"]> | undefined;
     const cancel: Reservation["cancel"] = async () => {
@@ -202,6 +228,7 @@ class Limit implements LimitHandle {
     const following = layer.anySignal([signal, layer.closing]);
     // A connection that closes waits for this call, and so for its refund.
     const untrack = layer.trackCallback(this.#object.object);
+    const overflow = new Overflow(layer);
     let slot: Reservation | undefined;
     let [turnAt, isUsed, misses] = [Infinity, false, 0];
     try {
@@ -209,8 +236,15 @@ class Limit implements LimitHandle {
         const hasSlot: boolean = slot !== undefined;
         const waiting = { hasSlot, hasMissed: misses > 0 };
         const [result, hasStalled] = await stalls.during(() =>
-          this.#reserve(key, { ...call, waitMs: leftMs() }, waiting),
+          this.#askForTurn(key, { ...call, waitMs: leftMs() }, waiting, overflow),
         );
+        if (!("ok" in result)) {
+          void slot?.cancel();
+          [slot, turnAt] = [undefined, Infinity];
+          await overflow.pause(result, leftMs(), following.signal);
+          if (following.signal.aborted) throw interruptionError(this.#object, signal);
+          continue;
+        }
         // The delay counts from the backend's decision, which may have been before the stall.
         if (result.ok && !result.outage && hasStalled && misses < MISSES_MAX) {
           void result.cancel();
@@ -219,6 +253,7 @@ class Limit implements LimitHandle {
         }
         const now = layer.clock.monotonicMs();
         if (result.ok) {
+          if (!result.outage) overflow.leave();
           // The backend's slot replaces a local one.
           void slot?.cancel();
           [slot, turnAt] = [result, now + result.delayMs];
@@ -245,6 +280,7 @@ class Limit implements LimitHandle {
       }
     } finally {
       if (!isUsed) void slot?.cancel();
+      overflow.leave();
       following.stop();
       untrack();
     }

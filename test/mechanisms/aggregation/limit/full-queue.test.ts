@@ -7,27 +7,31 @@ import { virtual } from "../../../../src/testing/index.ts";
 
 const FULL = { code: "TOO_LARGE", outcome: "definite", message: /too many waiting calls/ };
 
+/** Extends the only call of the key to 1,999 turns. */
+async function fill(world: Awaited<ReturnType<typeof virtual>>, algorithm: string): Promise<void> {
+  // Booking these turns one by one would take seconds.
+  const { keyspace } = world.q.commitment;
+  const key = utf8(`l/l/${algorithm.at(-1)}1/k`);
+  const [stored] = (await keyspace.call({ kind: "range", key })).kvs;
+  const entry = stored && parseEntry(stored.value);
+  assert.ok(entry !== undefined);
+  const [end = 0, now = 0] = entry.state;
+  const stepMs = algorithm === "sliding-counter" ? 1_062.5 : 1_000;
+  const pairs = Array.from({ length: 1_999 }, (_, i) => [end + i * stepMs, 1]).flat();
+  const state = [pairs.at(-2) ?? 0, now, ...pairs];
+  await keyspace.call({ kind: "put", key, value: encodeEntry({ ...entry, state }, entry, now) });
+}
+
 for (const algorithm of ["sliding-log", "sliding-counter", "fixed-window"] as const)
-  test(`[LIM-21] a full queue refuses waiters until a turn is cancelled or has passed: ${algorithm}`, async () => {
+  test(`[LIM-21] a full queue refuses reservations until a turn is cancelled or has passed: ${algorithm}`, async () => {
     await using world = await virtual();
     const l = world.q.limit("l", { rate: "1/s", algorithm, blockMs: 1e9, onOutage: "open" });
     const reserve = () => l.reserve("k", { waitMs: Infinity });
     await reserve();
-    // Booking these turns one by one would take seconds.
-    const { keyspace } = world.q.commitment;
-    const key = utf8(`l/l/${algorithm.at(-1)}1/k`);
-    const [stored] = (await keyspace.call({ kind: "range", key })).kvs;
-    const entry = stored && parseEntry(stored.value);
-    assert.ok(entry !== undefined);
-    const [end = 0, now = 0] = entry.state;
-    const stepMs = algorithm === "sliding-counter" ? 1_062.5 : 1_000;
-    const pairs = Array.from({ length: 1_999 }, (_, i) => [end + i * stepMs, 1]).flat();
-    const state = [pairs.at(-2) ?? 0, now, ...pairs];
-    await keyspace.call({ kind: "put", key, value: encodeEntry({ ...entry, state }, entry, now) });
+    await fill(world, algorithm);
 
     const last = await reserve();
     await assert.rejects(reserve(), FULL);
-    await assert.rejects(l.wait("k"), FULL);
     assert.ok(last.ok && (await last.cancel()).ok);
     const again = await reserve();
     assert.equal(again.ok && again.delayMs, last.delayMs);
@@ -38,3 +42,59 @@ for (const algorithm of ["sliding-log", "sliding-counter", "fixed-window"] as co
       assert.equal(blocked.ok || blocked.reason, "limited");
     }
   });
+
+async function fullLimit(world: Awaited<ReturnType<typeof virtual>>) {
+  const algorithm = "sliding-log";
+  const l = world.q.limit("l", { rate: "1/s", algorithm, blockMs: 6e5, onOutage: "closed" });
+  await l.allow("k");
+  await fill(world, algorithm);
+  await l.reserve("k", { waitMs: Infinity });
+  return l;
+}
+
+test("[LIM-21] waits behind a full queue run in order and at the full rate, despite a later block", async () => {
+  await using world = await virtual();
+  const l = await fullLimit(world);
+  const order: unknown[] = [];
+  const wait = (i: number) =>
+    void l.wait("k").then(
+      ({ ok }) => order.push(ok && i),
+      (error) => order.push(error),
+    );
+  for (let i = 0; i < 70; i++) wait(i);
+  await world.clock.advance(5_000);
+  wait(70);
+  await world.clock.advance(1_000);
+  await l.allow("k");
+  await world.clock.advance(2_003_500);
+  assert.equal(order.length, 10);
+  await world.clock.advance(61_000);
+  assert.deepEqual(order, [...Array(71).keys()]);
+});
+
+test("[LIM-21] a wait behind a full queue obeys its signal and waitMs, and a reset admits new waits", async () => {
+  await using world = await virtual();
+  const l = await fullLimit(world);
+  const aborting = new AbortController();
+  const aborted = Array.from({ length: 66 }, () =>
+    assert.rejects(l.wait("k", { signal: aborting.signal }), { code: "ABORTED" }),
+  );
+  const timed = [1, 2].map(() => l.wait("k", { waitMs: 2_000_500 }));
+  await world.clock.advance(100);
+  aborting.abort();
+  await Promise.all(aborted);
+  await world.clock.advance(2_000_400);
+  assert.deepEqual(
+    (await Promise.all(timed)).map(({ ok }) => ok),
+    [true, false],
+  );
+
+  await l.reset("k");
+  await fullLimit(world);
+  const closed = assert.rejects(l.wait("k"), { code: "CLOSED" });
+  await world.clock.advance(100);
+  await l.reset("k");
+  assert.ok((await l.wait("k")).ok);
+  await world.q.close();
+  await closed;
+});
