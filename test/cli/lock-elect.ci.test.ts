@@ -45,6 +45,12 @@ describe("locks, semaphores and elections from a shell", () => {
     assert.equal((await shell.run("quorate explain lock/busy")).code, 1);
   });
 
+  test("[CLI-13] the default label is the program, without its arguments", async () => {
+    await shell.run("quorate lock dump --hold 1h -- true postgres://app:secret@db/app");
+    const { stderr } = await shell.run("quorate lock dump --wait-ms 0 -- true");
+    assert.match(stderr, /\(pid \d+, true\)/);
+  });
+
   test("[CLI-13] semaphore waits until a permit is free, and explain shows the waiter", async () => {
     const first = shell.start("quorate semaphore slots --permits 2");
     const second = shell.start("quorate semaphore slots --permits 2 --label second");

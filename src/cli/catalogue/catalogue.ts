@@ -87,7 +87,10 @@ const WAIT_FLAGS: readonly FlagSpec[] = [
     meaning: "time between SIGTERM and SIGKILL if the lock or permit is lost (default 1000)",
   },
   { usage: "--slow-ms <ms>", meaning: "a longer wait shows as trouble (default 5 minutes)" },
-  { usage: "--label <text>", meaning: "a description that others see in quorate explain" },
+  {
+    usage: "--label <text>",
+    meaning: "a description that others see in quorate explain (default: the program)",
+  },
 ];
 
 const HOLD: FlagSpec = {

@@ -167,9 +167,9 @@ function holdExpiredError(name: string): Error {
   });
 }
 
+/** Other clients see the label, and a command's arguments or variables can contain a password. */
 function labelOf(command: readonly string[], flags: Flags): string | undefined {
-  const text = command.length === 0 ? undefined : command.join(" ").slice(0, 64);
-  return flags.text("label") ?? text;
+  return flags.text("label") ?? command[0]?.match(/^[^\s=]{1,64}/)?.[0];
 }
 
 function notAcquired({ terminal }: Context, { reason, why }: NotHeld): ExitCode {
