@@ -101,7 +101,7 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
     effect:
       "Nothing was acquired, and this client left the queue. It keeps the locks that it already held.",
     remedy:
-      "Release everything and try again after a random delay, or acquire all locks at once with q.locks.",
+      "Release your locks and retry after a random delay. Pass the within option wherever you nest locks.",
   },
   STALE_TOKEN: {
     cause: "A guarded write had a lower fencing token than an earlier write.",

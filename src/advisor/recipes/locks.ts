@@ -85,7 +85,7 @@ export const LOCKS: Record<Name, Recipe> = {
   },
   locks: {
     use: "q.locks",
-    why: "It takes all names or none, so two callers cannot deadlock.",
+    why: "It takes all names or none, so two q.locks calls cannot deadlock each other.",
     layer: "layered",
     bridge: "fencing token",
     level: "layered",

@@ -78,8 +78,8 @@ function DeadlockCard({ who, summary, edges }: Deadlock & { readonly edges: read
       <p className="padded">{summary.replace(/^probably a deadlock: /, "")}</p>
       {who.length <= DRAWN_MAX && <WaitFigure edges={own} />}
       <footer>
-        To end it, restart one of these processes, or revoke its lock if that is revocable. To
-        prevent it, take the locks together with <code>q.locks</code>, or pass <code>within</code>.
+        To end it, restart one of these processes, or revoke its lock if that is revocable. To get
+        an error instead of a deadlock, pass <code>within</code> wherever you nest locks.
       </footer>
     </Card>
   );

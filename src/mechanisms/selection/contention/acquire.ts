@@ -392,7 +392,7 @@ function heldKeys(on: Queues, within: AcquireOptions["within"]): readonly string
   const keys = all.flatMap((each) => each.keys);
   if (keys.length > WITHIN_MAX) {
     const what = `within names ${keys.length} keys that are held`;
-    const remedy = `Name at most ${WITHIN_MAX}, or acquire them at once with q.locks.`;
+    const remedy = `Hold at most ${WITHIN_MAX} locks while you wait for another.`;
     throw fail("INVALID", { object: on.object, what, remedy });
   }
   return keys.length === 0 ? undefined : keys;

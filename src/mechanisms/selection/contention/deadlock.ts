@@ -99,7 +99,8 @@ function deadlockError(tx: Tx, place: Place, path: readonly Node[]): Error {
   return fail("DEADLOCK", {
     object: objectName(place.prefix),
     what: `waiting would never end: it waits for ${cycle}, which waits for this`,
-    remedy: "Release your locks and retry after a random delay, or acquire all at once: q.locks.",
+    remedy:
+      "Release your locks and retry after a random delay. Pass `within` wherever you nest locks.",
     holder: first === undefined ? undefined : describe(decodeRecord(first), first.key),
     details: { cycle, length: path.length },
   });

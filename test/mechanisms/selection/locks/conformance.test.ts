@@ -204,6 +204,22 @@ for (const variant of variants) {
       await (await waiting).release();
     });
 
+    test("[MUL-7] the remedy of DEADLOCK ends a deadlock with q.locks, and does not recommend q.locks", async ({
+      a,
+      b,
+    }) => {
+      const outer = await a.lock("nested/x").acquire();
+      const both = b.locks(["nested/x", "nested/y"]).run(() => {});
+      await untilWaiting(a.lock("nested/x"), 1);
+      const inner = a.lock("nested/y");
+      const error = await inner.acquire({ within: outer }).catch((thrown: unknown) => thrown);
+      await outer.release();
+      await a.lock("nested/x").run((within) => inner.run(() => {}, { within }));
+      await both;
+      assert.ok(QuorateError.is(error, "DEADLOCK"));
+      assert.doesNotMatch(error.message, /q\.locks/);
+    });
+
     test("[SEL-17] [SEL-31] q.locks refuses invalid input, and explain shows a multi-name holder", async ({
       a,
       b,
