@@ -154,7 +154,7 @@ test("[SEL-45] the age of a holder does not include its wait", async () => {
   await world.clock.advance(1_000);
   for (const object of [cat.lock("x"), cat.lock("y"), cat.election("e")]) {
     const { summary, holders } = await object.explain();
-    assert.match(summary, / by bob@.* for 1 s$/);
+    assert.match(summary, / by bob@.* for 1 s(; .* lock [xy])?$/);
     assert.equal(holders[0]?.sinceMs, 1_000);
   }
   const refused = await cat.lock("x").tryAcquire();

@@ -6,7 +6,7 @@ import type { Held } from "../../kit/session-hold.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import type { Holder, QueuePosition } from "./contenders.ts";
-import { describe } from "./layout.ts";
+import { describe, describeOtherLocks } from "./layout.ts";
 
 /**
  * The methods that acquire a lock. `H` is the type of the held lock. `C` adds the primitive's own
@@ -103,5 +103,6 @@ export function whyBlocked({ holder, waiting, now }: QueuePosition): string {
   if (holder === undefined) return `not owned yet${queue}`;
   const { since } = holder.record;
   const age = since === undefined ? "" : ` for ${Math.max(0, Math.round((now - since) / 1_000))} s`;
-  return `held by ${describe(holder.record, holder.key)}${age} (token ${holder.token})${queue}`;
+  const others = describeOtherLocks(holder.record, holder.key);
+  return `held by ${describe(holder.record, holder.key)}${age} (token ${holder.token})${queue}${others}`;
 }

@@ -22,14 +22,13 @@
  * Source: Holt, Some Deadlock Properties of Computer Systems (Computing Surveys 1972), reduction of
  * general resource graphs.
  */
-import { type Bytes, text } from "../../../base/bytes.ts";
+import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { decodeKeyPart } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { contenderOf, readQueue } from "./contenders.ts";
-import { decodeRecord, describe, prefixOfKey } from "./layout.ts";
+import { decodeRecord, describe, objectName, prefixOfKey } from "./layout.ts";
 import { decodePermits, permitsKey } from "./permits.ts";
 import { type Contender, countHolders, findBlocker, type Rule } from "./rules.ts";
 import { type Place, readWaits } from "./wait-records.ts";
@@ -104,12 +103,6 @@ function deadlockError(tx: Tx, place: Place, path: readonly Node[]): Error {
     holder: first === undefined ? undefined : describe(decodeRecord(first), first.key),
     details: { cycle, length: path.length },
   });
-}
-
-/** Turns the prefix `lock/orders%2F42/` into the name `lock orders/42`. */
-function objectName(prefix: string): string {
-  const [primitive = "", name = ""] = text(prefix as Bytes).split("/");
-  return `${primitive} ${decodeKeyPart(name)}`;
 }
 
 class Graph {

@@ -6,7 +6,7 @@ import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, formatDuration } from "../../kit/explanation.ts";
 import { runProcedure } from "../../kit/object.ts";
 import { SLOW_MS, slowestOf, slowWaitMs, waitOf } from "../../kit/slowness.ts";
-import { type ContenderRecord, describe, type SeenRecord } from "./layout.ts";
+import { type ContenderRecord, describe, describeOtherLocks, type SeenRecord } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";
 import { list, type Listing } from "./procedures.ts";
 import { countHolders, findBlocker, type Rule } from "./rules.ts";
@@ -86,10 +86,12 @@ export async function explain(on: LockObject, options?: CallOptions): Promise<Lo
     return { ...partyOf(key, tokenBase + created, record, now), position: at + 1, why };
   });
   const [holding, waiting] = [standing.holders.length, standing.waiters.length];
-  const since = standing.holders[0]?.record.since;
+  const [first] = standing.holders;
+  const since = first?.record.since;
   const taken = standing.holders.reduce((sum, { record }) => sum + (record.weight ?? 1), 0);
   const held =
     describeHolders(on.primitive, holders[0], holding) +
+    (first === undefined ? "" : describeOtherLocks(first.record, first.key)) +
     (permits === undefined || holding === 0 ? "" : ` (${taken} of ${permits} permits)`);
   // The other candidates of an election stand by, for as long as the leader lives.
   const waits = (on.primitive === "election" ? [] : standing.waiters).map(({ record }) => ({

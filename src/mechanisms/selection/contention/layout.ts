@@ -21,6 +21,7 @@ import {
   numberIn,
   stringIn,
 } from "../../kit/fields.ts";
+import { decodeKeyPart } from "../../kit/name.ts";
 
 /**
  * Returns the key with which a session joins a lock's queue. `hold` numbers the session's
@@ -153,4 +154,20 @@ export function describe(record: SeenRecord, key: string): string {
   // A client of the HTTP protocol need not give a pid.
   const details = [record.pid && `pid ${record.pid}`, record.label].filter(Boolean).join(", ");
   return `${record.service}@${record.host ?? "?"}${details && ` (${details})`}`;
+}
+
+/** Turns the prefix `lock/orders%2F42/` into the name `lock orders/42`. */
+export function objectName(prefix: string): string {
+  const [primitive = "", name = ""] = text(prefix as Bytes).split("/");
+  return `${primitive} ${decodeKeyPart(name)}`;
+}
+
+/**
+ * Returns a clause that names the other locks of a `q.locks` call, or "". The first call in one
+ * queue may still wait in another. A lease with a deadline has all of its locks.
+ */
+export function describeOtherLocks(record: SeenRecord, key: string): string {
+  const others = record.with?.filter((prefix) => !key.startsWith(prefix)) ?? [];
+  if (others.length === 0 || record.expiresAt !== undefined) return "";
+  return `; the holder's q.locks call also holds or waits for ${others.map(objectName).join(", ")}`;
 }

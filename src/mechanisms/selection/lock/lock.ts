@@ -106,7 +106,7 @@ async function revoke(on: LockObject, options: RevokeOptions): Promise<Revoked> 
     throw on.invalid(`reason is ${String(reason)}`, "Give the reason as a string.");
   const { service, host } = on.layer.identity;
   const args = { prefix: on.prefix, reason, by: `${service}@${host}` };
-  const { state, holder, leftMs } = await on.run(markRevoked, args, { signal, timeoutMs });
+  const { state, holder, leftMs, others } = await on.run(markRevoked, args, { signal, timeoutMs });
   if (state === "asked") return { ok: true, holder: holder ?? "" };
   const remedy =
     leftMs === undefined
@@ -114,5 +114,5 @@ async function revoke(on: LockObject, options: RevokeOptions): Promise<Revoked> 
       : `its lease ends in ${formatDuration(leftMs)}; stop that process if it keeps extending it`;
   const why =
     state === "free" ? "the lock is free" : `${holder} did not acquire it as revocable: ${remedy}`;
-  return { ok: false, reason: state, why, holder };
+  return { ok: false, reason: state, why: why + (others ?? ""), holder };
 }

@@ -8,13 +8,21 @@ import { prefixEnd } from "../../kit/name.ts";
 import { lockProcedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
 import { READ_LIMIT } from "../contention/contenders.ts";
-import { decodeRecord, describe, isContender, updateRecord } from "../contention/layout.ts";
+import {
+  decodeRecord,
+  describe,
+  describeOtherLocks,
+  isContender,
+  updateRecord,
+} from "../contention/layout.ts";
 
 export interface RevokeResult {
   readonly state: "asked" | "free" | "not-revocable";
   readonly holder?: string | undefined;
   /** Set for a holder with a deadline, which outlasts its process. */
   readonly leftMs?: number | undefined;
+  /** For a `q.locks` call: a clause that names its other locks. */
+  readonly others?: string | undefined;
 }
 
 /** Writes a revocation into the holder's record, if the holder acquired with `revocable`. */
@@ -34,7 +42,8 @@ export const markRevoked = lockProcedure(
     const record = decodeRecord(owner);
     const holder = describe(record, owner.key);
     const leftMs = record.expiresAt && record.expiresAt - tx.now;
-    if (record.revocable !== true) return { state: "not-revocable", holder, leftMs };
+    const others = describeOtherLocks(record, owner.key) || undefined;
+    if (record.revocable !== true) return { state: "not-revocable", holder, leftMs, others };
     tx.put(owner.key, updateRecord(owner, { revoked: { reason, by } }), { lease: owner.lease });
     return { state: "asked", holder };
   },

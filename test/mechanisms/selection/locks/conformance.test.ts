@@ -220,6 +220,27 @@ for (const variant of variants) {
       assert.doesNotMatch(error.message, /q\.locks/);
     });
 
+    test("[MUL-8] explain, a refusal and revoke name the other locks of a q.locks call", async ({
+      a,
+      b,
+    }) => {
+      const first = await a.lock("named/é").acquire();
+      const waiting = b.locks(["named/é", "named/y"]).lease({ ttlMs: 60_000, waitMs: 60_000 });
+      await untilWaiting(a.lock("named/é"), 1);
+      const lock = a.lock("named/y");
+      const messages = async (): Promise<readonly string[]> => {
+        const revoked = await lock.revoke({ reason: "test" });
+        const { why } = expectRefused(await lock.tryAcquire());
+        return [(await lock.explain()).summary, why, revoked.ok ? "" : revoked.why];
+      };
+      const before = await messages();
+      await first.release();
+      await using lease = await waiting;
+      assert.ok(lease.ok);
+      for (const each of before) assert.match(each, /holds or waits for lock named\/é(?!,)/);
+      for (const each of await messages()) assert.doesNotMatch(each, /waits for/);
+    });
+
     test("[SEL-17] [SEL-31] q.locks refuses invalid input, and explain shows a multi-name holder", async ({
       a,
       b,
