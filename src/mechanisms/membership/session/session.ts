@@ -189,7 +189,7 @@ class Heartbeat implements OwnedSession {
       .catch(() => {});
   }
 
-  /** A slow reply has used up part of the lease. The next renewal must still have its full timeout. */
+  /** Renews earlier after a slow reply, so that the renewal can time out before the session ends. */
   #msUntilRenewal(): number {
     const intervalMs = this.ttlMs * RENEW_SHARE;
     return Math.max(0, Math.min(intervalMs, this.remainingMs() - intervalMs));

@@ -74,7 +74,7 @@ export interface Recipe<H extends Held, C> extends Contest<H> {
 /** What `contend` needs to wait in a queue, and to turn a place at its front into a hold. */
 export interface Contest<H> {
   readonly on: Queues;
-  /** Returns the end of the caller's keys. Default: it is derived from the session. */
+  /** Returns the suffix of the caller's keys. By default, it comes from the session. */
   newId?(): string;
   /** If this fails, the caller leaves the queue. */
   newHold(acquired: Acquired, attempt: Attempt): H | Promise<H>;
@@ -244,7 +244,7 @@ async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H |
     const { keys } = ticket;
     const acquired = { layer, object, session, keys, created, token, release, claim };
     const hold = await recipe.newHold(acquired, attempt);
-    // A lease needs no stamp, because `detach` stores its start. A raw value has no field for it.
+    // `detach` records when a lease began. A value shared with etcd programs has no such field.
     if (hold instanceof Held && claim.raw === undefined)
       cancelStamp = stampLater(ticket, created, joinedAt);
     return hold;
@@ -274,8 +274,8 @@ const LONG_WAIT_MS = 1_000;
 const LONG_HOLD_MS = 100;
 
 /**
- * Records when a hold began, because a takeover writes nothing. Otherwise the holder's age would
- * include its wait. Only views read that time, so an error is ignored.
+ * Records when a hold began, because a waiter becomes the holder without a write. Otherwise the
+ * holder's age would include its wait. Only views read that time, so an error is ignored.
  */
 function stampLater(ticket: Ticket, created: number, joinedAt: number): Cancel | undefined {
   const { clock } = ticket.on.layer;

@@ -6,8 +6,8 @@
  * - I1 The copy is the queue at one revision. It advances only by watches of the whole queue, each
  *   of which starts where the last one stopped. If a watch fails, the line reads the queue again.
  * - I2 A waiter holds the lock if its key is a holder in the copy. In any doubt, it runs `check`.
- * - I3 A few waiters far from the front of a lock watch only one key, whose deletion must come
- *   before their turn. So a release does not wake every process. A semaphore has no such key.
+ * - I3 A line with few waiters, all far from the front, watches only one key ahead of them.
+ *   So a release does not wake every process. A semaphore has no such key.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";

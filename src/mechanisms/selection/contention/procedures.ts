@@ -63,7 +63,7 @@ interface Found extends Place, Queue {
 
 const UNREAD: Queue = { kvs: [], all: false, present: [] };
 
-/** Reads the queues that `which` selects. Short queues share `READ_LIMIT`. */
+/** Reads each queue completely ("all"), up to its share of `READ_LIMIT` ("short"), or not at all. */
 function readPlaces(
   tx: Tx,
   args: Place & Named,

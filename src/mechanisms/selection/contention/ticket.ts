@@ -3,7 +3,7 @@
  * decide when to join, check and leave. The ticket sends those requests.
  *
  * Each request covers all queues in one transaction. etcd refuses a transaction that writes after
- * it has read about 120 keys. The two calls that need the whole queue then take several steps.
+ * it has read about 120 keys. On a longer queue, `#enterIfFree` and `#resize` use several requests.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
@@ -215,7 +215,10 @@ export class Ticket {
     return this.#run(check, args, call);
   }
 
-  /** Deletes the keys if their create revision is `created`, or if they are those of a lease. */
+  /**
+   * Deletes the keys with the create revision `created`. 0 matches any revision. "lease" matches
+   * only keys with a deadline.
+   */
   leave(created: number | "lease", call?: CallOptions): Promise<{ readonly left: boolean }> {
     const { prefix, rule } = this.on;
     const which = created === "lease" ? { created: 0, onlyLease: true } : { created };
