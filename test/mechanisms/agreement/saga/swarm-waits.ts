@@ -25,7 +25,7 @@ export function checkWait(
   const isCalm = all.every(({ disturbedAt, version }) => disturbedAt === Infinity && version === 0);
   const starts = infos.flatMap(({ id, input, why, steps }) =>
     steps.flatMap(({ name, kind, state, startedAt }) => {
-      // HIS-26: "A run waits for a semantic lock since it has reached its `lock` step".
+      // HIS-26: "A run waits for a semantic lock since it first had to queue in its `lock` step".
       const isLocked =
         kind === "lock" &&
         state === "waiting" &&
@@ -33,7 +33,8 @@ export function checkWait(
         !why.includes(`held by run ${id} `);
       const hasRun = runs[input as number]?.calls.some(({ context }) => context.step === name);
       const isReady = isCalm && !hasRun && why.includes(`step ${name} waits for a worker`);
-      return isLocked || isReady ? Number(startedAt) : [];
+      if (isLocked) return Math.max(Number(startedAt), runs[input as number]?.namedLocksAt ?? 0);
+      return isReady ? Number(startedAt) : [];
     }),
   );
   const open = infos.filter(({ endedAt }) => endedAt === undefined);

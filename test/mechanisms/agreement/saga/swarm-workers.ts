@@ -52,6 +52,8 @@ export interface Run {
   readonly reported: Set<string>;
   /** When the test first saw that the run has turned back. */
   turnedBackAt: number;
+  /** When a worker last computed the names of its locks. The run cannot queue before that. */
+  namedLocksAt?: number;
   last?: RunInfo;
 }
 
@@ -187,12 +189,21 @@ export class Workers {
       if (kind === "signal")
         return list.signal(name, { [step.isOptional ? "waitMs" : "timeoutMs"]: ms, when });
       if (kind === "lock")
-        return list.lock(name, { names: (c) => this.#runOf(c).start.locks, timeoutMs: ms, when });
+        return list.lock(name, {
+          names: (c) => this.#nameLocks(this.#runOf(c)),
+          timeoutMs: ms,
+          when,
+        });
       const end = plan.findIndex((each, later) => later > at && each.isParallel !== true);
       const stage = plan.slice(at, end < 0 ? undefined : end);
       if (stage.length === 1) return list.step(name, codeOf(step));
       return list.parallel(Object.fromEntries(stage.map((each) => [each.name, codeOf(each)])));
     }, steps(definition));
+  }
+
+  #nameLocks(run: Run): Start["locks"] {
+    run.namedLocksAt = this.#world.now();
+    return run.start.locks;
   }
 
   async #call(worker: Worker, context: Call["context"]): Promise<unknown> {
