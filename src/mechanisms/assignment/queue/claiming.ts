@@ -109,7 +109,6 @@ type Wanted = Pick<Turn, "want" | "busyMs" | "priority"> & {
 export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimResult {
   const { worker, want, busyMs = Infinity, priority } = wanted;
   const [{ tx, tenants }, { concurrency, rate }] = [jobs, jobs.policy];
-  const lowest = priority === undefined ? undefined : priorityText(priority);
   const taken: ClaimedJob[] = [];
   if (want === 0 || jobs.get(keys.paused) !== undefined) return { taken, isCutShort: false };
   first ??= promoteMessage(jobs);
@@ -134,8 +133,7 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
       : nextReady(jobs, tenant, room);
     first = undefined;
     for (const { rest, value } of entries) {
-      const isTooLow = lowest !== undefined && rest.slice(0, 2) > lowest;
-      if (isTurnFull() || isTooLow || !tenants.mayStart(tenant)) break;
+      if (isTurnFull() || isBelow(rest, priority) || !tenants.mayStart(tenant)) break;
       const name = rest.slice(2);
       const kv = jobs.get(keys.job(name));
       // A reply has room for one job of the largest size, but for little else.
@@ -189,6 +187,11 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
   const isCutShort = isTurnFull() || (limit > 0 && left === 0);
   const isAtLimit = taken.length >= allowed;
   return { taken, pauseMs: pauseMs || undefined, isCutShort, isAtLimit, hasMetId, awaits };
+}
+
+/** Reports whether a ready entry has a lower priority than `priority`. Lower priorities sort later. */
+function isBelow(entry: string, priority: number | undefined): boolean {
+  return priority !== undefined && entry.slice(0, 2) > priorityText(priority);
 }
 
 /** Returns a tenant's first ready jobs, in the order in which a turn claims them. */
