@@ -12,17 +12,6 @@ import { CLI } from "../../support/cli.ts";
 
 const limits = { timeout: 120_000 };
 
-/** Returns the source of a stub module. Its function notes in the file `log` when it begins and ends. */
-function loggingStub(name: string): string {
-  return `import { appendFileSync } from "node:fs";
-    import { setTimeout } from "node:timers/promises";
-    export async function ${name}() {
-      appendFileSync("log", "begins\\n");
-      await setTimeout(50);
-      appendFileSync("log", "ends\\n");
-    }`;
-}
-
 test("[DOC-10] five pods that start together run the migration one at a time", limits, async () => {
   using recipe = new Recipe("locks");
   const server = await startServer({ listen: "127.0.0.1:0" });
