@@ -83,7 +83,7 @@ describe("locks, semaphores and elections from a shell", () => {
     assert.deepEqual([first.code, first.stdout], [0, "reported\n"], first.stderr);
     const second = await shell.run(line);
     assert.deepEqual([second.code, second.stdout], [1, ""]);
-    assert.match(second.stderr, /not acquired: held by quorate-cli@.*echo reported/);
+    assert.match(second.stderr, /not acquired: held by quorate-cli@.*, echo\)/);
     const failed = await shell.run("quorate lock failing --hold 1h -- sh -c 'exit 7'");
     assert.equal(failed.code, 7);
     assert.equal((await shell.run("quorate lock failing --hold 1h")).code, 1);
