@@ -60,8 +60,8 @@ export interface ReadSource {
   get(key: Bytes): KeyValue | undefined;
   range(key: Bytes, end: Bytes, options: TxRangeOptions): readonly KeyValue[];
   byAge(key: Bytes, end: Bytes, limit: number | undefined): readonly KeyValue[];
-  /** Throws if the caller may only read. Absent if every caller may write. */
-  authorizeWrite?(): void;
+  /** Throws if a write to `key` cannot commit, for example because the caller may only read. */
+  authorizeWrite?(key: Bytes): void;
   /** Throws unless the caller may set and cancel deadlines of `object`. Absent if everyone may. */
   authorizeDeadline?(object: Bytes): void;
   /** Returns the caller's permissions below `prefix`, or undefined if they cover all of it. */
@@ -264,8 +264,8 @@ export class ProcedureTx implements Tx {
 
   #write(write: Write): void {
     this.#checkUsable();
-    this.#source.authorizeWrite?.();
     const key = requireBytes(write.key, "key");
+    this.#source.authorizeWrite?.(key);
     if (key === "") throw this.#invalid("writes an empty key");
     const before = this.#writes.get(key);
     this.#undo.push({ key, write: before, isDeadline: this.#deadlines.delete(key) });

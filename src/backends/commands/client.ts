@@ -25,6 +25,7 @@ import type { Procedure } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
 import { requestBytes, validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
+import { PollDelay } from "../executor/poll-delay.ts";
 import type { Runner } from "../executor/runner.ts";
 import { addPage, Command, type Executed, type Reader, type Result } from "./commands.ts";
 import type { Dialect, Faults } from "./dialect.ts";
@@ -41,7 +42,7 @@ import { Watches } from "./watches.ts";
 /** The maximum size of the keys and values in one commit. A Quorate server has the same limit. */
 const COMMIT_BYTES_MAX = 4 << 20;
 export const POLL_MS = 1_000;
-/** The poll interval while watches are open and notifications do not arrive. */
+/** The shortest poll interval while watches are open and notifications do not arrive. */
 const FAST_POLL_MS = 20;
 /** How long `close` waits for calls in flight. */
 const CLOSE_MS = 1_000;
@@ -295,12 +296,15 @@ export abstract class CommandClient implements keyspace.Keyspace {
 
   async #poll(polling: AbortSignal, onPolled: () => void): Promise<void> {
     const clock = idle(this.#options.clock);
+    const delay = new PollDelay();
     while (!polling.aborted) {
+      const beganAt = clock.monotonicMs();
       const { signal } = (this.#pause = new AbortController());
       try {
         this.watches.advanceTo(
           (await this.#submitInBackground(this.reads, new Command(this.#options.dialect))).revision,
         );
+        delay.notePoll(clock.monotonicMs() - beganAt);
         // An empty commit is enough, because every commit first corrects the time and revokes
         // expired leases.
         const isDue = this.time.isBehind || this.#nextExpiry <= this.time.now();
@@ -314,7 +318,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
       onPolled();
       const needsFastPoll = !this.isNotified() && this.watches.size > 0;
       const dueInMs = Math.max(1, this.#nextExpiry - this.time.now());
-      const pauseMs = needsFastPoll ? FAST_POLL_MS : toBeat(clock, POLL_MS);
+      const pauseMs = needsFastPoll ? Math.max(FAST_POLL_MS, delay.ms) : toBeat(clock, POLL_MS);
       await sleep(clock, Math.min(dueInMs, pauseMs), signal);
     }
   }

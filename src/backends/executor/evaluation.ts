@@ -23,6 +23,7 @@ import { QuotaTx } from "../../contract/quota-tx.ts";
 import type { KeyValue, Reply } from "../../contract/requests.ts";
 import { keyTooLong, leaseNotFound, unversionedKey } from "../../contract/validate.ts";
 import { firesDeadline, type Call } from "./calls.ts";
+import type { GoneRows } from "./gone-rows.ts";
 import type { Mirror } from "./mirror.ts";
 import type { ExecutorBackend, Expectation, Range, Scan, Write } from "./port.ts";
 
@@ -69,6 +70,7 @@ export class Evaluation implements ReadSource {
   /** The size of what the calls have read, written and returned. */
   bytes = 0;
   readonly #mirror: Mirror;
+  readonly #goneRows: GoneRows;
   readonly #backend: ExecutorBackend;
   readonly #clock: Clock;
   readonly #now: number;
@@ -79,14 +81,15 @@ export class Evaluation implements ReadSource {
 
   constructor(
     mirror: Mirror,
-    backend: ExecutorBackend,
-    clock: Clock,
+    goneRows: GoneRows,
+    { backend, clock }: { readonly backend: ExecutorBackend; readonly clock: Clock },
     now: number,
     headroom: number,
   ) {
     this.tokenBase = backend.tokenBase;
     this.skips = backend.skips;
     this.#mirror = mirror;
+    this.#goneRows = goneRows;
     this.#backend = backend;
     this.#clock = clock;
     this.#now = now;
@@ -136,8 +139,10 @@ export class Evaluation implements ReadSource {
     return { ranges: [...ranges.values()], keys: [...keys] };
   }
 
-  authorizeWrite(): void {
+  authorizeWrite(key: Bytes): void {
     this.#backend.requireWritable?.();
+    if (this.#backend.isExternal(key) && (this.needs.has(key) || this.#goneRows.has(key)))
+      throw externalRowGone();
   }
 
   may(_access: unknown, key: Bytes): boolean {
@@ -224,7 +229,6 @@ export class Evaluation implements ReadSource {
         if (key.length > keyBytesMax) throw keyTooLong(key, keyBytesMax);
         if (write.lease !== 0n) needs.push(write.lease);
       } else if (this.#backend.isExternal(key)) {
-        if (this.needs.has(key)) throw externalRowGone();
         needs.push(key);
         continue;
       }

@@ -23,7 +23,9 @@ export const TERM_MS = 1_000;
 export interface ExecutorBackend {
   /** A random id of this client. */
   readonly caller: string;
-  /** False while notifications do not reach this client. It then commits directly. */
+  /** False while this client may neither post nor be the executor. */
+  readonly canShare: boolean;
+  /** False while notifications do not reach this client. It then polls for answers and posts. */
   readonly isNotified: boolean;
   readonly tokenBase: number;
   /** A round is refused if the store has skipped revisions since. */

@@ -6,11 +6,13 @@
  * - I2 A post is withdrawn as soon as one of its calls times out or is aborted.
  * - I3 A lost notification or a silent executor delays a call until `Role.patienceMs` has passed.
  *
- * Cost: one round trip and one notification. A large answer takes another round trip.
+ * Cost: one round trip and one notification. A large answer takes another round trip. Without
+ * notifications, the caller polls. Each pause is at least half as long as it has waited so far.
  */
 import type { Cancel } from "../../base/ports/clock.ts";
 import { decodeAnswer, encodeCalls, type OwnCall } from "./calls.ts";
 import type { Messages } from "./messages.ts";
+import { PollDelay } from "./poll-delay.ts";
 import { Interrupted, type Post } from "./port.ts";
 import type { Role } from "./role.ts";
 import type { RunnerOptions } from "./runner.ts";
@@ -19,6 +21,8 @@ import type { RunnerOptions } from "./runner.ts";
 const POST_MS_MAX = 5_000;
 /** After this many unanswered posts too. Executors may change faster than a large post is stored. */
 export const POSTS_MAX = 3;
+const POLL_MS_MIN = 2;
+const POLL_MS_MAX = 200;
 /** A post takes no further call once it has this size. */
 const BYTES_MAX = 1 << 20;
 
@@ -37,10 +41,12 @@ export function canPost(
   role: Role,
   { backend }: RunnerOptions,
 ): boolean {
-  return call !== undefined && call.postsLeft > 0 && role.isServed && backend.isNotified;
+  return call !== undefined && call.postsLeft > 0 && role.isServed && backend.canShare;
 }
 
 function countUnanswered(calls: readonly OwnCall[]): void {
+  // The executor is not at fault if a caller gave up. Direct commits would only add to its load.
+  if (calls.some(({ isAbandoned }) => isAbandoned)) return;
   for (const call of calls) call.postsLeft = Math.max(0, call.postsLeft - 1);
 }
 
@@ -48,6 +54,7 @@ export class Posts {
   readonly #options: RunnerOptions;
   readonly #role: Role;
   readonly #messages: Messages;
+  readonly #pollDelay = new PollDelay();
   #waiting: Waiting | undefined;
 
   constructor(options: RunnerOptions, role: Role, messages: Messages) {
@@ -83,7 +90,7 @@ export class Posts {
       this.#role.noteRoundTrip(clock.monotonicMs() - beganAt);
       const waiting = this.#waiting;
       if (waiting === undefined) return;
-      const answer = isPosted ? await this.#awaitAnswer(waiting) : undefined;
+      const answer = isPosted ? await this.#awaitAnswer(waiting, beganAt) : undefined;
       if (answer !== undefined) this.#role.noteAnswer(clock.monotonicMs() - beganAt);
       const { post, calls } = waiting;
       this.#deliver(calls, answer ?? (await this.#messages.withdraw(post, calls)));
@@ -125,20 +132,23 @@ export class Posts {
   }
 
   /** Returns undefined if the post should be withdrawn. */
-  async #awaitAnswer(waiting: Waiting): Promise<string | undefined> {
-    const { backend } = this.#options;
+  async #awaitAnswer(waiting: Waiting, beganAt: number): Promise<string | undefined> {
+    const { backend, clock } = this.#options;
     const { post, calls } = waiting;
     for (;;) {
-      if (waiting.isAlerted !== true) await this.#pause(waiting, this.#role.patienceMs);
+      if (waiting.isAlerted !== true) await this.#pause(waiting, beganAt);
       waiting.isAlerted = false;
       if (waiting.answer !== undefined) return waiting.answer;
-      if (calls.some(({ isOver }) => isOver) || !backend.isNotified) return undefined;
+      if (calls.some(({ isOver }) => isOver) || !backend.canShare) return undefined;
+      const askedAt = clock.monotonicMs();
       const found = await backend.withLink((link) => link.inquire(post)).catch(() => undefined);
       if (found === undefined) return undefined;
+      this.#pollDelay.notePoll(clock.monotonicMs() - askedAt);
       this.#role.observe(found.term);
       if (found.answer !== undefined) return found.answer;
       const hasExpired = backend.now() > post.until;
-      if (hasExpired) for (const call of calls) call.postsLeft = 0;
+      if (hasExpired && clock.monotonicMs() - beganAt >= POST_MS_MAX)
+        for (const call of calls) call.postsLeft = 0;
       if (hasExpired || !found.isWaiting) return undefined;
       await this.#tryTakeOver();
       if (!this.#role.isServed) return waiting.answer;
@@ -156,11 +166,18 @@ export class Posts {
     if (snapshot !== undefined) this.#role.observe(snapshot.term);
   }
 
-  async #pause(waiting: Waiting, pauseMs: number): Promise<void> {
+  async #pause(waiting: Waiting, beganAt: number): Promise<void> {
+    const { backend, clock } = this.#options;
+    const growingMs = POLL_MS_MIN + (clock.monotonicMs() - beganAt) / 2;
+    const pollMs = Math.min(Math.max(growingMs, this.#pollDelay.ms), POLL_MS_MAX);
+    const pauseMs = Math.min(
+      this.#role.patienceMs,
+      backend.isNotified ? Infinity : Math.ceil(pollMs),
+    );
     let cancel: Cancel | undefined;
     await new Promise<void>((wake) => {
       waiting.wake = wake;
-      cancel = this.#options.clock.after(pauseMs, wake);
+      cancel = clock.after(pauseMs, wake);
     });
     cancel?.();
   }

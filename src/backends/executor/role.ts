@@ -4,22 +4,31 @@
  *
  * - A client claims the role when its commits often meet those of other clients.
  * - A client takes the role over from an executor that is silent, or much busier than itself.
+ * - A client without notifications counts as busy, because it must poll for posts.
  * - The executor resigns when few clients write, or when its own process has stopped writing.
  * - These times grow with the time of a commit, so that equally slow clients keep one executor.
+ * - They also grow when executors are replaced in quick succession. Each new one must first fill its mirror.
  */
 import type { Clock } from "../../base/ports/clock.ts";
-import type { Claim, Term } from "./port.ts";
+import type { Claim, ExecutorBackend, Term } from "./port.ts";
 
 /** An executor that has not renewed its term for this long is replaced. */
 const SILENCE_MS = 400;
 /** A client's slowness is the time of its last commit or round trip, in these units and rounded up. */
 const COMMIT_MS = 150;
 const SLOWNESS_MAX = 25;
+/** Each term that ends in a take-over before this time adds 1 to the slowness, up to the maximum. */
+const SHORT_TERM_MS = 1_500;
+const SHORT_TERMS_MAX = 4;
+/** Short terms count until no take-over has happened for this long. */
+const CALM_MS = 10_000;
 /** An executor whose timers run this late is replaced by a client with a quarter of its lag. */
 const BUSY_LAG_MS = 25;
 /** Each such wait for the commit lock counts as a contended commit. A starved client has few commits. */
 const WAIT_MS = 50;
 const LAG_SAMPLE_MS = 50;
+/** With its messages and its mirror, a round takes up to this many times as long as its calls. */
+const WORK_FACTOR = 3;
 /** The lag rises quickly and falls slowly, so a client that blocks now and then stays busy in between. */
 const LAG_RISE_MS = 1_000;
 const LAG_FALL_MS = 10_000;
@@ -44,10 +53,13 @@ export const WHEN_CONTENDED: RolePolicy = { periodMs: 1_000, claimsAt: 8, resign
 export const NEVER: RolePolicy = { ...WHEN_CONTENDED, claimsAt: Infinity };
 
 export class Role {
+  readonly #backend: ExecutorBackend;
   readonly #caller: string;
   readonly #clock: Clock;
   readonly #policy: RolePolicy;
   #term: Term | undefined;
+  #takenOverAt = -Infinity;
+  #shortTerms = 0;
   #periodBeganAt = -Infinity;
   #contended = 0;
   #writerChanges = 0;
@@ -62,8 +74,9 @@ export class Role {
   #roundTripMs = 0;
 
   /** The timers of `clock` must not keep the process alive. */
-  constructor(caller: string, clock: Clock, policy: RolePolicy) {
-    this.#caller = caller;
+  constructor(backend: ExecutorBackend, clock: Clock, policy: RolePolicy) {
+    this.#backend = backend;
+    this.#caller = backend.caller;
     this.#clock = clock;
     this.#policy = policy;
   }
@@ -82,7 +95,7 @@ export class Role {
   get isServed(): boolean {
     const term = this.#term;
     if (term === undefined || this.isHeld || this.patienceMs === 0) return false;
-    return !(this.#canServe && term.lagMs >= Math.max(BUSY_LAG_MS, 4 * this.#lagMs));
+    return !(this.#canServe && term.lagMs >= Math.max(BUSY_LAG_MS, 4 * this.#shownLagMs));
   }
 
   /** The time until the executor counts as silent, counted from the last news of it. */
@@ -119,6 +132,8 @@ export class Role {
 
   observe(term: Term | undefined): void {
     const wasHeld = this.isHeld;
+    if (term !== undefined && this.#term !== undefined && term.holder !== this.#term.holder)
+      this.#noteTakeOver();
     this.#term = term;
     if (this.isHeld !== wasHeld) this.#beginPeriod();
     this.#samplesUntil = this.#clock.monotonicMs() + LAG_RISE_MS;
@@ -156,7 +171,7 @@ export class Role {
 
   /** Notes time spent on running calls. It is no lag, because any executor would spend it. */
   noteWork(durationMs: number): void {
-    this.#workMs += durationMs;
+    this.#workMs += WORK_FACTOR * durationMs;
   }
 
   /** Makes the executor resign, because its round has failed and would fail again. */
@@ -164,21 +179,31 @@ export class Role {
     this.#restsUntil = this.#clock.monotonicMs() + AFTER_ERROR_MS;
   }
 
-  /** Reports whether the executor should resign now. */
-  review(): boolean {
+  /** Reports whether the executor should resign now. Few writes can also mean that many calls wait. */
+  review(waitingPosts: number, waitingCalls: number): boolean {
     const now = this.#clock.monotonicMs();
     const { resignsBelow } = this.#policy;
     if (!this.#canServe) return true;
     if (now < this.#periodEndsAt || resignsBelow === 0) return false;
-    if (this.#writerChanges < resignsBelow || now - this.#wroteAt > UNUSED_MS * this.#slowness)
-      return true;
+    const hasBacklog = waitingPosts > 1;
+    if (now - this.#wroteAt > UNUSED_MS * this.#slowness) return !hasBacklog || waitingCalls === 0;
+    if (this.#writerChanges < resignsBelow) return !hasBacklog;
     this.#beginPeriod();
     return false;
   }
 
+  get #shownLagMs(): number {
+    return Math.max(this.#lagMs, this.#backend.isNotified ? 0 : BUSY_LAG_MS);
+  }
+
   get #slowness(): number {
     const durationMs = Math.max(this.#commitMs, this.#roundTripMs);
-    return Math.min(Math.floor(durationMs / COMMIT_MS) + 1, SLOWNESS_MAX);
+    const steps = Math.max(Math.floor(durationMs / COMMIT_MS), this.#recentShortTerms);
+    return Math.min(steps + 1, SLOWNESS_MAX);
+  }
+
+  get #recentShortTerms(): number {
+    return this.#clock.monotonicMs() - this.#takenOverAt < CALM_MS ? this.#shortTerms : 0;
   }
 
   get #periodEndsAt(): number {
@@ -194,7 +219,14 @@ export class Role {
   }
 
   #claim(replaces: string, ifSilentMs: number): Claim {
-    return { replaces, ifSilentMs, lagMs: Math.round(this.#lagMs), slowness: this.#slowness };
+    return { replaces, ifSilentMs, lagMs: Math.round(this.#shownLagMs), slowness: this.#slowness };
+  }
+
+  #noteTakeOver(): void {
+    const now = this.#clock.monotonicMs();
+    const wasShort = now - this.#takenOverAt < SHORT_TERM_MS * this.#slowness;
+    this.#shortTerms = Math.min(this.#recentShortTerms + (wasShort ? 1 : 0), SHORT_TERMS_MAX);
+    this.#takenOverAt = now;
   }
 
   #beginPeriod(): void {

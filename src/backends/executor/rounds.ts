@@ -22,6 +22,7 @@ import type { Reply } from "../../contract/requests.ts";
 import type { Bypass } from "./bypass.ts";
 import { decodeCalls, encodeAnswer, type Call, type OwnCall } from "./calls.ts";
 import { Evaluation, type Outcome, type Read } from "./evaluation.ts";
+import { GoneRows } from "./gone-rows.ts";
 import { Headroom } from "./headroom.ts";
 import type { Messages } from "./messages.ts";
 import { Mirror } from "./mirror.ts";
@@ -50,8 +51,10 @@ const REFUSALS_APART = 4;
 const LOCKED_ROUNDS = 16;
 /** Calls take the commit lock after the store has outrun the mirror this often while they read. */
 const RESETS_MAX = 3;
+/** An executor that needs the commit lock fetches at most this often before it takes the lock. */
+const FETCHES_MAX = 8;
 /** A round takes no further post after this long. A slow executor must not seem silent. */
-const EVALUATION_MS = 20;
+const EVALUATION_MS = 80;
 /** Bounds the life of a round whose calls have no timeout. */
 const ROUND_MS_MAX = 60_000;
 
@@ -86,6 +89,7 @@ export class Rounds {
   readonly #role: Role;
   readonly #messages: Messages;
   readonly #bypass: Bypass;
+  readonly #goneRows: GoneRows;
   readonly #headroom = new Headroom();
   readonly #mirror = new Mirror();
   #posted: readonly Posted[] = [];
@@ -104,6 +108,7 @@ export class Rounds {
 
   constructor(options: RunnerOptions, role: Role, messages: Messages, bypass: Bypass) {
     this.#bypass = bypass;
+    this.#goneRows = new GoneRows(options.clock);
     this.#options = options;
     this.#role = role;
     this.#messages = messages;
@@ -111,6 +116,10 @@ export class Rounds {
 
   get hasPosts(): boolean {
     return this.#posted.length > 0;
+  }
+
+  get postCount(): number {
+    return this.#posted.length;
   }
 
   /** Replaces the posts for the next round. */
@@ -125,7 +134,7 @@ export class Rounds {
     });
   }
 
-  /** Refusals from before an election are no reason to take the commit lock, which stops bypasses. */
+  /** Refusals from before an election are no reason to take the commit lock. */
   forgetRefusals(): void {
     this.#lockedRounds = 0;
     this.#commitsSinceRefusal = Infinity;
@@ -143,7 +152,7 @@ export class Rounds {
     this.#attemptBeganAt = this.#options.clock.monotonicMs();
     // A bid goes before any request for the commit lock. Its losers then post, and do not queue for
     // that lock, where they would hold up the winner until it seems silent too.
-    const bid = this.#options.backend.isNotified && !isBypassing ? this.#role.bid : undefined;
+    const bid = this.#options.backend.canShare && !isBypassing ? this.#role.bid : undefined;
     if (bid !== undefined) {
       this.#observe(await link.sync({ ...this.#request([], []), claim: bid }, false));
       isFresh = true;
@@ -154,7 +163,10 @@ export class Rounds {
       if (isFresh && isComplete(plan)) return this.#finish(plan, -plan.headroom);
       if (isFresh && this.#shouldYield(calls, isLocked && bid === undefined)) return undefined;
       if (isBypassing && resets >= RESETS_MAX) return undefined;
-      const isContended = plan.needsCommit && this.#lockedRounds > 0 && !isBypassing;
+      // The executor cannot renew its term under the lock. So it fetches first, or it would seem silent.
+      const mayLock =
+        !isBypassing && !(this.#role.isHeld && misses.length > 0 && fetches < FETCHES_MAX);
+      const isContended = plan.needsCommit && this.#lockedRounds > 0 && mayLock;
       const takesLock: boolean = isLocked || resets >= RESETS_MAX || isContended;
       const mayGuess = fetches === 0 && !this.#wasRefused && isSmall(plan.evaluation);
       if (plan.needsCommit && takesLock === isLocked && (misses.length === 0 || mayGuess))
@@ -177,8 +189,8 @@ export class Rounds {
 
   /** Reports whether the attempt should end, because the calls have a better way. */
   #shouldYield(calls: readonly OwnCall[], mayTakeOver: boolean): boolean {
-    const { isNotified } = this.#options.backend;
-    if (mayTakeOver && isNotified && this.#role.takeOver !== undefined) return true;
+    const { canShare } = this.#options.backend;
+    if (mayTakeOver && canShare && this.#role.takeOver !== undefined) return true;
     return canPost(this.#bypass.firstForExecutor(calls), this.#role, this.#options);
   }
 
@@ -194,7 +206,7 @@ export class Rounds {
     const needsHeadroom =
       mayBeBypassed && (this.hasPosts || this.#bypass.firstForExecutor(calls) !== undefined);
     const headroom = needsHeadroom && mayWrite ? this.#headroom.at(beganAt) : 0;
-    const evaluation = new Evaluation(this.#mirror, backend, clock, now, headroom);
+    const evaluation = new Evaluation(this.#mirror, this.#goneRows, this.#options, now, headroom);
     const runOwn = (): Plan["own"] => evaluation.run(calls.filter(({ isOver }) => !isOver));
     const first = this.#ownFirst ? runOwn() : undefined;
     const posts: Plan["posts"][number][] = [];
@@ -251,6 +263,8 @@ export class Rounds {
     if (isOvertaken && !wasEarly) this.#noteRefusal();
     this.#wasRefused = true;
     this.#observe(reply);
+    if (isCommitted) this.#goneRows.add(round.external);
+    if (reply.verdict.kind === "missing") this.#goneRows.add(reply.verdict.external);
     if (isCommitted) return this.#apply(plan, moved);
     for (const { state } of writers) state.sent = false;
     if (reply.verdict.kind === "missing") noteMissing(plan.evaluation.outcomes, reply.verdict);

@@ -32,6 +32,8 @@ import { Rounds } from "./rounds.ts";
 const CALLS_MAX = 128;
 /** An executor without work renews its term this often. It looks sooner for unannounced posts. */
 const LOOK_MS_MAX = 64;
+/** The longest pause of an executor that gets no notifications. */
+const POLL_MS_MAX = 16;
 
 /** A bypass is a round beside the executor. */
 type Way = "post" | "round" | "bypass";
@@ -72,7 +74,7 @@ export class Runner {
   constructor(options: RunnerOptions) {
     const messages = new Messages(options);
     this.#options = options;
-    this.#role = new Role(options.backend.caller, idle(options.clock), options.policy);
+    this.#role = new Role(options.backend, idle(options.clock), options.policy);
     this.#bypass = new Bypass(options.clock, options.backend.bypassing);
     this.#rounds = new Rounds(options, this.#role, messages, this.#bypass);
     this.#posts = new Posts(options, this.#role, messages);
@@ -167,7 +169,7 @@ export class Runner {
       if (this.#calls.size > 0 || this.#rounds.hasPosts || this.#isNudged) lookMs = 1;
       else {
         await this.#awaitWork(backend.announcesPosts === true ? LOOK_MS_MAX : lookMs);
-        lookMs = Math.min(2 * lookMs, LOOK_MS_MAX);
+        lookMs = Math.min(2 * lookMs, backend.isNotified ? LOOK_MS_MAX : POLL_MS_MAX);
       }
       this.#isNudged = false;
       try {
@@ -192,15 +194,18 @@ export class Runner {
 
   /** Sends one post or attempts one round. Rejects if the next attempt should wait. */
   async #step(backoff: Backoff): Promise<void> {
-    const { isNotified } = this.#options.backend;
+    const { canShare } = this.#options.backend;
     const role = this.#role;
-    if (role.isHeld && (this.#isClosing || !isNotified || role.review()))
+    if (
+      role.isHeld &&
+      (this.#isClosing || !canShare || role.review(this.#rounds.postCount, this.#calls.size))
+    )
       return await this.#resign();
     this.#bypass.review();
     const first = this.#bypass.firstForExecutor(this.#calls);
     if (canPost(first, role, this.#options))
       return await this.#bypassDuring(this.#send("post"), backoff);
-    await this.#send(first === undefined && role.isTaken && isNotified ? "bypass" : "round");
+    await this.#send(first === undefined && role.isTaken && canShare ? "bypass" : "round");
   }
 
   /** Commits the calls that need no executor, until `posting` has ended. */
@@ -228,7 +233,7 @@ export class Runner {
     let taken: readonly OwnCall[] = [];
     const take = (): readonly OwnCall[] =>
       (taken = isBypassing ? this.#bypass.take(this.#calls, CALLS_MAX) : this.#take(posts));
-    if (posts && backend.bypassing !== undefined) this.#rounds.forgetRefusals();
+    if (posts) this.#rounds.forgetRefusals();
     try {
       if (posts) return await this.#posts.attempt(take);
       const recover = await backend.withLink((link) =>
@@ -263,10 +268,13 @@ export class Runner {
   #noteSurvivors(taken: readonly OwnCall[]): void {
     const now = this.#options.clock.monotonicMs();
     const left = taken.filter(({ isOver }) => !isOver);
-    const isSpoiled = taken.some(({ isAbandoned, deadline }) => isAbandoned || deadline <= now);
+    const spoilers = taken.filter(({ isAbandoned, deadline }) => isAbandoned || deadline <= now);
+    // The next calls of the same procedures would probably time out soon, one message after another.
+    const patient = left.filter(({ name }) => !spoilers.some((each) => each.name === name));
+    const next = patient.length > 0 ? patient : left;
     const goesOn = this.#survivors !== undefined && left.length > 0;
     const isNeeded = left.length > 0 || this.#rounds.hasPosts;
-    this.#survivors = (isSpoiled && isNeeded) || goesOn ? left : undefined;
+    this.#survivors = (spoilers.length > 0 && isNeeded) || goesOn ? next : undefined;
   }
 
   /** Returns the oldest calls. For a post, it stops at the first call that cannot be posted. */

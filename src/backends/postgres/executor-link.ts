@@ -70,9 +70,12 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     return this.#options.messages.skips;
   }
 
-  /** A read-only client says no, so that it neither posts nor claims the role. */
+  get canShare(): boolean {
+    return !this.#options.access.isReadOnly;
+  }
+
   get isNotified(): boolean {
-    return !this.#options.access.isReadOnly && this.#options.isNotified();
+    return this.#options.isNotified();
   }
 
   requireWritable(): void {

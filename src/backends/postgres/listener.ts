@@ -6,15 +6,15 @@
  * - I1 LISTEN counts as working only after a probe notification from another connection has
  *   arrived.
  * - I2 An unresponsive connection is replaced.
- * - I3 The listener never subscribes to the store's channel through a transaction pooler, where
- *   other clients would get the notifications.
+ * - I3 Through a transaction pooler, the listener subscribes only to the channel of its probe. Other
+ *   clients of the pooler would get its notifications.
  * - I4 The listener subscribes to the store's channel only while the client has watches, and for
  *   `LINGER_MS` afterwards. Every commit would otherwise wake this process.
  * - I5 Only the payloads of trusted senders are passed on. See `senders.ts`.
  */
 import { Backoff } from "../../base/ports/backoff.ts";
 import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
-import type { Entropy } from "../../base/ports/entropy.ts";
+import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import type { SqlConnect } from "../../base/ports/sql.ts";
 import { Connection } from "./connection.ts";
 import { isTransient } from "./errors.ts";
@@ -54,6 +54,7 @@ export class Listener {
   isSubscribed = false;
   readonly connection: Connection;
   readonly #options: ListenerOptions;
+  readonly #probeChannel: string;
   readonly #senders: TrustedSenders;
   readonly #afterError: Backoff;
   readonly #whenUnsupported: Backoff;
@@ -66,6 +67,7 @@ export class Listener {
 
   constructor(options: ListenerOptions) {
     this.#options = options;
+    this.#probeChannel = `quorate probe ${id63(options.entropy)}`;
     this.#senders = new TrustedSenders(options.schema, options.clock);
     this.#afterError = new Backoff(options, AFTER_ERROR);
     this.#whenUnsupported = new Backoff(options, WHEN_UNSUPPORTED);
@@ -73,9 +75,8 @@ export class Listener {
       notified: (channel, payload, senderId) => {
         const trusted = this.#senders.has(senderId) ? payload : undefined;
         if (channel === options.channel) options.onNotice(trusted);
-        else if (channel !== options.ownChannel) return;
-        else if (payload === "") this.#probed.abort();
-        else options.onOwn(trusted);
+        else if (channel === options.ownChannel) options.onOwn(trusted);
+        else if (channel === this.#probeChannel) this.#probed.abort();
       },
       broken: () => this.#set(false),
     });
@@ -109,6 +110,7 @@ export class Listener {
     try {
       if (this.works) await this.#renew();
       else if (await this.probe(clock)) {
+        await this.connection.query(`listen "${this.#options.ownChannel}"`);
         await this.#senders.refresh(this.connection);
         this.#lostProbes = 0;
         this.#set(true);
@@ -139,15 +141,14 @@ export class Listener {
     await this.#senders.refresh(this.connection);
   }
 
-  /** Listens to the own channel. Returns true if a probe notification reaches this connection. */
+  /** Returns true if a probe notification reaches this connection. */
   async probe(clock: Clock): Promise<boolean> {
-    const { ownChannel, sender } = this.#options;
     const { signal } = (this.#probed = new AbortController());
-    await this.connection.query(`listen "${ownChannel}"`);
-    await sender.query(`notify "${ownChannel}"`);
+    await this.connection.query(`listen "${this.#probeChannel}"`);
+    await this.#options.sender.query(`notify "${this.#probeChannel}"`);
     await sleep(clock, PROBE_MS, signal);
     if (signal.aborted) return true;
-    await this.connection.query(`unlisten "${ownChannel}"`);
+    await this.connection.query(`unlisten "${this.#probeChannel}"`);
     return false;
   }
 

@@ -64,7 +64,7 @@ const READ_LIMIT_MS = 1_000;
 const SLOW_READ_LIMIT_MS = 60_000;
 
 const NO_NOTIFICATIONS =
-  "delivers no notifications, as is usual behind a transaction pooler. This process polls instead, and cannot use the executor. A direct connection is faster.";
+  "delivers no notifications, as is usual behind a transaction pooler. This process polls instead. A direct connection is faster.";
 
 export interface PostgresOptions {
   readonly connect: SqlConnect;

@@ -65,6 +65,11 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     return must(this.#options.connection.store, "the store").skips;
   }
 
+  /** A user without channels cannot notify others either, so they would miss its posts and answers. */
+  get canShare(): boolean {
+    return this.isNotified;
+  }
+
   get isNotified(): boolean {
     return this.#options.isNotified();
   }

@@ -207,7 +207,7 @@ async function checkNotifications({ connect, connection, schema }: Database): Pr
     entropy: hostEntropy,
     schema,
     channel: "",
-    ownChannel: `quorate probe ${process.pid}`,
+    ownChannel: "",
     sender: connection,
     onNotice: () => {},
     onOwn: () => {},
@@ -219,6 +219,6 @@ async function checkNotifications({ connect, connection, schema }: Database): Pr
   listener.connection.close();
   if (arrive) return pass("notifications", "arrive");
   const remedy =
-    "This is usual behind a transaction pooler. Everything works, but a process that waits polls every 20 ms, and no process can use the executor. Connect directly to avoid that.";
+    "This is usual behind a transaction pooler. Everything works, but a process that waits polls every 20 ms. Connect directly to avoid that.";
   return { name: "notifications", verdict: "warn", found: "do not arrive", remedy };
 }

@@ -352,7 +352,7 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
     ).finally(() => holder.release(true));
   });
 
-  test("[PG-20] clients behind a pooler never take the role, and work beside an executor", (fixture) =>
+  test("[PG-20] clients behind a pooler share an executor, and a direct client takes the role from it", (fixture) =>
     withPooler(fixture.url, async (url) => {
       const lines: string[] = [];
       const logger = { warn: (line: string) => void lines.push(line) };
@@ -360,7 +360,7 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
       const [q = assert.fail()] = pooled;
       const reaches = (least: number) => async () => (await q.counter("n").get()) >= least;
       const alone = await contendUntil(pooled, reaches(100));
-      assert.equal(await executorOf(q), undefined);
+      assert.notEqual(await executorOf(q), undefined);
       const all = [...pooled, ...(await servedClient(fixture))];
       const added = alone + (await contendUntil(all, reaches(alone + 300)));
       await until(

@@ -207,7 +207,7 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
       for (let turn = 0; turn < 6; turn++) {
         const { rows } = await pool.query(`select name from pg_prepared_statements
           union select name from pg_settings where setting <> reset_val and source = 'session' and name <> 'application_name'
-          union select name from pg_listening_channels() name where name not like 'quorate caller %'`);
+          union select name from pg_listening_channels() name where name not like 'quorate probe %'`);
         assert.deepEqual(rows, []);
       }
       await pool.end();

@@ -44,6 +44,11 @@ export class Client implements port.ExecutorBackend, port.Link {
     this.runner = new Runner({ backend: this, clock, entropy, label: "model", procedures, policy });
   }
 
+  /** With a bypass, the model follows Redis. Otherwise it follows PostgreSQL. */
+  get canShare(): boolean {
+    return this.isNotified || this.bypassing === undefined;
+  }
+
   now(): number {
     return this.#world.now();
   }

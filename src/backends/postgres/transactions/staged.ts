@@ -78,8 +78,9 @@ export function createMoveProcedure(
     isBatch: true,
     contention: () => "staged",
     run: (tx, rows) => {
+      // If a row is known to be gone, this fails before any call has cost time.
+      for (const { id } of rows) tx.delete((STAGED + BigInt(id).toString()) as Bytes);
       for (const row of rows) {
-        tx.delete((STAGED + BigInt(row.id).toString()) as Bytes);
         try {
           const call = takeCall(tx, row);
           if (call !== undefined) runCall(tx, procedures, call);
