@@ -33,7 +33,7 @@ const HOT_SHARE = 1 / 16;
 /** Each step is checked separately, so that an invalid one does not fail the others. */
 const ANY_STEPS = list(json, BATCH_KEYS_MAX);
 
-type StepResult<R> = { readonly result: R } | { readonly failure: Failure };
+export type StepResult<R> = { readonly result: R } | { readonly failure: Failure };
 
 export interface BatchProcedure<S, R> extends Procedure<readonly S[], readonly StepResult<R>[]> {
   /**
@@ -67,15 +67,6 @@ export function batchProcedure<S, R>(
   { folding, keysOf }: Pick<BatchProcedure<S, R>, "folding" | "keysOf"> = {},
 ): BatchProcedure<S, R> {
   const read = (step: unknown): S => readArguments(name, schema, step);
-  const attempt = (tx: Tx, step: () => R): StepResult<R> => {
-    try {
-      return { result: tx.atomically(step) };
-    } catch (error) {
-      // The limits apply to the whole batch. Fail it, so that the client resends it in parts.
-      if (!QuorateError.is(error) || exceedsLimit(error)) throw error;
-      return { failure: asFailure(error, name) };
-    }
-  };
   const batch: BatchProcedure<S, R> = {
     name,
     isBatch: true,
@@ -84,17 +75,29 @@ export function batchProcedure<S, R>(
     contention: () => name,
     run: (tx, given) => {
       const steps = readArguments(name, ANY_STEPS, given);
-      if (folding === undefined) return steps.map((step) => attempt(tx, () => run(tx, read(step))));
+      if (folding === undefined)
+        return steps.map((step) => attemptStep(name, tx, () => run(tx, read(step))));
       // An invalid step stands for an unknown number of results, so it fails the whole batch.
       const results: StepResult<R>[] = [];
       for (const folded of steps)
         for (const step of folding.unfold(read(folded)))
-          results.push(attempt(tx, () => run(tx, step)));
+          results.push(attemptStep(name, tx, () => run(tx, step)));
       return results;
     },
     defer: (step) => deferCall(batch, [read(step)]),
   };
   return batch;
+}
+
+/** Runs one step of the procedure `name`. If it throws, its writes are undone. */
+export function attemptStep<R>(name: string, tx: Tx, step: () => R): StepResult<R> {
+  try {
+    return { result: tx.atomically(step) };
+  } catch (error) {
+    // The limits apply to the whole batch. Fail it, so that the client resends it in parts.
+    if (!QuorateError.is(error) || exceedsLimit(error)) throw error;
+    return { failure: asFailure(error, name) };
+  }
 }
 
 /** Returns the result of a step, or throws the step's error. */
@@ -192,13 +195,10 @@ class StepBatcher<S, R> extends Batcher<S, R> {
   }
 
   protected override async sendNext(waiting: readonly Call<S, R>[]): Promise<void> {
-    const { keyspace, prefix, clock } = this.layer;
+    const { keyspace, prefix } = this.layer;
     const batch = this.take(this.#nextSize(waiting));
     const { calls } = batch;
-    const timeoutMs = Math.max(1, batch.endsAt - clock.monotonicMs());
-    // A new signal is costly, and `timeoutMs` already ends a request whose callers have timed out.
-    const first = calls[0]?.signal;
-    const signal = calls.every((call) => call.signal === first) ? first : batch.aborting.signal;
+    const { signal, timeoutMs } = this.optionsOf(batch);
     try {
       const steps = calls.map(({ item }) => item);
       const args = this.#procedure.folding?.fold(steps) ?? steps;

@@ -116,18 +116,27 @@ export abstract class Batcher<Item, Result> {
   }
 
   /** The call fails with ABORTED if the signal aborts, and with TIMEOUT if the timeout elapses. */
-  protected enqueue(
-    item: Item,
-    { signal, timeoutMs = TIMEOUT_MS }: CallOptions,
-  ): Call<Item, Result> {
+  protected enqueue(item: Item, options: CallOptions): Call<Item, Result> {
+    const call = this.add(item, options);
+    if (call.isSettled) return call;
+    if (this.#senders === 0) void this.#sendAll();
+    else if (this.#waiting.length === OVERLAP_CALLS_MIN) this.#overlap();
+    return call;
+  }
+
+  /** Like `enqueue`, but sends nothing. Call `sendNow` after the last call. */
+  protected add(item: Item, { signal, timeoutMs = TIMEOUT_MS }: CallOptions): Call<Item, Result> {
     const call = new Call<Item, Result>(item, timeoutMs, this.layer.clock.monotonicMs());
     if (signal !== undefined) this.#listen(call, signal);
     if (call.isSettled) return call;
     this.#waiting.push(call);
     this.#setTimer(call.endsAt);
-    if (this.#senders === 0) void this.#sendAll();
-    else if (this.#waiting.length === OVERLAP_CALLS_MIN) this.#overlap();
     return call;
+  }
+
+  /** Makes an idle batcher send its first batch before this returns. */
+  protected sendNow(): void {
+    void this.#sendAll(false);
   }
 
   /** Makes a batch of the first `count` waiting calls. */
@@ -139,6 +148,15 @@ export abstract class Batcher<Item, Result> {
     this.inFlight = [...this.inFlight, batch];
     this.#overlap();
     return batch;
+  }
+
+  /** Returns the options of the request that carries `batch` (I3). */
+  protected optionsOf({ calls, endsAt, aborting }: Batch<Item, Result>): CallOptions {
+    const timeoutMs = Math.max(1, endsAt - this.layer.clock.monotonicMs());
+    // A new signal is costly, and `timeoutMs` already ends a request whose callers have timed out.
+    const first = calls[0]?.signal;
+    const signal = calls.every((call) => call.signal === first) ? first : aborting.signal;
+    return { signal, timeoutMs };
   }
 
   /** Returns the unsettled calls to the front of the queue. The batch's outcome must be known. */
@@ -172,10 +190,10 @@ export abstract class Batcher<Item, Result> {
     if (this.mayOverlap?.(this.#waiting) === true) void this.#sendAll();
   }
 
-  async #sendAll(): Promise<void> {
+  async #sendAll(gathersFirst = true): Promise<void> {
     if (this.#senders++ === 0) this.#onIdle = this.onBusy();
-    for (;;) {
-      await this.gather();
+    for (let gathers = gathersFirst; ; gathers = true) {
+      if (gathers) await this.gather();
       this.#dropWithdrawn();
       const others = this.inFlight.length;
       if (this.#waiting.length === 0 || (others > 0 && !this.mayOverlap?.(this.#waiting))) break;

@@ -128,6 +128,11 @@ test("[FULL-5] abusing every reserve cannot exceed the quota or stop expiry and 
     await fill((item) => tenant.queue(idOf(item)).pause());
     assert.ok((await usedBytes()) <= 0.9 * QUOTA);
     assert.ok((await q.lock("report").tryRun(() => {})).ok);
+    // Batches of locks have the same reserve. The second round shows that the first has released.
+    for (let round = 0; round < 2; round++) {
+      const runs = ["a", "b", "c"].map((name) => q.lock(name).tryRun(() => {}));
+      assert.ok((await Promise.all(runs)).every(({ ok }) => ok));
+    }
     await fill((item) => tenant.lock(idOf(item)).lease({ ttlMs: 3_600_000 }));
     const used = await usedBytes();
     assert.ok(used > 0.93 * QUOTA && used <= 0.94 * QUOTA, `${used} bytes`);

@@ -8,10 +8,11 @@
 import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
-import { attachObjectName, runProcedure, withObjectName } from "../../kit/object.ts";
+import { runProcedure, withObjectName } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import type { HoldInit } from "../../kit/session-hold.ts";
 import { whyBlocked } from "./api.ts";
+import { runAlone, runTogether } from "./batches.ts";
 import type { QueuePosition } from "./contenders.ts";
 import type { ContenderRecord } from "./layout.ts";
 import { Line } from "./line.ts";
@@ -21,10 +22,13 @@ import {
   detach,
   enter,
   type EnterArgs,
+  enterMany,
   extend,
-  leave,
+  leaveMany,
+  type ManyLocks,
   resize,
   stamp,
+  type Step,
 } from "./procedures.ts";
 import { QueueCopy } from "./queue-copy.ts";
 import { waitsKey } from "./wait-records.ts";
@@ -166,12 +170,12 @@ export class Ticket {
   }
 
   #enter(args: EnterArgs, call: () => CallOptions): Promise<QueuePosition> {
-    return args.queue ? this.#run(enter, args, call()) : this.#enterIfFree(args, call);
+    return args.queue ? this.#share(enterMany, args, call()) : this.#enterIfFree(args, call);
   }
 
   async #enterIfFree(args: EnterArgs, call: () => CallOptions): Promise<QueuePosition> {
     try {
-      return await this.#run(enter, args, call());
+      return await this.#share(enterMany, args, call());
     } catch (error) {
       if (!QuorateError.is(error, "TOO_MANY_OPERATIONS")) throw error;
     }
@@ -225,7 +229,7 @@ export class Ticket {
     const waits = this.#held?.map((each) => waitsKey(each, this.id));
     const semaphore = rule.kind === "permits" ? prefix : undefined;
     const [{ key, others }, isLong] = [this.#named, this.#isLong];
-    return this.#run(leave, { key, others, ...which, waits, semaphore, isLong }, call);
+    return this.#share(leaveMany, { key, others, ...which, waits, semaphore, isLong }, call);
   }
 
   detach(created: number, ttlMs: number, call: CallOptions): Promise<Deadline> {
@@ -245,15 +249,20 @@ export class Ticket {
     return (name === undefined ? "" : `${name}: `) + whyBlocked(position);
   }
 
-  #run<A, R>(
-    procedure: Procedure<A, R>,
-    args: A,
-    { signal, timeoutMs }: CallOptions = {},
-  ): Promise<R> {
-    const { keyspace, prefix } = this.on.layer;
-    return keyspace.run(procedure, args, { signal, timeoutMs, prefix }).then(
-      ({ result }) => result,
-      (error: unknown) => Promise.reject(attachObjectName(this.on, error)),
-    );
+  #run<A, R>(procedure: Procedure<A, R>, args: A, call: CallOptions = {}): Promise<R> {
+    return runAlone(this.on, procedure, args, call);
+  }
+
+  /**
+   * Lets a plain lock share a revision with others. Deadlock detection orders nested calls and
+   * `q.locks` by their revisions. The prefixes of etcd names can overlap. A lock that has a line
+   * gains nothing, because each of its joins needs a revision.
+   */
+  #share<A extends Step, R>(many: ManyLocks<A, R>, args: A, call: CallOptions = {}): Promise<R> {
+    const { on } = this;
+    const isPlain = this.keys.length === 1 && this.#held === undefined && on.etcdName !== true;
+    if (!isPlain || on.rule.kind === "permits" || args.lease === "0" || Line.of(on) !== undefined)
+      return this.#run(many.single, args, call);
+    return runTogether(on, many, args, call);
   }
 }

@@ -1,4 +1,4 @@
-/** Conformance tests for revocation and handover. */
+/** Conformance tests for revocation, handover and batches. */
 import assert from "node:assert/strict";
 import { QuorateError } from "../../../../src/base/errors.ts";
 import { stamp } from "../../../../src/mechanisms/selection/contention/procedures.ts";
@@ -189,6 +189,25 @@ for (const variant of variants) {
       assert.deepEqual([holder?.token, (holder?.sinceMs ?? 0) > 3_000_000], [token, true]);
       await c.close();
       assert.deepEqual(await keysOf(a, "lock/stamped/"), []);
+    });
+
+    test("[SEL-46] 150 locks are taken and released at once, beside one that is held", async ({
+      a,
+      b,
+    }) => {
+      const taken = await b.lock("many-7").acquire();
+      const names = Array.from({ length: 151 }, (_, at) => `many-${at}`);
+      const results = await Promise.all(names.map((name) => a.lock(name).tryAcquire()));
+      assert.deepEqual(
+        results.flatMap(({ ok }, at) => (ok ? [] : at)),
+        [7],
+      );
+      const holds = results.filter((each) => each.ok);
+      if (a.commitment.keyspace.batchesCalls !== true)
+        assert.equal(new Set(holds.map(({ token }) => token)).size, 4);
+      await Promise.all([taken, ...holds].map((held) => held.release()));
+      const tokens = await Promise.all(names.map((name) => b.lock(name).run(({ token }) => token)));
+      assert.ok(holds.every(({ token }) => token < Math.min(...tokens)));
     });
 
     test("[SEL-39] a leader hands over to a candidate that joins later", async ({ a, b }) => {
