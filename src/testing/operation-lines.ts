@@ -63,9 +63,16 @@ function formatOutcome(ending: Ending): string {
  */
 function procedureText(name: string, args: string): string {
   const verb = /([^/@]+)@\d+$/.exec(name)?.[1] ?? name;
-  const { key, prefix } = JSON.parse(args) as { readonly key?: unknown; readonly prefix?: unknown };
-  const on = [key, prefix].find((each) => typeof each === "string");
-  return `${verb} ${truncate(on ?? args)}`;
+  return `${verb} ${truncate(subjectOf(JSON.parse(args)) ?? args)}`;
+}
+
+/** Returns the key or prefix in `args`. For a batch of locks, returns that of each step. */
+function subjectOf(args: unknown): string | undefined {
+  const { key, prefix, steps } = (args ?? {}) as Readonly<Record<string, unknown>>;
+  const ofSteps = Array.isArray(steps) ? steps.flatMap((step) => subjectOf(step) ?? []) : [];
+  return (
+    [key, prefix].find((each) => typeof each === "string") ?? (ofSteps.join(", ") || undefined)
+  );
 }
 
 /**

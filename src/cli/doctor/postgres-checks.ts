@@ -219,6 +219,6 @@ async function checkNotifications({ connect, connection, schema }: Database): Pr
   listener.connection.close();
   if (arrive) return pass("notifications", "arrive");
   const remedy =
-    "This is usual behind a transaction pooler. Everything works, but a process that waits polls every 20 ms. Connect directly to avoid that.";
+    "This is usual behind a transaction pooler. Everything works, but a process that waits polls up to 50 times a second. Connect directly to avoid that.";
   return { name: "notifications", verdict: "warn", found: "do not arrive", remedy };
 }

@@ -78,7 +78,7 @@ export function createMoveProcedure(
     isBatch: true,
     contention: () => "staged",
     run: (tx, rows) => {
-      // If a row is known to be gone, this fails before any call has cost time.
+      // Delete the rows first, so that a row that is known to be gone fails before any call runs.
       for (const { id } of rows) tx.delete((STAGED + BigInt(id).toString()) as Bytes);
       for (const row of rows) {
         try {

@@ -1,10 +1,10 @@
 /**
  * Combines the joins that a connection makes in one tick into one procedure call, and its
  * departures into another. A batch never waits for an earlier one, so a slow request delays no
- * later release. If no request of a lock is in flight, the next one leaves at once and alone.
+ * later release. If the connection has no lock request in flight, it sends the next one at once.
  *
  * Invariants:
- * - I1 The requests for one lock are sent in their order, and never in the same batch.
+ * - I1 The requests for one lock are first sent in their order, and never in the same batch.
  * - I2 A request is sent again alone only if its batch certainly has not applied it.
  * - I3 The joins of a batch have one session. So a lost session fails no other call.
  */
@@ -31,6 +31,7 @@ interface Request {
 interface Traffic {
   /** The requests of this tick, by the prefix of their lock with its namespace. */
   readonly gathered: Map<string, Request>;
+  readonly batches: Set<Promise<unknown>>;
   inFlight: number;
 }
 
@@ -39,12 +40,12 @@ const TRAFFIC = new WeakMap<Keyspace, Traffic>();
 function trafficOf({ keyspace }: CommitmentLayer): Traffic {
   let traffic = TRAFFIC.get(keyspace);
   if (traffic === undefined)
-    TRAFFIC.set(keyspace, (traffic = { gathered: new Map(), inFlight: 0 }));
+    TRAFFIC.set(keyspace, (traffic = { gathered: new Map(), batches: new Set(), inFlight: 0 }));
   return traffic;
 }
 
 /** Runs `many.single`, in a batch if other locks have the same request in this tick. */
-export function runTogether<A extends Step, R>(
+export function runBatched<A extends Step, R>(
   on: Queues,
   many: ManyLocks<A, R>,
   args: A,
@@ -54,7 +55,7 @@ export function runTogether<A extends Step, R>(
   const { gathered, inFlight } = trafficOf(on.layer);
   const isLone = inFlight + gathered.size === 0;
   if (isLone || keyspace.batchesCalls === true || keyspace.spansRequests === true)
-    return runAlone(on, many.single, args, options);
+    return runInOrder(on, many.single, args, options);
   const lock = prefix + on.prefix;
   if (gathered.has(lock) || gathered.size === LOCKS_MAX) sendGathered(gathered);
   if (gathered.size === 0) void Promise.resolve(gathered).then(sendGathered);
@@ -65,7 +66,7 @@ export function runTogether<A extends Step, R>(
 }
 
 /** Runs a procedure in a call of its own, after the requests that were made before it (I1). */
-export function runAlone<A, R>(
+export function runInOrder<A, R>(
   on: Queues,
   procedure: Procedure<A, R>,
   args: A,
@@ -88,6 +89,18 @@ export function runAlone<A, R>(
   );
 }
 
+/**
+ * Runs `undo`, and again after the batches that are in flight. A batch goes on for its other
+ * callers, so it can apply a join after the caller of that join has given up.
+ */
+export async function undoAroundBatches(on: Queues, undo: () => Promise<unknown>): Promise<void> {
+  const batches = [...trafficOf(on.layer).batches];
+  await undo();
+  if (batches.length === 0) return;
+  await Promise.allSettled(batches);
+  await undo();
+}
+
 function sendGathered(gathered: Traffic["gathered"]): void {
   if (gathered.size === 0) return;
   const groups: [Request, ...Request[]][] = [];
@@ -101,12 +114,13 @@ function sendGathered(gathered: Traffic["gathered"]): void {
     if (group === undefined) groups.push([each]);
     else group.push(each);
   }
+  // Clear first, because each send calls this function again.
   gathered.clear();
   for (const group of groups) {
     const [{ on, many, args, options, resolve, reject }] = group;
     try {
       if (group.length > 1) new LockBatch(on.layer, many.name).send(group);
-      else runAlone(on, many.single, args, options).then(resolve, reject);
+      else runInOrder(on, many.single, args, options).then(resolve, reject);
     } catch (error) {
       reject(error);
     }
@@ -129,16 +143,21 @@ class LockBatch extends Batcher<Request, unknown> {
     const batch = this.take(waiting.length);
     const { on, many, args } = must(batch.calls[0], "a call in each batch").item;
     const all = { lease: args.lease, steps: batch.calls.map(({ item }) => item.args) };
-    const outcomes = await runAlone(on, many, all, this.optionsOf(batch)).catch((error: unknown) =>
-      mayConcernOneLock(error) ? [] : Promise.reject(error),
-    );
+    const { batches } = trafficOf(this.layer);
+    const reply = runInOrder(on, many, all, this.optionsOf(batch));
+    batches.add(reply);
+    const outcomes = await reply
+      .catch((error: unknown) => (mayConcernOneLock(error) ? [] : Promise.reject(error)))
+      .finally(() => batches.delete(reply));
     for (const [at, call] of batch.calls.entries()) {
       const outcome = outcomes[at] ?? { result: null };
       if ("failure" in outcome) call.reject(new QuorateError(outcome.failure));
       else if (outcome.result !== null) call.resolve(outcome.result);
       else if (!call.isSettled) {
         const timeoutMs = Math.max(1, call.endsAt - this.layer.clock.monotonicMs());
-        call.resolve(runAlone(on, many.single, call.item.args, { signal: call.signal, timeoutMs }));
+        call.resolve(
+          runInOrder(on, many.single, call.item.args, { signal: call.signal, timeoutMs }),
+        );
       }
     }
   }

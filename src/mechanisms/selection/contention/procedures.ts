@@ -343,7 +343,7 @@ function forManyLocks<A, R>(name: string, single: Procedure<A, R>): ManyLocks<A,
   const run: ManyLocks<A, R>["run"] = (tx, { lease, steps }) => {
     const locks = new Set<string>();
     const fits = (step: Step | undefined): boolean => {
-      // A handler has checked only the lease of the batch (R6).
+      // The HTTP handler checks only the batch's lease, so each step must use that lease.
       if (step === undefined || step.others !== undefined || step.lease !== lease) return false;
       const [key, lock] = [step.key as Bytes, prefixOfKey(step.key)];
       if (locks.has(lock)) return false;

@@ -12,7 +12,7 @@ import { runProcedure, withObjectName } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import type { HoldInit } from "../../kit/session-hold.ts";
 import { whyBlocked } from "./api.ts";
-import { runAlone, runTogether } from "./batches.ts";
+import { runInOrder, runBatched } from "./batches.ts";
 import type { QueuePosition } from "./contenders.ts";
 import type { ContenderRecord } from "./layout.ts";
 import { Line } from "./line.ts";
@@ -170,12 +170,12 @@ export class Ticket {
   }
 
   #enter(args: EnterArgs, call: () => CallOptions): Promise<QueuePosition> {
-    return args.queue ? this.#share(enterMany, args, call()) : this.#enterIfFree(args, call);
+    return args.queue ? this.#batch(enterMany, args, call()) : this.#enterIfFree(args, call);
   }
 
   async #enterIfFree(args: EnterArgs, call: () => CallOptions): Promise<QueuePosition> {
     try {
-      return await this.#share(enterMany, args, call());
+      return await this.#batch(enterMany, args, call());
     } catch (error) {
       if (!QuorateError.is(error, "TOO_MANY_OPERATIONS")) throw error;
     }
@@ -229,7 +229,7 @@ export class Ticket {
     const waits = this.#held?.map((each) => waitsKey(each, this.id));
     const semaphore = rule.kind === "permits" ? prefix : undefined;
     const [{ key, others }, isLong] = [this.#named, this.#isLong];
-    return this.#share(leaveMany, { key, others, ...which, waits, semaphore, isLong }, call);
+    return this.#batch(leaveMany, { key, others, ...which, waits, semaphore, isLong }, call);
   }
 
   detach(created: number, ttlMs: number, call: CallOptions): Promise<Deadline> {
@@ -250,19 +250,19 @@ export class Ticket {
   }
 
   #run<A, R>(procedure: Procedure<A, R>, args: A, call: CallOptions = {}): Promise<R> {
-    return runAlone(this.on, procedure, args, call);
+    return runInOrder(this.on, procedure, args, call);
   }
 
   /**
-   * Lets a plain lock share a revision with others. Deadlock detection orders nested calls and
-   * `q.locks` by their revisions. The prefixes of etcd names can overlap. A lock that has a line
-   * gains nothing, because each of its joins needs a revision.
+   * Sends the request of a plain lock in a batch, which has one revision. Nested calls and `q.locks`
+   * go alone, because deadlock detection orders them by revision. So do etcd names, because their
+   * prefixes can overlap. A lock with a line would gain nothing: each of its joins needs a revision.
    */
-  #share<A extends Step, R>(many: ManyLocks<A, R>, args: A, call: CallOptions = {}): Promise<R> {
+  #batch<A extends Step, R>(many: ManyLocks<A, R>, args: A, call: CallOptions = {}): Promise<R> {
     const { on } = this;
     const isPlain = this.keys.length === 1 && this.#held === undefined && on.etcdName !== true;
     if (!isPlain || on.rule.kind === "permits" || args.lease === "0" || Line.of(on) !== undefined)
       return this.#run(many.single, args, call);
-    return runTogether(on, many, args, call);
+    return runBatched(on, many, args, call);
   }
 }

@@ -57,6 +57,16 @@ test("[SEL-46] calls with `within` and calls of different namespaces share no re
   assert.equal(new Set([...nested, ...apart].map(({ token }) => token)).size, 6);
 });
 
+test("[SEL-46] semaphores and locks with etcd names are not batched", async () => {
+  await using world = await virtual();
+  const { q } = world;
+  const holds = await Promise.all([
+    ...NAMES.map((name) => q.lock(name, { etcdName: true }).acquire()),
+    ...NAMES.map((name) => q.semaphore(name, { permits: 1 }).acquire()),
+  ]);
+  assert.equal(new Set(holds.map(({ token }) => token)).size, 6);
+});
+
 for (const code of ["PERMISSION_DENIED", "QUOTA", "INVALID", "TOO_MANY_OPERATIONS"] as const)
   test(`[SEL-47] if one lock causes ${code} for its batch, only that lock fails`, async () => {
     await using world = await virtual();
@@ -110,7 +120,8 @@ test("[SEL-47] each call of a slow batch keeps its signal and timeout, and later
   await lock(view, "other").run(() => {});
   await world.clock.advance(100);
   assert.deepEqual(ends.splice(0), ["lock 0 ABORTED indefinite", "lock 1 TIMEOUT indefinite"]);
-  await world.clock.advance(11_000);
+  // The first undos have overtaken the batch. The locks must still be free as soon as it ends.
+  await world.clock.advance(400);
   assert.deepEqual(ends, [true]);
   for (const name of ["0", "1"]) assert.ok((await world.q.lock(name).tryAcquire()).ok);
 });
