@@ -40,6 +40,11 @@ export class Bypass {
     return this.#primitiveOf(call)?.contendedUntil === 0;
   }
 
+  /** Reports whether two calls must keep their order. */
+  areOrdered(a: Call, b: Call): boolean {
+    return (this.#primitiveOf(a) ?? a.name) === (this.#primitiveOf(b) ?? b.name);
+  }
+
   /** Returns the first call that needs the executor. */
   firstForExecutor(calls: Iterable<OwnCall>): OwnCall | undefined {
     for (const call of calls) if (!this.allows(call)) return call;

@@ -197,17 +197,21 @@ export class Role {
   }
 
   get #slowness(): number {
+    return Math.max(this.#measuredSlowness, this.#recentShortTerms + 1);
+  }
+
+  get #measuredSlowness(): number {
     const durationMs = Math.max(this.#commitMs, this.#roundTripMs);
-    const steps = Math.max(Math.floor(durationMs / COMMIT_MS), this.#recentShortTerms);
-    return Math.min(steps + 1, SLOWNESS_MAX);
+    return Math.min(Math.floor(durationMs / COMMIT_MS) + 1, SLOWNESS_MAX);
   }
 
   get #recentShortTerms(): number {
     return this.#clock.monotonicMs() - this.#takenOverAt < CALM_MS ? this.#shortTerms : 0;
   }
 
+  /** Take-overs do not extend a period, or an executor without work would resign late. */
   get #periodEndsAt(): number {
-    return this.#periodBeganAt + this.#policy.periodMs * this.#slowness;
+    return this.#periodBeganAt + this.#policy.periodMs * this.#measuredSlowness;
   }
 
   get #canServe(): boolean {

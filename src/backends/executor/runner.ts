@@ -270,7 +270,9 @@ export class Runner {
     const left = taken.filter(({ isOver }) => !isOver);
     const spoilers = taken.filter(({ isAbandoned, deadline }) => isAbandoned || deadline <= now);
     // The next calls of the same procedures would probably time out soon, one message after another.
-    const patient = left.filter(({ name }) => !spoilers.some((each) => each.name === name));
+    const patient = left.filter(
+      (call) => !spoilers.some((each) => this.#bypass.areOrdered(each, call)),
+    );
     const next = patient.length > 0 ? patient : left;
     const goesOn = this.#survivors !== undefined && left.length > 0;
     const isNeeded = left.length > 0 || this.#rounds.hasPosts;
