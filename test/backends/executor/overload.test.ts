@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
+import { Role, WHEN_CONTENDED } from "../../../src/backends/executor/role.ts";
 import { FIRE_DEADLINE } from "../../../src/contract/deadline.ts";
 import { procedure, procedureSet } from "../../../src/contract/procedure.ts";
 import { SCRIPT } from "../../support/executor/scripts.ts";
@@ -43,4 +44,31 @@ test("[EXE-20] an executor whose rounds are long and few does not resign", async
   scene.server.flushMs = 130;
   await scene.run(5_000);
   assert.ok(!clients.some(({ requests }) => requests.includes("resign")));
+});
+
+test("[EXE-20] an executor does not resign while several posts wait, although nobody writes", async () => {
+  const scene = new Scene();
+  const executor = await scene.addExecutor({ ...WHEN_CONTENDED, claimsAt: 0 });
+  const sendPosts = (sequence: number): void => {
+    if (scene.now() > 1_500) return;
+    for (const caller of ["a", "b"])
+      scene.store.post({ caller, sequence, until: scene.now() + 2_000, calls: "[]" });
+    scene.machine.in(10, () => sendPosts(sequence + 1));
+  };
+  scene.latencyMs = 20;
+  sendPosts(1);
+  await scene.run(1_400);
+  assert.ok(!executor.requests.includes("resign"));
+  await scene.until(() => scene.store.holders.length === 0, 500);
+});
+
+test("[EXE-20] an executor that has not written for long stays only if its own calls wait in a backlog", async () => {
+  const scene = new Scene();
+  const client = scene.addClient();
+  const role = new Role(client, client.machine.clock, WHEN_CONTENDED);
+  role.noteWriter(client.caller, 1);
+  await scene.run(6_000);
+  assert.equal(role.review(2, 1), false);
+  assert.equal(role.review(2, 0), true, "it resigns without calls of its own");
+  assert.equal(role.review(1, 1), true, "it resigns without a backlog");
 });

@@ -83,8 +83,9 @@ test("[EXE-9] a client with the policy NEVER posts, but does not take the role",
   assert.ok(!(await requestsOf(scene, clients, 50)).includes("post"));
 });
 
-test("[EXE-9] a client without notifications resigns, and commits directly", async () => {
+test("[EXE-9] on Redis, a client without notifications resigns, and commits directly", async () => {
   const scene = new Scene();
+  scene.hasBypass = true;
   const client = await scene.addExecutor();
   client.setNotified(false);
   await scene.until(() => scene.store.holders.length === 0, 100);

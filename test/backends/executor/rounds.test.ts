@@ -84,3 +84,23 @@ test("[EXE-7] a post that its caller could not withdraw does not block the execu
   await scene.run(20);
   assert.ok((await scene.finish(scene.history.call(executor, UPDATE), 20)).reply);
 });
+
+for (const how of ["has deleted", "has found to be gone"])
+  test(`[EXE-26] for 5 s, a row that the client ${how} fails its call but not the round`, async () => {
+    const scene = new Scene();
+    const client = scene.addClient();
+    const steps = [...UPDATE, { verb: "deleteRow", key: "row/1" }] as const;
+    if (how !== "has deleted") await scene.call(scene.addClient(), steps);
+    await scene.call(client, steps);
+    await scene.run(4_900);
+    const stale = scene.history.call(client, steps);
+    const { reply, requests } = await scene.call(client, UPDATE);
+    assert.ok(reply);
+    assert.deepEqual(requests, ["commit"]);
+    assert.equal((await stale).error?.code, "KEY_NOT_FOUND");
+    scene.history.check();
+    // A restore brings the row back.
+    scene.store.deletedRows.clear();
+    await scene.run(100);
+    assert.ok((await scene.call(client, steps)).reply);
+  });

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test as plainTest } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
+import { NEVER } from "../../../src/backends/executor/role.ts";
 import { lockSql } from "../../../src/backends/postgres/commit-sql.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
@@ -16,6 +17,7 @@ import { ALWAYS } from "./executor-mode.ts";
 import { onPostgres, quorate, servedClient, untilPosted } from "./fixture.ts";
 import { withPooler } from "./pooler.ts";
 import { postgresMissing } from "./postgres-process.ts";
+import { PostgresProxy } from "./proxy.ts";
 
 const PATIENT = { timeoutMs: 60_000 };
 const OPEN = { rate: "5/h", onOutage: "open" } as const;
@@ -356,13 +358,32 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
     withPooler(fixture.url, async (url) => {
       const lines: string[] = [];
       const logger = { warn: (line: string) => void lines.push(line) };
-      const pooled = await Promise.all([1, 2].map(() => fixture.client(url, { logger }, ALWAYS)));
-      const [q = assert.fail()] = pooled;
-      const reaches = (least: number) => async () => (await q.counter("n").get()) >= least;
-      const alone = await contendUntil(pooled, reaches(100));
-      assert.notEqual(await executorOf(q), undefined);
-      const all = [...pooled, ...(await servedClient(fixture))];
-      const added = alone + (await contendUntil(all, reaches(alone + 300)));
+      const proxy = await PostgresProxy.start(url);
+      using _ = { [Symbol.dispose]: () => proxy.close() };
+      const q = await fixture.client(url, { logger, service: "pooled" }, ALWAYS);
+      await using caller = await fixture.client(proxy.url, { logger }, NEVER);
+      /** Reports whether `service` is the executor, and has run a call of the pooled caller. */
+      const isServedBy = async (service: string): Promise<boolean> => {
+        if ((await executorOf(q))?.startsWith(`${service}@`) !== true) return false;
+        let sent = "";
+        proxy.onSent = (text) => void (sent += text);
+        await caller.counter("posted").add(1, PATIENT);
+        // A post ends with an answer or is withdrawn.
+        return /\.post\(.*\.inquire\(/s.test(sent) && !sent.includes(".withdraw(");
+      };
+      const pooled = [q, await fixture.client(url, { logger, service: "pooled" }, ALWAYS)];
+      const hasReached = async (least: number) => (await q.counter("n").get()) >= least;
+      const alone = await contendUntil(
+        pooled,
+        async () => (await hasReached(100)) && isServedBy("pooled"),
+      );
+      const all = [...pooled, await fixture.client(fixture.url, { service: "direct" }, ALWAYS)];
+      const added =
+        alone +
+        (await contendUntil(
+          all,
+          async () => (await hasReached(alone + 300)) && isServedBy("direct"),
+        ));
       await until(
         async () =>
           (await q.counter("n").get()) === added && lines.some((line) => line.includes("pooler")),

@@ -25,7 +25,7 @@ export class PostgresProxy extends TcpProxy {
   }
 
   protected override inspect(link: Link, text: string): void {
-    const [, verb] = /(listen|unlisten) "quorate (?!caller)/.exec(text) ?? [];
+    const [, verb] = /(listen|unlisten) "quorate (?!caller|probe)/.exec(text) ?? [];
     if (verb === "listen") this.#listening.add(link);
     if (verb === "unlisten") this.#listening.delete(link);
   }

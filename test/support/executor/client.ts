@@ -27,7 +27,8 @@ export class Client implements port.ExecutorBackend, port.Link {
   readonly runner: Runner;
   /** The requests that this client has sent, in order. */
   readonly requests: (keyof port.Link)[] = [];
-  isNotified = true;
+  isNotified: boolean;
+  readonly #hasNotifications: boolean;
   readonly #world: World;
   #connection: Connection;
   #isInTransaction = false;
@@ -38,6 +39,7 @@ export class Client implements port.ExecutorBackend, port.Link {
     this.machine = machine;
     this.bypassing = world.hasBypass ? ["test/independent/"] : undefined;
     this.announcesPosts = world.hasBypass;
+    this.isNotified = this.#hasNotifications = world.hasNotifications;
     this.#world = world;
     this.#connection = world.server.connect();
     const { clock, random: entropy } = machine;
@@ -112,7 +114,7 @@ export class Client implements port.ExecutorBackend, port.Link {
 
   setNotified(isNotified: boolean): void {
     this.machine.in(0, () => {
-      this.isNotified = isNotified;
+      this.isNotified = isNotified && this.#hasNotifications;
       if (!isNotified) this.runner.onMissedNotifications();
     });
   }

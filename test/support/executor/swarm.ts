@@ -47,7 +47,8 @@ export async function runExecutors(seed: number, bug: Partial<Safeguards> = {}):
     pageKeysMax: random.pick([1, 5, 1_000, 1_000]),
   });
   world.hasBypass = random.chance(1, 2);
-  return await new Swarm(world).run();
+  const pollingPercent = random.pick(world.hasBypass ? [0, 0, 0, 30] : [0, 0, 50, 100]);
+  return await new Swarm(world, () => random.below(100) >= pollingPercent).run();
 }
 
 class Swarm {
@@ -55,14 +56,17 @@ class Swarm {
   readonly #history: History;
   readonly #policies: readonly RolePolicy[];
   readonly #thinkMsMax: number;
+  /** Decides whether a new client ever gets notifications. */
+  readonly #chooseNotified: () => boolean;
   /** The clients that make calls. */
   readonly #active = new Set<Client>();
   /** Every lease below this number has ended. */
   #epoch = 1;
 
-  constructor(world: World) {
+  constructor(world: World, chooseNotified: () => boolean) {
     const { random } = world;
     this.#world = world;
+    this.#chooseNotified = chooseNotified;
     this.#history = new History(world);
     this.#thinkMsMax = random.pick([30, 80, 200]);
     this.#policies = random.pick([
@@ -119,6 +123,7 @@ class Swarm {
   #start(): void {
     const { random } = this.#world;
     const procedures = random.chance(1, 5) ? OLD_PROCEDURES : ALL_PROCEDURES;
+    this.#world.hasNotifications = this.#chooseNotified();
     const client = this.#world.addClient(random.pick(this.#policies), procedures);
     this.#active.add(client);
     for (let left = 1 + random.below(2); left > 0; left--) void this.#load(client);

@@ -37,6 +37,8 @@ export class World {
   latencyMs = 1;
   /** If true, new clients have the optional parts of the port, as on Redis. */
   hasBypass = false;
+  /** If false, new clients never get notifications, as behind a transaction pooler. */
+  hasNotifications = true;
   readonly #queue = new EventQueue();
   readonly #events = new Runner({
     queue: this.#queue,
