@@ -1,5 +1,5 @@
 /** The entry point `quorate/postgres`, which uses your PostgreSQL database as the backend. */
-import { WHEN_CONTENDED } from "../backends/executor/role.ts";
+import { policyFor } from "../backends/executor/role.ts";
 import type { Backend } from "./backend.ts";
 import { postgresBackend } from "./postgres-backend.ts";
 import type { PostgresOptions } from "./postgres-options.ts";
@@ -25,5 +25,5 @@ export type { Participant } from "../mechanisms/agreement/two-phase/participant.
  * errors are definite.
  */
 export function postgres(options: PostgresOptions): Backend {
-  return postgresBackend(options, true, WHEN_CONTENDED);
+  return postgresBackend(options, true, policyFor(process.env));
 }

@@ -24,7 +24,7 @@ export interface ExecutorBackend {
   /** A random id of this client. */
   readonly caller: string;
   /** False while this client may neither post nor be the executor. */
-  readonly canShare: boolean;
+  readonly canUseExecutor: boolean;
   /** False while notifications do not reach this client. It then polls for answers and posts. */
   readonly isNotified: boolean;
   readonly tokenBase: number;

@@ -7,7 +7,7 @@
  * - I3 A lost notification or a silent executor delays a call until `Role.patienceMs` has passed.
  *
  * Cost: one round trip and one notification. A large answer takes another round trip. Without
- * notifications, the caller polls. Each pause is at least half as long as it has waited so far.
+ * notifications, the caller polls with growing pauses.
  */
 import type { Cancel } from "../../base/ports/clock.ts";
 import { decodeAnswer, encodeCalls, type OwnCall } from "./calls.ts";
@@ -23,12 +23,12 @@ const POST_MS_MAX = 5_000;
 export const POSTS_MAX = 3;
 const POLL_MS_MIN = 2;
 const POLL_MS_MAX = 200;
-/** A post takes no further call once it has this size. */
-const BYTES_MAX = 1 << 20;
 
 interface Waiting {
   readonly post: Post;
   readonly calls: readonly OwnCall[];
+  /** How long the post waits if none of its calls times out sooner. */
+  readonly lifeMs: number;
   answer?: string | undefined;
   /** True if something has happened that the backend must be asked about. */
   isAlerted?: boolean;
@@ -41,7 +41,7 @@ export function canPost(
   role: Role,
   { backend }: RunnerOptions,
 ): boolean {
-  return call !== undefined && call.postsLeft > 0 && role.isServed && backend.canShare;
+  return call !== undefined && call.postsLeft > 0 && role.isServed && backend.canUseExecutor;
 }
 
 function countUnanswered(calls: readonly OwnCall[]): void {
@@ -103,15 +103,13 @@ export class Posts {
   #post(take: () => readonly OwnCall[]): Promise<boolean> {
     const { backend } = this.#options;
     return backend.withLink(async (link) => {
-      let bytes = 0;
-      const calls = take().filter(
-        ({ args }, at) => (bytes += args.length) <= BYTES_MAX || at === 0,
-      );
+      const calls = take();
       if (calls.length === 0) return false;
-      const message = this.#messages.next(calls, POST_MS_MAX * this.#role.sharedSlowness);
+      const lifeMs = POST_MS_MAX * this.#role.sharedSlowness;
+      const message = this.#messages.next(calls, lifeMs);
       const post = { caller: backend.caller, calls: encodeCalls(calls), ...message };
       const setSent = (isSent: boolean): void => {
-        this.#waiting = isSent ? { post, calls } : undefined;
+        this.#waiting = isSent ? { post, calls, lifeMs } : undefined;
         for (const { state } of calls) state.sent = isSent;
       };
       setSent(true);
@@ -139,7 +137,7 @@ export class Posts {
       if (waiting.isAlerted !== true) await this.#pause(waiting, beganAt);
       waiting.isAlerted = false;
       if (waiting.answer !== undefined) return waiting.answer;
-      if (calls.some(({ isOver }) => isOver) || !backend.canShare) return undefined;
+      if (calls.some(({ isOver }) => isOver) || !backend.canUseExecutor) return undefined;
       const askedAt = clock.monotonicMs();
       const found = await backend.withLink((link) => link.inquire(post)).catch(() => undefined);
       if (found === undefined) return undefined;
@@ -147,7 +145,7 @@ export class Posts {
       this.#role.observe(found.term);
       if (found.answer !== undefined) return found.answer;
       const hasExpired = backend.now() > post.until;
-      if (hasExpired && clock.monotonicMs() - beganAt >= POST_MS_MAX)
+      if (hasExpired && clock.monotonicMs() - beganAt >= waiting.lifeMs)
         for (const call of calls) call.postsLeft = 0;
       if (hasExpired || !found.isWaiting) return undefined;
       await this.#tryTakeOver();

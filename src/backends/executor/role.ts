@@ -26,16 +26,18 @@ const CALM_MS = 10_000;
 const BUSY_LAG_MS = 25;
 /** Each such wait for the commit lock counts as a contended commit. A starved client has few commits. */
 const WAIT_MS = 50;
+/** A timer that is this late shows that the process was frozen. */
+const FREEZE_MS = 300;
 const LAG_SAMPLE_MS = 50;
-/** With its messages and its mirror, a round takes up to this many times as long as its calls. */
+/** With its messages and its mirror, a round takes about this many times as long as its calls. */
 const WORK_FACTOR = 3;
 /** The lag rises quickly and falls slowly, so a client that blocks now and then stays busy in between. */
 const LAG_RISE_MS = 1_000;
 const LAG_FALL_MS = 10_000;
 /** The executor resigns when its own process has not written for this long, so that it can exit. */
 const UNUSED_MS = 5_000;
-/** After a round has failed for good, a client does not claim the role for this long. */
-const AFTER_ERROR_MS = 10_000;
+/** After a round has failed for good, or after a freeze, a client does not claim the role for this long. */
+const REST_MS = 10_000;
 
 export interface RolePolicy {
   readonly periodMs: number;
@@ -51,6 +53,11 @@ export interface RolePolicy {
 export const WHEN_CONTENDED: RolePolicy = { periodMs: 1_000, claimsAt: 8, resignsBelow: 10 };
 /** The client posts to an executor if there is one, but never takes the role. */
 export const NEVER: RolePolicy = { ...WHEN_CONTENDED, claimsAt: Infinity };
+
+/** AWS Lambda and Vercel freeze a process after each response, so it must not serve the others. */
+export function policyFor(env: Readonly<Record<string, string | undefined>>): RolePolicy {
+  return env["AWS_LAMBDA_FUNCTION_NAME"] || env["VERCEL_REGION"] ? NEVER : WHEN_CONTENDED;
+}
 
 export class Role {
   readonly #backend: ExecutorBackend;
@@ -176,10 +183,10 @@ export class Role {
 
   /** Makes the executor resign, because its round has failed and would fail again. */
   noteError(): void {
-    this.#restsUntil = this.#clock.monotonicMs() + AFTER_ERROR_MS;
+    this.#restsUntil = this.#clock.monotonicMs() + REST_MS;
   }
 
-  /** Reports whether the executor should resign now. Few writes can also mean that many calls wait. */
+  /** Reports whether the executor should resign now. A backlog has few writes too, but is not quiet. */
   review(waitingPosts: number, waitingCalls: number): boolean {
     const now = this.#clock.monotonicMs();
     const { resignsBelow } = this.#policy;
@@ -248,6 +255,9 @@ export class Role {
       const elapsedMs = this.#clock.monotonicMs() - beganAt;
       // One long pause must not count for minutes.
       const lateMs = Math.min(LAG_RISE_MS, Math.max(0, elapsedMs - LAG_SAMPLE_MS - this.#workMs));
+      // This may be a function on a platform that `policyFor` does not know. It would freeze again.
+      if (lateMs >= FREEZE_MS && !this.#backend.isNotified && !this.isHeld)
+        this.#restsUntil = this.#clock.monotonicMs() + REST_MS;
       const memoryMs = lateMs > this.#lagMs ? LAG_RISE_MS : LAG_FALL_MS;
       this.#lagMs += Math.min(1, elapsedMs / memoryMs) * (lateMs - this.#lagMs);
       this.#sampleLag();

@@ -152,7 +152,7 @@ export class Rounds {
     this.#attemptBeganAt = this.#options.clock.monotonicMs();
     // A bid goes before any request for the commit lock. Its losers then post, and do not queue for
     // that lock, where they would hold up the winner until it seems silent too.
-    const bid = this.#options.backend.canShare && !isBypassing ? this.#role.bid : undefined;
+    const bid = this.#options.backend.canUseExecutor && !isBypassing ? this.#role.bid : undefined;
     if (bid !== undefined) {
       this.#observe(await link.sync({ ...this.#request([], []), claim: bid }, false));
       isFresh = true;
@@ -189,8 +189,8 @@ export class Rounds {
 
   /** Reports whether the attempt should end, because the calls have a better way. */
   #shouldYield(calls: readonly OwnCall[], mayTakeOver: boolean): boolean {
-    const { canShare } = this.#options.backend;
-    if (mayTakeOver && canShare && this.#role.takeOver !== undefined) return true;
+    const { canUseExecutor } = this.#options.backend;
+    if (mayTakeOver && canUseExecutor && this.#role.takeOver !== undefined) return true;
     return canPost(this.#bypass.firstForExecutor(calls), this.#role, this.#options);
   }
 

@@ -30,10 +30,12 @@ import { Rounds } from "./rounds.ts";
 
 /** The maximum number of this client's calls in one message. */
 const CALLS_MAX = 128;
+/** One call can be a whole batch. A long round would keep the connection that heartbeats need. */
+const ARGS_BYTES_MAX = 64 << 10;
 /** An executor without work renews its term this often. It looks sooner for unannounced posts. */
 const LOOK_MS_MAX = 64;
 /** The longest pause of an executor that gets no notifications. */
-const POLL_MS_MAX = 16;
+const UNNOTIFIED_LOOK_MS_MAX = 16;
 
 /** A bypass is a round beside the executor. */
 type Way = "post" | "round" | "bypass";
@@ -169,7 +171,7 @@ export class Runner {
       if (this.#calls.size > 0 || this.#rounds.hasPosts || this.#isNudged) lookMs = 1;
       else {
         await this.#awaitWork(backend.announcesPosts === true ? LOOK_MS_MAX : lookMs);
-        lookMs = Math.min(2 * lookMs, backend.isNotified ? LOOK_MS_MAX : POLL_MS_MAX);
+        lookMs = Math.min(2 * lookMs, backend.isNotified ? LOOK_MS_MAX : UNNOTIFIED_LOOK_MS_MAX);
       }
       this.#isNudged = false;
       try {
@@ -194,18 +196,18 @@ export class Runner {
 
   /** Sends one post or attempts one round. Rejects if the next attempt should wait. */
   async #step(backoff: Backoff): Promise<void> {
-    const { canShare } = this.#options.backend;
+    const { canUseExecutor } = this.#options.backend;
     const role = this.#role;
     if (
       role.isHeld &&
-      (this.#isClosing || !canShare || role.review(this.#rounds.postCount, this.#calls.size))
+      (this.#isClosing || !canUseExecutor || role.review(this.#rounds.postCount, this.#calls.size))
     )
       return await this.#resign();
     this.#bypass.review();
     const first = this.#bypass.firstForExecutor(this.#calls);
     if (canPost(first, role, this.#options))
       return await this.#bypassDuring(this.#send("post"), backoff);
-    await this.#send(first === undefined && role.isTaken && canShare ? "bypass" : "round");
+    await this.#send(first === undefined && role.isTaken && canUseExecutor ? "bypass" : "round");
   }
 
   /** Commits the calls that need no executor, until `posting` has ended. */
@@ -232,7 +234,9 @@ export class Runner {
     const [posts, isBypassing, wasHeld] = [way === "post", way === "bypass", role.isHeld];
     let taken: readonly OwnCall[] = [];
     const take = (): readonly OwnCall[] =>
-      (taken = isBypassing ? this.#bypass.take(this.#calls, CALLS_MAX) : this.#take(posts));
+      (taken = fitting(
+        isBypassing ? this.#bypass.take(this.#calls, CALLS_MAX) : this.#take(posts),
+      ));
     if (posts) this.#rounds.forgetRefusals();
     try {
       if (posts) return await this.#posts.attempt(take);
@@ -296,4 +300,10 @@ export class Runner {
     this.#rounds.setPosts([]);
     await this.#options.backend.withLink((link) => link.resign());
   }
+}
+
+/** Returns the first calls that fit into one message, and at least one. */
+function fitting(calls: readonly OwnCall[]): readonly OwnCall[] {
+  let bytes = 0;
+  return calls.filter(({ args }, at) => (bytes += args.length) <= ARGS_BYTES_MAX || at === 0);
 }

@@ -70,7 +70,7 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     return this.#options.messages.skips;
   }
 
-  get canShare(): boolean {
+  get canUseExecutor(): boolean {
     return !this.#options.access.isReadOnly;
   }
 

@@ -66,7 +66,7 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   }
 
   /** A user without channels cannot notify others either, so they would miss its posts and answers. */
-  get canShare(): boolean {
+  get canUseExecutor(): boolean {
     return this.isNotified;
   }
 

@@ -1,5 +1,5 @@
 /** Creates the Redis backend, for `quorate/redis`, for URLs and for the CLI. */
-import { WHEN_CONTENDED, type RolePolicy } from "../../backends/executor/role.ts";
+import { policyFor, type RolePolicy } from "../../backends/executor/role.ts";
 import { procedureSet } from "../../contract/procedure.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
@@ -20,7 +20,7 @@ interface Role {
 export function redisBackend(
   options: RedisOptions,
   login: Login = {},
-  { creates = true, policy = WHEN_CONTENDED }: Role = {},
+  { creates = true, policy = policyFor(process.env) }: Role = {},
 ): Backend {
   const target = redisTarget(options, login);
   const { label, id, accept, prefix } = target;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
-import { Role, WHEN_CONTENDED } from "../../../src/backends/executor/role.ts";
+import { policyFor, Role, WHEN_CONTENDED } from "../../../src/backends/executor/role.ts";
 import { FIRE_DEADLINE } from "../../../src/contract/deadline.ts";
 import { procedure, procedureSet } from "../../../src/contract/procedure.ts";
 import { SCRIPT } from "../../support/executor/scripts.ts";
@@ -71,4 +71,46 @@ test("[EXE-20] an executor that has not written for long stays only if its own c
   assert.equal(role.review(2, 1), false);
   assert.equal(role.review(2, 0), true, "it resigns without calls of its own");
   assert.equal(role.review(1, 1), true, "it resigns without a backlog");
+});
+
+test("[EXE-28] a client without notifications that was frozen takes no role for 10 s", async () => {
+  const scene = new Scene();
+  const executor = await scene.addExecutor();
+  const frozen = await scene.addCaller(ALWAYS);
+  frozen.setNotified(false);
+  await scene.run(1);
+  frozen.machine.pause(500);
+  await scene.run(600);
+  executor.machine.turnOff();
+  scene.load([frozen], 100);
+  const holds = (): boolean => scene.store.holders.includes(frozen.caller);
+  await scene.run(9_000, holds);
+  assert.ok(!holds());
+  await scene.until(holds, 2_000);
+});
+
+test("[EXE-28] functions on Lambda and Vercel elect no executor, but a server beside them is elected", async () => {
+  const scene = new Scene();
+  const platforms = [{ AWS_LAMBDA_FUNCTION_NAME: "checkout" }, { VERCEL_REGION: "fra1" }];
+  scene.load(
+    platforms.map((env) => scene.addClient(policyFor(env))),
+    1,
+  );
+  await scene.run(1_000, () => scene.store.holders.length > 0);
+  assert.equal(scene.store.holders.length, 0);
+  const server = scene.addClient(policyFor({}));
+  scene.load([server], 1);
+  await scene.until(() => scene.store.holders.includes(server.caller), 1_000);
+});
+
+test("[EXE-29] large calls do not share a round", async () => {
+  const scene = new Scene();
+  const client = scene.addClient();
+  const put = procedure(
+    "test/large@1",
+    (tx, text: string) => tx.put("a/1" as Bytes, text.slice(0, 1) as Bytes),
+    String,
+  );
+  await scene.finish(Promise.all([1, 2, 3].map(() => client.runner.run(put, "x".repeat(100_000)))));
+  assert.deepEqual(client.requests, ["commit", "commit", "commit"]);
 });

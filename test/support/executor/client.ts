@@ -47,7 +47,7 @@ export class Client implements port.ExecutorBackend, port.Link {
   }
 
   /** With a bypass, the model follows Redis. Otherwise it follows PostgreSQL. */
-  get canShare(): boolean {
+  get canUseExecutor(): boolean {
     return this.isNotified || this.bypassing === undefined;
   }
 
