@@ -273,8 +273,9 @@ export abstract class CommandClient implements keyspace.Keyspace {
           onError(asFailure(error, this.label));
         }
       };
-      const deadline = this.#options.clock.monotonicMs() + (options?.timeoutMs ?? TIMEOUT_MS);
-      entry = { command, bytes, state, isWanted: true, deadline, onResult, onError };
+      const timeoutMs = options?.timeoutMs ?? TIMEOUT_MS;
+      const deadline = this.#options.clock.monotonicMs() + timeoutMs;
+      entry = { command, bytes, state, isWanted: true, timeoutMs, deadline, onResult, onError };
       lane.add(entry);
     };
     return awaitReply(this.#options.clock, this.label, request, options, send, onAbandon);
@@ -289,7 +290,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
     const result = await new Promise<Result>((onResult, reject) => {
       const onError = (reason: Failure): void => reject(new QuorateError(reason));
       const entry = { command, bytes: 0, state: { sent: false }, isWanted: true };
-      lane.add({ ...entry, deadline: Infinity, onResult, onError });
+      lane.add({ ...entry, timeoutMs: Infinity, deadline: Infinity, onResult, onError });
     });
     return command.unwrap(result);
   }

@@ -19,6 +19,7 @@ export interface Call {
 
 /** A call of this process. */
 export interface OwnCall extends Call {
+  readonly timeoutMs: number;
   /** The monotonic time at which the call times out. */
   readonly deadline: number;
   readonly state: CallState;

@@ -9,6 +9,8 @@ import type { Page, Scan } from "./port.ts";
 
 const EXTRA_KEYS_MIN = 4;
 const EXTRA_KEYS_MAX = 1_024;
+/** This many keys that differ only in their last byte show a sequential read. */
+const SEQUENCE_MIN = 16;
 
 /**
  * Returns scans for the missing part of each read, or for all of a read that has none. `fetches`
@@ -27,6 +29,31 @@ export function scansFor(reads: readonly Read[], fetches: number): readonly Scan
   return [...scans.values()];
 }
 
+/**
+ * Returns long scans if `misses` show a sequential read, as of a queue's backlog. Otherwise each round
+ * would fetch its own part, and run all its calls again after each fetch.
+ */
+export function sequentialScans(misses: readonly Read[]): readonly Scan[] {
+  const counts = new Map<string, number>();
+  const scans = new Map<Bytes, Scan>();
+  const add = (from: Bytes, to: Bytes): void =>
+    void scans.set(to, { from, to, limit: EXTRA_KEYS_MAX, reverse: false });
+  for (const { from } of misses.map(({ scan }) => scan).filter(isOneKey)) {
+    const stem = from.slice(0, -1);
+    counts.set(stem, (counts.get(stem) ?? 0) + 1);
+    // The last three digits of a number cover more keys than one scan.
+    if (counts.get(stem) === SEQUENCE_MIN) add(from, `${from.slice(0, -3)}\xff` as Bytes);
+  }
+  if (scans.size === 0) return [];
+  for (const { scan, missing = scan } of misses)
+    if (!scan.reverse && (scan.limit ?? 0) >= SEQUENCE_MIN) add(missing.from, scan.to);
+  return [...scans.values()];
+}
+
+function isOneKey({ from, to }: Scan): boolean {
+  return to === after(from);
+}
+
 /** Returns the page that `scan` has found. Unless it is complete, it ends at the last of `kvs`. */
 export function pageOf({ from, to, reverse }: Scan, isComplete: boolean, kvs: KeyValue[]): Page {
   const last = isComplete ? undefined : kvs.at(-1)?.key;
@@ -37,7 +64,7 @@ export function pageOf({ from, to, reverse }: Scan, isComplete: boolean, kvs: Ke
 function widen({ scan, missing = scan }: Read, extra: number, fetches: number): Scan {
   const { from, to, limit, reverse } = scan;
   // If the key is absent, the next key shows how far the gap extends. New keys often fill that gap.
-  if (to === after(from))
+  if (isOneKey(scan))
     return { from, to: endOfArea(from), limit: fetches < 2 ? 1 : extra, reverse: false };
   const rest = reverse ? { from, to: missing.to } : { from: missing.from, to };
   const most = 2 * Math.ceil(limit ?? Infinity) + extra;

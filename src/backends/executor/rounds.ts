@@ -37,7 +37,7 @@ import {
   type Write,
 } from "./port.ts";
 import { canPost } from "./posts.ts";
-import { scansFor } from "./read-ahead.ts";
+import { scansFor, sequentialScans } from "./read-ahead.ts";
 import type { Role } from "./role.ts";
 import type { RunnerOptions } from "./runner.ts";
 
@@ -51,7 +51,7 @@ const REFUSALS_APART = 4;
 const LOCKED_ROUNDS = 16;
 /** Calls take the commit lock after the store has outrun the mirror this often while they read. */
 const RESETS_MAX = 3;
-/** An executor that needs the commit lock fetches at most this often before it takes the lock. */
+/** After this many fetches, an executor takes no new posts, and no longer puts off the commit lock. */
 const FETCHES_MAX = 8;
 /** A round takes no further post after this long. A slow executor must not seem silent. */
 const EVALUATION_MS = 80;
@@ -103,6 +103,8 @@ export class Rounds {
   #ownFirst = false;
   #now = 0;
   #attemptBeganAt = 0;
+  /** The time of the last attempt that sent a round. */
+  #roundMs = 0;
   /** True while the attempt bypasses the executor. It then takes neither the role nor the lock. */
   #isBypassing = false;
 
@@ -173,7 +175,7 @@ export class Rounds {
         return await this.#commit(link, plan, isLocked);
       const isFollowing = isLocked || this.#role.isHeld;
       const hits = isFollowing ? [] : hitsOf(reads);
-      const request = this.#request(scansFor(misses, fetches), scansFor(hits, fetches));
+      const request = this.#request(this.#scansFor(misses, fetches), scansFor(hits, fetches));
       const sentAt = this.#options.clock.monotonicMs();
       const snapshot = await link.sync(request, takesLock);
       if (snapshot.changes === undefined) resets++;
@@ -182,7 +184,8 @@ export class Rounds {
       this.#observe(snapshot);
       if (misses.length > 0) fetches++;
       // A later time or a new post may need other keys, so the fetches would never end.
-      if (fetches === 0 || takesLock !== isLocked) input = this.#input(calls);
+      if (fetches === 0 || takesLock !== isLocked || this.#missesAllPosts(input, fetches))
+        input = this.#input(calls);
       [isFresh, isLocked] = [true, takesLock];
     }
   }
@@ -194,9 +197,16 @@ export class Rounds {
     return canPost(this.#bypass.firstForExecutor(calls), this.#role, this.#options);
   }
 
+  /** Reports whether the round would answer none of the waiting posts, and may still take them. */
+  #missesAllPosts({ posted }: Input, fetches: number): boolean {
+    return fetches < FETCHES_MAX && this.hasPosts && !this.#posted.some((each) => posted.has(each));
+  }
+
   #input(calls: readonly OwnCall[]): Input {
     this.#now = Math.max(this.#now, this.#options.backend.now());
-    return { calls, posted: new Set(this.#posted), now: this.#now };
+    // A post that expires during the round would make it fail for all others.
+    const lasting = this.#posted.filter(({ post }) => post.until - this.#now > this.#roundMs);
+    return { calls, posted: new Set(lasting.length > 0 ? lasting : this.#posted), now: this.#now };
   }
 
   #plan({ calls, posted, now }: Input, mayWrite = true): Plan {
@@ -226,6 +236,11 @@ export class Rounds {
     return { evaluation, headroom, own, posts, needsCommit };
   }
 
+  /** Only the executor reads far ahead, because only it will run the next calls of all clients. */
+  #scansFor(misses: readonly Read[], fetches: number): SyncRequest["scans"] {
+    return [...scansFor(misses, fetches), ...(this.#role.isHeld ? sequentialScans(misses) : [])];
+  }
+
   #request(scans: SyncRequest["scans"], rescans: SyncRequest["scans"]): SyncRequest {
     return { since: this.#mirror.revision, scans, rescans, claim: this.#role.renewal };
   }
@@ -253,6 +268,7 @@ export class Rounds {
       return undefined;
     }
     this.#role.noteCommit(this.#options.clock.monotonicMs() - sentAt);
+    this.#roundMs = this.#options.clock.monotonicMs() - this.#attemptBeganAt;
     const moved = reply.revision - request.since;
     if (this.#role.isHeld) this.#headroom.noteRound(moved, sentAt);
     const isCommitted = reply.verdict.kind === "committed";
@@ -337,13 +353,12 @@ export class Rounds {
       mirror.revision = write.revision + shift;
     }
     const { caller } = this.#options.backend;
-    const roundMs = this.#options.clock.monotonicMs() - this.#attemptBeganAt;
     // Without the role, this client would need the commit lock against those who have bypassed it.
     if (plan.headroom > 0 && moved > 0 && plan.evaluation.hasSeenOwnRevision)
-      this.#role.noteWriter("", roundMs);
+      this.#role.noteWriter("", this.#roundMs);
     for (const { post, outcomes } of [...plan.posts, { post: { caller }, outcomes: plan.own }])
       if (outcomes.some(({ hasWritten }) => hasWritten))
-        this.#role.noteWriter(post.caller, roundMs);
+        this.#role.noteWriter(post.caller, this.#roundMs);
     if (this.#lockedRounds === 0 && !this.#isBypassing) this.#commitsSinceRefusal++;
     return this.#finish(plan, shift);
   }

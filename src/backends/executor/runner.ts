@@ -20,6 +20,7 @@ import { awaitReply } from "../../contract/await-reply.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import { TIMEOUT_MS, type ProcedureResult, type RunOptions } from "../../contract/keyspace.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
+import { Shedding, shedFailure } from "../../contract/shedding.ts";
 import { Bypass } from "./bypass.ts";
 import { firesDeadline, type OwnCall } from "./calls.ts";
 import { inDoubt, Messages, PAUSES } from "./messages.ts";
@@ -58,6 +59,7 @@ export class Runner {
   readonly #rounds: Rounds;
   readonly #posts: Posts;
   readonly #bypass: Bypass;
+  readonly #shedding = new Shedding();
   readonly #calls = new Set<OwnCall>();
   #running: Promise<void> | undefined;
   #isClosing = false;
@@ -99,6 +101,7 @@ export class Runner {
         procedure: procedure as never,
         prefix,
         args: request.args,
+        timeoutMs,
         deadline: clock.monotonicMs() + timeoutMs,
         state,
         postsLeft: procedures.get(name)?.run === procedure.run ? POSTS_MAX : 0,
@@ -204,6 +207,8 @@ export class Runner {
     )
       return await this.#resign();
     this.#bypass.review();
+    for (const call of this.#shedding.select(this.#calls, this.#options.clock.monotonicMs()))
+      call.finish({ ok: false, failure: shedFailure(this.#options.label) });
     const first = this.#bypass.firstForExecutor(this.#calls);
     if (canPost(first, role, this.#options))
       return await this.#bypassDuring(this.#send("post"), backoff);
@@ -255,6 +260,7 @@ export class Runner {
       else for (const call of taken) call.finish({ ok: false, failure: asFailure(error, label) });
       throw error;
     } finally {
+      this.#shedding.noteBatch(taken.length, clock.monotonicMs() - beganAt);
       if (isBypassing) this.#bypass.noteRound(taken, beganAt);
       else this.#noteSurvivors(taken);
       if (taken.some((call) => call.isOver && firesDeadline(call))) this.#requeueDeadlines();

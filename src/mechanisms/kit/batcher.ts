@@ -10,11 +10,12 @@
  * - I3 A batch whose callers have all given up is aborted or times out, so it is not sent later.
  * - I4 All calls share one timer, set to the earliest of their timeouts.
  */
-import { fail, type QuorateError } from "../../base/errors.ts";
+import { fail, QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { type CallOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
+import { Shedding, shedFailure } from "../../contract/shedding.ts";
 import { asIndefinite } from "./retry-waiting.ts";
 
 /** Fewer calls do not pay for a second request. */
@@ -23,7 +24,7 @@ export const OVERLAP_CALLS_MIN = 16;
 export class Call<Item, Result> {
   readonly item: Item;
   readonly timeoutMs: number;
-  readonly endsAt: number;
+  readonly deadline: number;
   readonly result: Promise<Result>;
   /** The latest batch that took the call. */
   batch: Batch<Item, Result> | undefined;
@@ -39,7 +40,7 @@ export class Call<Item, Result> {
   constructor(item: Item, timeoutMs: number, nowMs: number) {
     this.item = item;
     this.timeoutMs = timeoutMs;
-    this.endsAt = nowMs + timeoutMs;
+    this.deadline = nowMs + timeoutMs;
     this.result = new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
@@ -65,7 +66,7 @@ export class Call<Item, Result> {
 export interface Batch<Item, Result> {
   readonly calls: readonly Call<Item, Result>[];
   /** The latest timeout of its calls, on the monotonic clock. */
-  readonly endsAt: number;
+  readonly deadline: number;
   readonly aborting: AbortController;
   /** A sender clears this while it knows that its attempts have had no effect. */
   mayBeApplied: boolean;
@@ -79,6 +80,7 @@ export abstract class Batcher<Item, Result> {
   protected lastError: QuorateError | undefined;
   protected inFlight: readonly Batch<Item, Result>[] = [];
   readonly #object: string;
+  readonly #shedding = new Shedding();
   #waiting: Call<Item, Result>[] = [];
   /** True if `#waiting` may contain calls that have ended. */
   #hasWithdrawn = false;
@@ -130,7 +132,7 @@ export abstract class Batcher<Item, Result> {
     if (signal !== undefined) this.#listen(call, signal);
     if (call.isSettled) return call;
     this.#waiting.push(call);
-    this.#setTimer(call.endsAt);
+    this.#setTimer(call.deadline);
     return call;
   }
 
@@ -142,8 +144,8 @@ export abstract class Batcher<Item, Result> {
   /** Makes a batch of the first `count` waiting calls. */
   protected take(count: number): Batch<Item, Result> {
     const calls = this.#waiting.splice(0, count);
-    const endsAt = calls.reduce((latest, call) => Math.max(latest, call.endsAt), 0);
-    const batch = { calls, endsAt, aborting: new AbortController(), mayBeApplied: true };
+    const deadline = calls.reduce((latest, call) => Math.max(latest, call.deadline), 0);
+    const batch = { calls, deadline, aborting: new AbortController(), mayBeApplied: true };
     for (const call of calls) call.batch = batch;
     this.inFlight = [...this.inFlight, batch];
     this.#overlap();
@@ -151,8 +153,8 @@ export abstract class Batcher<Item, Result> {
   }
 
   /** Returns the options of the request that carries `batch` (I3). */
-  protected optionsOf({ calls, endsAt, aborting }: Batch<Item, Result>): CallOptions {
-    const timeoutMs = Math.max(1, endsAt - this.layer.clock.monotonicMs());
+  protected optionsOf({ calls, deadline, aborting }: Batch<Item, Result>): CallOptions {
+    const timeoutMs = Math.max(1, deadline - this.layer.clock.monotonicMs());
     // A new signal is costly, and `timeoutMs` already ends a request whose callers have timed out.
     const first = calls[0]?.signal;
     const signal = calls.every((call) => call.signal === first) ? first : aborting.signal;
@@ -194,6 +196,8 @@ export abstract class Batcher<Item, Result> {
     if (this.#senders++ === 0) this.#onIdle = this.onBusy();
     for (let gathers = gathersFirst; ; gathers = true) {
       if (gathers) await this.gather();
+      const beganAt = this.layer.clock.monotonicMs();
+      this.#shed(beganAt);
       this.#dropWithdrawn();
       const others = this.inFlight.length;
       if (this.#waiting.length === 0 || (others > 0 && !this.mayOverlap?.(this.#waiting))) break;
@@ -206,11 +210,18 @@ export abstract class Batcher<Item, Result> {
         for (const call of batch?.calls ?? this.#waiting.splice(0)) call.reject(error);
       }
       this.#forget(batch);
+      this.#shedding.noteBatch(batch?.calls.length ?? 0, this.layer.clock.monotonicMs() - beganAt);
     }
     if (--this.#senders > 0) return;
     this.#cancelTimer?.();
     this.#timerAt = Infinity;
     this.#onIdle?.();
+  }
+
+  #shed(nowMs: number): void {
+    let error: QuorateError | undefined;
+    for (const call of this.#shedding.select(this.#waiting, nowMs))
+      this.withdraw(call, (error ??= new QuorateError(shedFailure(this.#object))));
   }
 
   #forget(batch: Batch<Item, Result> | undefined): void {
@@ -257,7 +268,7 @@ export abstract class Batcher<Item, Result> {
     let next = Infinity;
     for (const call of [...this.inFlight.flatMap(({ calls }) => calls), ...this.#waiting]) {
       if (call.isSettled) continue;
-      if (call.endsAt > now) next = Math.min(next, call.endsAt);
+      if (call.deadline > now) next = Math.min(next, call.deadline);
       else
         this.#giveUp(call, "TIMEOUT", `had no reply within ${call.timeoutMs} ms${detail}`, cause);
     }

@@ -14,6 +14,7 @@ import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "../../contract/requests.ts";
 import { type Item, type JoinOptions, scopeOf, type SqlSupport } from "../../contract/sql.ts";
+import { wasShed } from "../../contract/shedding.ts";
 import { batcherFor, type BatchProcedure } from "./batch.ts";
 import { nameText, prefixEnd, prefixOf, type Name } from "./name.ts";
 
@@ -262,8 +263,15 @@ export function withObjectName<T>(on: Named, promise: Promise<T>): Promise<T> {
  */
 export function attachObjectName({ object }: Named, error: unknown): unknown {
   if (!QuorateError.is(error) || error.code === "CLOSED" || error.code === "SHUTDOWN") return error;
-  return new QuorateError({ ...error.failure, object }, error.cause);
+  const shared = NAMED_SHED_ERRORS.get(error);
+  if (shared?.object === object) return shared;
+  const named = new QuorateError({ ...error.failure, object }, error.cause);
+  if (wasShed(error)) NAMED_SHED_ERRORS.set(error, named);
+  return named;
 }
+
+/** Calls that are shed together share an error. A stack trace for each would cost more than the call. */
+const NAMED_SHED_ERRORS = new WeakMap<QuorateError, QuorateError>();
 
 /**
  * Returns `layer`. Throws GUARANTEE if its backend does not meet `requires`. The `accept` option of

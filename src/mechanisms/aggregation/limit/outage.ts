@@ -24,6 +24,7 @@ import { idle, type Clock } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { isStoreGone } from "../../../contract/gone.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
+import { wasShed } from "../../../contract/shedding.ts";
 import { batcherFor } from "../../kit/batch.ts";
 import { attachObjectName, type PrimitiveObject } from "../../kit/object.ts";
 import { type Reply, unpackReply } from "./admission.ts";
@@ -127,9 +128,10 @@ export class OutageDetector {
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
       if (error.code === "ABORTED" && !isAborted()) return this.#onSilence(on, step, timeoutMs);
+      if (wasShed(error)) return { is: "overload" };
       if (error.code === "TIMEOUT" && this.#clock.monotonicMs() - beganAt > timeoutMs)
         return { is: "overload" };
-      if (isShed(error)) {
+      if (isTurnedAway(error)) {
         const backoff = resent?.backoff ?? new Backoff(on.layer, RESEND_BACKOFF);
         await backoff.pause(giveUp);
         return await this.send(on, step, timeoutMs, signal, onLate, { beganAt, backoff });
@@ -240,7 +242,7 @@ function isOutage(error: unknown): boolean {
 }
 
 /** Reports whether a request had no effect because there were too many. */
-function isShed({ code, outcome }: QuorateError): boolean {
+function isTurnedAway({ code, outcome }: QuorateError): boolean {
   return (code === "OVERLOADED" || code === "CONTENTION") && outcome === "definite";
 }
 

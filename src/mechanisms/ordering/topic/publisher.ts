@@ -132,7 +132,7 @@ export class Publisher extends Batcher<Item, Published[]> {
       spread: this.#spread++,
       producer: { ...this.#producer, sequence: ++this.#sequence },
     };
-    const endsAt = Math.min(batch.endsAt, clock.monotonicMs() + REPEAT_MS_MAX);
+    const endsAt = Math.min(batch.deadline, clock.monotonicMs() + REPEAT_MS_MAX);
     for (let backoff: Backoff | undefined, isInDoubt = false; ;) {
       try {
         batch.mayBeApplied = true;

@@ -154,7 +154,7 @@ class LockBatch extends Batcher<Request, unknown> {
       if ("failure" in outcome) call.reject(new QuorateError(outcome.failure));
       else if (outcome.result !== null) call.resolve(outcome.result);
       else if (!call.isSettled) {
-        const timeoutMs = Math.max(1, call.endsAt - this.layer.clock.monotonicMs());
+        const timeoutMs = Math.max(1, call.deadline - this.layer.clock.monotonicMs());
         call.resolve(
           runInOrder(on, many.single, call.item.args, { signal: call.signal, timeoutMs }),
         );
