@@ -260,7 +260,9 @@ export class Runner {
       else for (const call of taken) call.finish({ ok: false, failure: asFailure(error, label) });
       throw error;
     } finally {
-      this.#shedding.noteBatch(taken.length, clock.monotonicMs() - beganAt);
+      // The calls of an unanswered post are sent again. One stall must not count as two slow batches.
+      if (!posts || taken.some(({ isOver }) => isOver))
+        this.#shedding.noteBatch(taken.length, clock.monotonicMs() - beganAt);
       if (isBypassing) this.#bypass.noteRound(taken, beganAt);
       else this.#noteSurvivors(taken);
       if (taken.some((call) => call.isOver && firesDeadline(call))) this.#requeueDeadlines();

@@ -36,6 +36,7 @@ import {
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Reply, TxnOperation, TxnRequest, TxnResponse } from "../../contract/requests.ts";
 import type { Write } from "../../contract/procedure-tx.ts";
+import { Shedding, shedFailure } from "../../contract/shedding.ts";
 import { OPERATIONS_MAX } from "../../contract/validate.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
@@ -105,6 +106,7 @@ export type Evaluate = <A, R>(
 interface Job extends Call {
   readonly state: CallState;
   readonly done: (reply: Reply) => void;
+  readonly timeoutMs: number;
   /** The monotonic time at which the call times out. */
   readonly deadline: number;
   /** The call's sequence number, assigned in order of arrival. */
@@ -131,6 +133,7 @@ interface Round {
 interface Queue {
   jobs: Job[];
   pumping: boolean;
+  readonly shedding: Shedding;
   /** The read results cached by this queue's previous batch, if any. */
   cache?: Cache | undefined;
   /**
@@ -169,6 +172,7 @@ class Pump {
     const contention = `${prefix}\n${procedure.contention(args)}`;
     const text = encodeArgs(args, procedure.name);
     const request = { kind: "run" as const, procedure: procedure.name, args: text, prefix };
+    const { timeoutMs = TIMEOUT_MS } = options;
     let job: Job | undefined;
     const result = await awaitReply(
       this.#options.clock,
@@ -182,7 +186,8 @@ class Pump {
           prefix,
           state,
           done,
-          deadline: this.#options.clock.monotonicMs() + (options.timeoutMs ?? TIMEOUT_MS),
+          timeoutMs,
+          deadline: this.#options.clock.monotonicMs() + timeoutMs,
           number: ++this.#calls,
           conflicts: 0,
           abandoned: false,
@@ -201,6 +206,7 @@ class Pump {
     const queue: Queue = this.#queues.get(contention) ?? {
       jobs: [],
       pumping: false,
+      shedding: new Shedding(),
       runsSingleCall: false,
     };
     // Reinsert the queue to keep the map in least-recently-used order.
@@ -230,6 +236,10 @@ class Pump {
   }
 
   async #attempt(queue: Queue): Promise<void> {
+    const { clock } = this.#options;
+    const beganAt = clock.monotonicMs();
+    const late = queue.shedding.select(queue.jobs, beganAt);
+    if (late.length > 0) this.#fail(queue, late, shedFailure(this.#keyspace.label));
     const jobs = queue.jobs.slice(0, queue.runsSingleCall ? 1 : CALLS_MAX);
     queue.runsSingleCall = false;
     try {
@@ -238,6 +248,9 @@ class Pump {
       queue.cache = undefined;
       this.#fail(queue, jobs, asFailure(error, this.#keyspace.label));
     }
+    // The calls that did not fit into the transaction are still at the front of the queue.
+    const ended = jobs.findIndex((job) => job === queue.jobs[0]);
+    queue.shedding.noteBatch(ended < 0 ? jobs.length : ended, clock.monotonicMs() - beganAt);
   }
 
   /** Evaluates and commits as many calls as fit into one transaction. */

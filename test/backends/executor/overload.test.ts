@@ -114,3 +114,65 @@ test("[EXE-29] large calls do not share a round", async () => {
   await scene.finish(Promise.all([1, 2, 3].map(() => client.runner.run(put, "x".repeat(100_000)))));
   assert.deepEqual(client.requests, ["commit", "commit", "commit"]);
 });
+
+/** Stores an empty post. Returns a function that reports whether it has an answer. */
+function addPost(scene: Scene, caller: string, lifeMs: number): () => boolean {
+  const post = { caller, sequence: 1, until: scene.now() + lifeMs, calls: "[]" };
+  scene.store.post(post);
+  return () => scene.store.inquire(caller, post).answer !== undefined;
+}
+
+test("[EXE-30] a post that would expire before the commit does not delay another post", async () => {
+  const scene = new Scene();
+  const executor = await scene.addExecutor();
+  scene.server.flushMs = 50;
+  const call = scene.history.call(executor, UPDATE);
+  await scene.run(25);
+  addPost(scene, "late", 50);
+  const isAnswered = addPost(scene, "patient", 2_000);
+  await scene.finish(call);
+  await scene.until(isAnswered, 75);
+});
+
+test("[EXE-30] a round takes a post with little time left if no other post waits", async () => {
+  const scene = new Scene();
+  const executor = await scene.addExecutor();
+  scene.server.flushMs = 50;
+  await scene.call(executor, UPDATE);
+  scene.server.flushMs = 1;
+  await scene.until(addPost(scene, "late", 25), 25);
+});
+
+test("[EXE-30] a round without posts takes one that arrives during its fetch", async () => {
+  const scene = new Scene();
+  const { runner, requests } = await scene.addExecutor();
+  const large = "v".repeat(100_000) as Bytes;
+  const put = procedure("test/large@1", (tx) => tx.put("b/1" as Bytes, large), String);
+  requests.length = 0;
+  const call = runner.run(put, null);
+  await scene.until(() => requests.includes("sync"), 10);
+  const isAnswered = addPost(scene, "a", 2_000);
+  await scene.finish(call);
+  assert.ok(isAnswered());
+});
+
+const jobKey = (at: number): Bytes => `job/${at.toString(16).padStart(6, "0")}` as Bytes;
+
+for (const [length, readsAhead] of [
+  [32, true],
+  [8, false],
+] as const)
+  test(`[EXE-31] after ${length} neighbouring keys, the executor ${readsAhead ? "reads" : "does not read"} ahead`, async () => {
+    const scene = new Scene({ pageKeysMax: 4_000 });
+    for (let at = 0; at < 1_024; at++) scene.store.write(jobKey(at), "v" as Bytes);
+    const { runner, requests } = await scene.addExecutor();
+    const take = procedure(
+      "test/take@1",
+      (tx, at: number) => void (tx.get(jobKey(at)) && tx.delete(jobKey(at))),
+      String,
+    );
+    await scene.finish(Promise.all(Array.from({ length }, (_, at) => runner.run(take, at))));
+    requests.length = 0;
+    await scene.finish(runner.run(take, 1_023));
+    assert.deepEqual(requests, readsAhead ? ["commit"] : ["sync", "commit"]);
+  });

@@ -11,6 +11,7 @@ import { QuorateError } from "../../../src/base/errors.ts";
 import { withKeyPrefix } from "../../../src/contract/deadline.ts";
 import type { ProcedureResult, RunOptions } from "../../../src/contract/keyspace.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
+import { wasShed } from "../../../src/contract/shedding.ts";
 import { ProcedureStore } from "../procedure-store.ts";
 import type { Client } from "./client.ts";
 import {
@@ -175,7 +176,9 @@ function checkError(call: Call, error: QuorateError, states: States, store: Stor
         [...after.kvs.values()].some(({ value, lease }) => value === call.id && hasEnded(lease)),
       ),
     KEY_NOT_FOUND: () => rowsOf(call).some((row) => store.deletedRows.has(row)),
-    TIMEOUT: () => ended.atMs - began.atMs >= (options.timeoutMs ?? 0) - 1,
+    // A call may be shed after half of its timeout (PROC-SHED).
+    TIMEOUT: () =>
+      ended.atMs - began.atMs >= (options.timeoutMs ?? 0) / (wasShed(error) ? 2 : 1) - 1,
     ABORTED: () => options.signal?.aborted === true,
     // The model injects this error. It becomes UNAVAILABLE if it strikes a withdrawal.
     QUOTA: () => true,

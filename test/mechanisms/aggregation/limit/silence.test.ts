@@ -346,3 +346,30 @@ test("[LIM-5] a cancel that certainly had no effect can be repeated", async (t) 
   assert.deepEqual(await clock.runUntil(reserved.cancel()), { ok: true, duplicate: false });
   assert.equal((await clock.runUntil(login.get("ann"))).remaining, 5);
 });
+
+for (const [timeoutMs, latencyMs] of [
+  [2_000, 1_500],
+  [20_000, 4_000],
+] as const)
+  test(`[PROC-SHED] an open limit with a timeout of ${timeoutMs} ms refuses the calls that its client sheds`, async (t) => {
+    const { clock, layer, backend } = await setUp(t);
+    // The rate is high, because a key that was refused stays refused even during an outage.
+    const api = limit({ commitment: layer }, "api", { rate: "10000/h", onOutage: "open" });
+    backend.latencyMs = latencyMs;
+    const counts = { uncounted: 0, shed: 0 };
+    const ask = async (): Promise<void> => {
+      const from = clock.elapsedMs;
+      const result = await api.allow("ann", { timeoutMs });
+      if (result.ok && result.outage) counts.uncounted++;
+      if (!result.ok && clock.elapsedMs - from < timeoutMs + 9_000) counts.shed++;
+    };
+    const asked: Promise<void>[] = [];
+    for (let batch = 0; batch < 10; batch++) {
+      asked.push(...Array.from({ length: 256 }, ask));
+      await clock.advance(latencyMs);
+    }
+    backend.latencyMs = 1;
+    await clock.runUntil(Promise.all(asked));
+    assert.equal(counts.uncounted, 0);
+    assert.ok(counts.shed > 0);
+  });
