@@ -133,6 +133,8 @@ export interface Procedure<A, R> {
    * write up to `BATCH_KEYS_MAX` keys.
    */
   readonly isBatch?: true | undefined;
+  /** Counts the calls in a batch. Set it if a client can have many such batches in flight. */
+  callsIn?(args: A): number;
   /**
    * True if the procedure does not depend on the revisions or ages of keys. It can then read keys
    * that another call creates in the same commit.

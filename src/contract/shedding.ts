@@ -3,9 +3,10 @@
  * calls have almost no time left. Every batch would time out, and no call would succeed.
  *
  * A call is shed only if all of these hold:
- * - It has waited for half of its timeout.
+ * - It has waited for half of its timeout. It is neither urgent nor partly applied.
  * - The last two batches show that its remaining time may not be enough. One stall shows nothing.
- * - Later calls with enough time can fill the next batch. So a single burst loses nothing.
+ * - Later calls with enough time can fill the next batch.
+ * - At the present rate, some of the waiting calls would time out.
  */
 import { failure, type Failure, type QuorateError } from "../base/errors.ts";
 
@@ -16,26 +17,32 @@ interface Timed {
   readonly timeoutMs: number;
   /** The monotonic time at which the call times out. */
   readonly deadline: number;
+  readonly isUrgent?: boolean;
+  readonly isPartlyApplied?: boolean;
 }
 
 export class Shedding {
-  #lastMs = 0;
-  #neededMs = 0;
-  #size = 0;
+  #last = { size: 0, durationMs: 0 };
+  #batchMs = 0;
+  #size = 1;
 
   noteBatch(size: number, durationMs: number): void {
-    this.#neededMs = MARGIN * Math.min(durationMs, this.#lastMs);
-    this.#lastMs = durationMs;
-    this.#size = Math.max(this.#size, size);
+    this.#batchMs = Math.min(durationMs, this.#last.durationMs);
+    this.#size = Math.max(1, size, this.#last.size);
+    this.#last = { size, durationMs };
   }
 
   /** Returns the waiting calls that should fail now, with `shedFailure`. */
   select<C extends Timed>(waiting: Iterable<C>, nowMs: number): readonly C[] {
     const late: C[] = [];
-    let others = 0;
+    let [others, isTooLong] = [0, false];
     for (const call of waiting) {
-      if (call.deadline - nowMs < Math.min(this.#neededMs, call.timeoutMs / 2)) late.push(call);
-      else if (++others >= this.#size) return late;
+      const leftMs = call.deadline - nowMs;
+      const isLate = leftMs < Math.min(MARGIN * this.#batchMs, call.timeoutMs / 2);
+      if (isLate && call.isUrgent !== true && call.isPartlyApplied !== true) late.push(call);
+      else others++;
+      isTooLong ||= leftMs < Math.ceil((late.length + others) / this.#size) * this.#batchMs;
+      if (others >= this.#size && (isTooLong || late.length === 0)) return late;
     }
     return [];
   }

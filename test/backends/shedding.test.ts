@@ -10,7 +10,7 @@ import { sleep } from "../../src/base/ports/clock.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import type { CommitmentLayer } from "../../src/contract/layer.ts";
 import { procedure, procedureSet } from "../../src/contract/procedure.ts";
-import { wasShed } from "../../src/contract/shedding.ts";
+import { Shedding, wasShed } from "../../src/contract/shedding.ts";
 import { Batcher } from "../../src/mechanisms/kit/batcher.ts";
 import { SCRIPT } from "../support/executor/scripts.ts";
 import { ALWAYS, Scene } from "./executor/scenes.ts";
@@ -66,6 +66,7 @@ function lane(scene: Scene): Send {
         bytes: (2 << 20) / BATCH_CALLS,
         state: { sent: false },
         isWanted: true,
+        isUrgent: value === "heartbeat",
         timeoutMs: TIMEOUT_MS,
         deadline: clock.monotonicMs() + TIMEOUT_MS,
         onResult,
@@ -75,15 +76,12 @@ function lane(scene: Scene): Send {
 }
 
 async function runner(scene: Scene, posts: boolean): Promise<Send> {
-  const put = procedure(
-    "test/put@1",
-    (tx, text: string) => tx.put(KEY, text.trim() as Bytes),
-    String,
-  );
-  const procedures = procedureSet([SCRIPT, put]);
+  const put = procedure("test/put@1", (tx, text: string) => tx.put(KEY, text as Bytes), String);
+  const batch = { ...put, callsIn: () => 128 / BATCH_CALLS };
+  const procedures = procedureSet([SCRIPT, batch]);
   if (posts) await scene.addExecutor(ALWAYS, procedures);
   const client = await scene.addCaller(NEVER, procedures);
-  return (value) => client.runner.run(put, value.padEnd(64_000 / BATCH_CALLS), OPTIONS);
+  return (value) => client.runner.run(batch, value, OPTIONS);
 }
 
 function pump(scene: Scene): Send {
@@ -142,7 +140,7 @@ async function setUp(sender: Sender) {
       scene.machine.in(atMs, () => void call());
     await scene.run(forMs);
   };
-  return { scene, counts, shed, offer };
+  return { scene, send, counts, shed, offer };
 }
 
 for (const [name, sender] of Object.entries(SENDERS)) {
@@ -189,3 +187,30 @@ for (const [name, sender] of Object.entries(SENDERS)) {
     assert.equal(counts.succeeded, counts.made);
   });
 }
+
+test("[PROC-SHED] a heartbeat passes the backlog of a lane", async () => {
+  const { scene, send, offer } = await setUp(lane);
+  await offer(2, 3 * TIMEOUT_MS);
+  await scene.finish(send("heartbeat"), 3 * BATCH_MS);
+});
+
+/** Returns the deadlines of the calls that are shed after batches of `sizes`, each of 100 ms. */
+function shedAfter(sizes: number[], deadlines: number[], isPartlyApplied = false): number[] {
+  const shedding = new Shedding();
+  for (const size of sizes) shedding.noteBatch(size, 100);
+  const calls = deadlines.map((deadline) => ({ deadline, timeoutMs: TIMEOUT_MS, isPartlyApplied }));
+  return shedding.select(calls, 0).map(({ deadline }) => deadline);
+}
+
+test("[PROC-SHED] a backlog that would end in time loses no call", () => {
+  assert.deepEqual(shedAfter([1, 1], [250, 250, 900]), []);
+  assert.deepEqual(shedAfter([1, 1], [150, 150, 900]), [150, 150]);
+});
+
+test("[PROC-SHED] a call that is partly applied is not shed", () => {
+  assert.deepEqual(shedAfter([1, 1], [150, 150, 900], true), []);
+});
+
+test("[PROC-SHED] an earlier large batch does not prevent shedding", () => {
+  assert.deepEqual(shedAfter([500, 1, 1], [150, 150, 900]), [150, 150]);
+});

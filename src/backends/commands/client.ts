@@ -275,7 +275,18 @@ export abstract class CommandClient implements keyspace.Keyspace {
       };
       const timeoutMs = options?.timeoutMs ?? TIMEOUT_MS;
       const deadline = this.#options.clock.monotonicMs() + timeoutMs;
-      entry = { command, bytes, state, isWanted: true, timeoutMs, deadline, onResult, onError };
+      const isUrgent = request.kind === "leaseKeepAlive";
+      entry = {
+        command,
+        bytes,
+        state,
+        isWanted: true,
+        isUrgent,
+        timeoutMs,
+        deadline,
+        onResult,
+        onError,
+      };
       lane.add(entry);
     };
     return awaitReply(this.#options.clock, this.label, request, options, send, onAbandon);

@@ -35,6 +35,8 @@ export interface Entry {
   readonly bytes: number;
   readonly state: CallState;
   isWanted: boolean;
+  /** True for a heartbeat, which must not wait behind a backlog. */
+  readonly isUrgent?: boolean;
   readonly timeoutMs: number;
   /** The monotonic time after which the command must not be executed. */
   readonly deadline: number;
@@ -106,7 +108,8 @@ export class Lane {
   }
 
   add(entry: Entry): void {
-    this.#waiting.push(entry);
+    if (entry.isUrgent === true) this.#waiting.unshift(entry);
+    else this.#waiting.push(entry);
     this.#running ??= this.#run();
   }
 

@@ -19,6 +19,8 @@ export interface Call {
 
 /** A call of this process. */
 export interface OwnCall extends Call {
+  /** How many calls it counts as, in the size of a message. */
+  readonly count: number;
   readonly timeoutMs: number;
   /** The monotonic time at which the call times out. */
   readonly deadline: number;

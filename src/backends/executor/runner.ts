@@ -29,10 +29,9 @@ import { canPost, Posts, POSTS_MAX } from "./posts.ts";
 import { Role, type RolePolicy } from "./role.ts";
 import { Rounds } from "./rounds.ts";
 
-/** The maximum number of this client's calls in one message. */
+/** The maximum number of this client's calls in one message. A long round would delay heartbeats. */
 const CALLS_MAX = 128;
-/** One call can be a whole batch. A long round would keep the connection that heartbeats need. */
-const ARGS_BYTES_MAX = 64 << 10;
+const ARGS_BYTES_MAX = 1 << 20;
 /** An executor without work renews its term this often. It looks sooner for unannounced posts. */
 const LOOK_MS_MAX = 64;
 /** The longest pause of an executor that gets no notifications. */
@@ -101,6 +100,7 @@ export class Runner {
         procedure: procedure as never,
         prefix,
         args: request.args,
+        count: procedure.callsIn?.(args) ?? 1,
         timeoutMs,
         deadline: clock.monotonicMs() + timeoutMs,
         state,
@@ -312,6 +312,10 @@ export class Runner {
 
 /** Returns the first calls that fit into one message, and at least one. */
 function fitting(calls: readonly OwnCall[]): readonly OwnCall[] {
-  let bytes = 0;
-  return calls.filter(({ args }, at) => (bytes += args.length) <= ARGS_BYTES_MAX || at === 0);
+  let [bytes, count] = [0, 0];
+  return calls.filter((call, at) => {
+    bytes += call.args.length;
+    count += call.count;
+    return at === 0 || (bytes <= ARGS_BYTES_MAX && count <= CALLS_MAX);
+  });
 }

@@ -103,7 +103,7 @@ test("[EXE-28] functions on Lambda and Vercel elect no executor, but a server be
   await scene.until(() => scene.store.holders.includes(server.caller), 1_000);
 });
 
-test("[EXE-29] large calls do not share a round", async () => {
+test("[EXE-29] large calls share a round, but batches count with all their calls", async () => {
   const scene = new Scene();
   const client = scene.addClient();
   const put = procedure(
@@ -112,7 +112,10 @@ test("[EXE-29] large calls do not share a round", async () => {
     String,
   );
   await scene.finish(Promise.all([1, 2, 3].map(() => client.runner.run(put, "x".repeat(100_000)))));
-  assert.deepEqual(client.requests, ["commit", "commit", "commit"]);
+  assert.deepEqual(client.requests.splice(0), ["commit"]);
+  const batch = { ...put, callsIn: () => 64 };
+  await scene.finish(Promise.all([1, 2, 3].map(() => client.runner.run(batch, "x"))));
+  assert.deepEqual(client.requests, ["commit", "commit"]);
 });
 
 /** Stores an empty post. Returns a function that reports whether it has an answer. */

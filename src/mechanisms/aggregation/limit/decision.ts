@@ -87,7 +87,7 @@ export async function decideCall(
   if (!logged.has(event) && logged.size < LOGGED_MAX) {
     logged.set(event, on);
     if (outcome.is === "overload")
-      warn(on, "a call was refused", "this process or another one delayed it by 10 s");
+      warn(on, "a call was refused", "this process or another one delayed it for too long");
     else warn(on, `the backend is unavailable, so onOutage "${onOutage}" applies`, outcome.cause);
   }
   const refusal = refusals.find(on.layer, step);

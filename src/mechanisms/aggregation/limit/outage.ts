@@ -16,7 +16,7 @@
  * - I3 The detector forgets an outage when no call or probe is pending, because it could not see the end.
  * - I4 At most one probe is in flight. Probing stops when no more calls arrive.
  * - I5 At most one health check is in flight. A backend that replies promptly gets none.
- * - I6 A request that was shed is sent again. It neither ends the silence nor begins an outage.
+ * - I6 A request that was turned away is sent again. It neither ends the silence nor begins an outage.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";

@@ -355,7 +355,12 @@ function forManyLocks<A, R>(name: string, single: Procedure<A, R>): ManyLocks<A,
       attemptStep(name, tx, () => (fits(stepArgs.read(step)) ? single.run(tx, step as A) : null)),
     );
   };
-  return { ...procedure(name, manyArgs, run, () => name), isBatch: true, single };
+  return {
+    ...procedure(name, manyArgs, run, () => name),
+    isBatch: true,
+    callsIn: ({ steps }) => steps.length,
+    single,
+  };
 }
 
 // A new version of `enter` or `leave` requires a new version here.

@@ -8,7 +8,8 @@ import { Refusals } from "../../../../src/mechanisms/aggregation/limit/refusals.
 import { limit } from "../../../../src/mechanisms/aggregation/limit/limit.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
-const REFUSED = "limit login: a call was refused: this process or another one delayed it by 10 s";
+const REFUSED =
+  "limit login: a call was refused: this process or another one delayed it for too long";
 
 /** Returns an open limit of 5 an hour, on a backend that the test can slow down or hang. */
 async function setUp(t: TestContext, blockMs?: number) {
