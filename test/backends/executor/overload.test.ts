@@ -171,7 +171,9 @@ for (const [length, readsAhead] of [
     const { runner, requests } = await scene.addExecutor();
     const take = procedure(
       "test/take@1",
-      (tx, at: number) => void (tx.get(jobKey(at)) && tx.delete(jobKey(at))),
+      (tx, at: number) => {
+        if (tx.get(jobKey(at))) tx.delete(jobKey(at));
+      },
       String,
     );
     await scene.finish(Promise.all(Array.from({ length }, (_, at) => runner.run(take, at))));
