@@ -3,16 +3,30 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
+import type { Backend } from "../../../src/sdk/backend.ts";
+import { redisBackend } from "../../../src/sdk/redis/backend.ts";
 import { redisMissing } from "./redis-process.ts";
 import { Scene } from "./scene.ts";
 import { proxyFor } from "./store.ts";
+
+/** The deadline poller reads about twice a second, so its requests would mix with those of a test. */
+function withoutDeadlinePoller(url: string): Backend {
+  const backend = redisBackend({ url });
+  const open: Backend["open"] = async (...args) => {
+    const keyspace = await backend.open(...args);
+    await keyspace.setPolling?.(true);
+    return keyspace;
+  };
+  return { ...backend, foreign: false, open };
+}
 
 describe("the cost of several clients on Redis", { skip: redisMissing }, () => {
   test("[RED-20] a client that takes only free locks skips the changes of others, and still finds a lock taken", async (t) => {
     const scene = new Scene(t);
     const server = await scene.server();
     const proxy = await proxyFor(scene, server);
-    const [q, other] = [await scene.client(proxy.url), await scene.client(server.url)];
+    const q = await scene.client(withoutDeadlinePoller(proxy.url));
+    const other = await scene.client(server.url);
     let sent: string[] = [];
     proxy.onSent = (text) => void (text.includes('"op":"round"') && sent.push(text));
     for (let run = 0; run < 10; run++) {
@@ -34,7 +48,8 @@ describe("the cost of several clients on Redis", { skip: redisMissing }, () => {
     const scene = new Scene(t);
     const server = await scene.server();
     const proxy = await proxyFor(scene, server);
-    const [q, other] = [await scene.client(proxy.url), await scene.client(server.url)];
+    const q = await scene.client(withoutDeadlinePoller(proxy.url));
+    const other = await scene.client(server.url);
     const tryAll = () =>
       Promise.all(Array.from({ length: 20 }, (_, at) => q.lock(["own", at]).tryAcquire()));
     let sent = "";
@@ -59,7 +74,10 @@ describe("the cost of several clients on Redis", { skip: redisMissing }, () => {
     const server = await scene.server();
     const proxy = await proxyFor(scene, server);
     const open = async (url: string) =>
-      (await scene.client(url)).once("a", { keepMs: 600_000, onUnknown: "rerun" });
+      (await scene.client(withoutDeadlinePoller(url))).once("a", {
+        keepMs: 600_000,
+        onUnknown: "rerun",
+      });
     const [once, other] = [await open(proxy.url), await open(server.url)];
     let sent: string[] = [];
     proxy.onSent = (text) => void (text.includes('"o/a/own') && sent.push(text));
