@@ -5,6 +5,7 @@
  * - A client claims the role when its commits often meet those of other clients.
  * - A client takes the role over from an executor that is silent, or much busier than itself.
  * - A client without notifications counts as busy, because it must poll for posts.
+ * - Such a client takes the role only under steady load. It may be a function that freezes between calls.
  * - The executor resigns when few clients write, or when its own process has stopped writing.
  * - These times grow with the time of a commit, so that equally slow clients keep one executor.
  * - They also grow when executors are replaced in quick succession. Each new one must first fill its mirror.
@@ -26,8 +27,9 @@ const CALM_MS = 10_000;
 const BUSY_LAG_MS = 25;
 /** Each such wait for the commit lock counts as a contended commit. A starved client has few commits. */
 const WAIT_MS = 50;
-/** A timer that is this late shows that the process was frozen. */
-const FREEZE_MS = 300;
+/** A client's load is steady unless it had no call for `IDLE_MS` within the last `STEADY_MS`. */
+const IDLE_MS = 50;
+const STEADY_MS = 1_000;
 const LAG_SAMPLE_MS = 50;
 /** With its messages and its mirror, a round takes about this many times as long as its calls. */
 const WORK_FACTOR = 3;
@@ -36,7 +38,7 @@ const LAG_RISE_MS = 1_000;
 const LAG_FALL_MS = 10_000;
 /** The executor resigns when its own process has not written for this long, so that it can exit. */
 const UNUSED_MS = 5_000;
-/** After a round has failed for good, or after a freeze, a client does not claim the role for this long. */
+/** After a round has failed for good, a client does not claim the role for this long. */
 const REST_MS = 10_000;
 
 export interface RolePolicy {
@@ -73,6 +75,7 @@ export class Role {
   #lastWriter: string | undefined;
   #wroteAt = -Infinity;
   #restsUntil = -Infinity;
+  #steadyAt = -Infinity;
   #lagMs = 0;
   #samplesUntil = -Infinity;
   #isSampling = false;
@@ -102,7 +105,7 @@ export class Role {
   get isServed(): boolean {
     const term = this.#term;
     if (term === undefined || this.isHeld || this.patienceMs === 0) return false;
-    return !(this.#canServe && term.lagMs >= Math.max(BUSY_LAG_MS, 4 * this.#shownLagMs));
+    return !(this.#canClaim && term.lagMs >= Math.max(BUSY_LAG_MS, 4 * this.#shownLagMs));
   }
 
   /** The time until the executor counts as silent, counted from the last news of it. */
@@ -122,7 +125,7 @@ export class Role {
 
   /** The claim with which this client should take the role from another one, if any. */
   get takeOver(): Claim | undefined {
-    if (this.#term === undefined || this.isHeld || this.isServed || !this.#canServe)
+    if (this.#term === undefined || this.isHeld || this.isServed || !this.#canClaim)
       return undefined;
     return this.#claim(
       this.#term.holder,
@@ -132,7 +135,7 @@ export class Role {
 
   /** The claim with which this client should become the executor, if any. */
   get bid(): Claim | undefined {
-    if (this.#term !== undefined || !this.#canServe) return this.takeOver;
+    if (this.#term !== undefined || !this.#canClaim) return this.takeOver;
     const contended = this.#clock.monotonicMs() < this.#periodEndsAt ? this.#contended : 0;
     return contended >= this.#policy.claimsAt ? this.#claim(this.#caller, 0) : undefined;
   }
@@ -181,6 +184,11 @@ export class Role {
     this.#workMs += WORK_FACTOR * durationMs;
   }
 
+  /** Notes that a call has begun after this client had none for `durationMs`. */
+  noteIdle(durationMs: number): void {
+    if (durationMs >= IDLE_MS) this.#steadyAt = this.#clock.monotonicMs() + STEADY_MS;
+  }
+
   /** Makes the executor resign, because its round has failed and would fail again. */
   noteError(): void {
     this.#restsUntil = this.#clock.monotonicMs() + REST_MS;
@@ -225,6 +233,11 @@ export class Role {
     return this.#policy.claimsAt < Infinity && this.#clock.monotonicMs() >= this.#restsUntil;
   }
 
+  get #canClaim(): boolean {
+    const isSteady = this.#clock.monotonicMs() >= this.#steadyAt;
+    return this.#canServe && (this.#backend.isNotified || isSteady);
+  }
+
   #weightOf(durationMs: number): number {
     return Math.max(this.#slowness, durationMs / WAIT_MS);
   }
@@ -255,9 +268,6 @@ export class Role {
       const elapsedMs = this.#clock.monotonicMs() - beganAt;
       // One long pause must not count for minutes.
       const lateMs = Math.min(LAG_RISE_MS, Math.max(0, elapsedMs - LAG_SAMPLE_MS - this.#workMs));
-      // This may be a function on a platform that `policyFor` does not know. It would freeze again.
-      if (lateMs >= FREEZE_MS && !this.#backend.isNotified && !this.isHeld)
-        this.#restsUntil = this.#clock.monotonicMs() + REST_MS;
       const memoryMs = lateMs > this.#lagMs ? LAG_RISE_MS : LAG_FALL_MS;
       this.#lagMs += Math.min(1, elapsedMs / memoryMs) * (lateMs - this.#lagMs);
       this.#sampleLag();

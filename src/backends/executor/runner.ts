@@ -61,6 +61,7 @@ export class Runner {
   readonly #shedding = new Shedding();
   readonly #calls = new Set<OwnCall>();
   #running: Promise<void> | undefined;
+  #lastCallEndedAt: number | undefined;
   #isClosing = false;
   /** Set while the executor waits for work. */
   #wake: (() => void) | undefined;
@@ -112,6 +113,8 @@ export class Runner {
           done(reply);
         },
       });
+      if (this.#calls.size === 0 && this.#lastCallEndedAt !== undefined)
+        this.#role.noteIdle(clock.monotonicMs() - this.#lastCallEndedAt);
       this.#calls.add(own);
       this.#wake?.();
       if (this.#bypass.allows(own)) this.#wakeBesidePost?.();
@@ -164,6 +167,7 @@ export class Runner {
   #remove(call: OwnCall): void {
     call.isOver = true;
     this.#calls.delete(call);
+    this.#lastCallEndedAt = this.#options.clock.monotonicMs();
   }
 
   async #work(): Promise<void> {

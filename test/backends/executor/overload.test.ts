@@ -73,20 +73,39 @@ test("[EXE-20] an executor that has not written for long stays only if its own c
   assert.equal(role.review(1, 1), true, "it resigns without a backlog");
 });
 
-test("[EXE-28] a client without notifications that was frozen takes no role for 10 s", async () => {
+for (const frozenMs of [60, 250, 500])
+  test(`[EXE-28] functions without notifications that freeze for ${frozenMs} ms do not pass the role around`, async () => {
+    const scene = new Scene();
+    scene.hasNotifications = false;
+    const executor = await scene.addExecutor();
+    const functions = [await scene.addCaller(ALWAYS), await scene.addCaller(ALWAYS)];
+    executor.machine.turnOff();
+    for (const endsAt = scene.now() + 12_000; scene.now() < endsAt;) {
+      for (const { machine } of functions) machine.pause(frozenMs);
+      await scene.run(frozenMs);
+      for (const each of functions) {
+        assert.ok((await scene.call(each, UPDATE)).reply);
+        assert.ok(!scene.store.holders.includes(each.caller));
+      }
+    }
+  });
+
+test("[EXE-28] a client without notifications takes the role after 1 s of steady calls, and keeps it in a pause", async () => {
   const scene = new Scene();
+  scene.hasNotifications = false;
   const executor = await scene.addExecutor();
-  const frozen = await scene.addCaller(ALWAYS);
-  frozen.setNotified(false);
-  await scene.run(1);
-  frozen.machine.pause(500);
-  await scene.run(600);
+  const client = await scene.addCaller(ALWAYS);
   executor.machine.turnOff();
-  scene.load([frozen], 100);
-  const holds = (): boolean => scene.store.holders.includes(frozen.caller);
-  await scene.run(9_000, holds);
+  await scene.run(100);
+  const stop = scene.load([client], 40);
+  const holds = (): boolean => scene.store.holders.includes(client.caller);
+  await scene.run(990, holds);
   assert.ok(!holds());
-  await scene.until(holds, 2_000);
+  await scene.until(holds, 100);
+  stop();
+  await scene.run(200);
+  await scene.call(client, UPDATE);
+  assert.ok(holds());
 });
 
 test("[EXE-28] functions on Lambda and Vercel elect no executor, but a server beside them is elected", async () => {

@@ -1,6 +1,8 @@
 /** Tests in virtual time the clients that get no notifications, as behind a transaction pooler. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { CommandClient } from "../../../src/backends/commands/client.ts";
+import type { Entry } from "../../../src/backends/commands/lane.ts";
 import { PollDelay } from "../../../src/backends/executor/poll-delay.ts";
 import { Scene, UPDATE } from "./scenes.ts";
 
@@ -77,4 +79,34 @@ test("[EXE-27] the delay of polls has a limit, and ends when they are fast again
   assert.deepEqual([30, 30, 35, 5_000, 30].map(delayAfter), [0, 0, 50, 400, 0]);
   for (let polls = 0; polls < 2_000; polls++) delay.notePoll(60);
   assert.equal(delay.ms, 0);
+});
+
+test("[EXE-27] a watch polls less often while its queries are held up", async () => {
+  const scene = new Scene();
+  const { clock } = scene.machine;
+  let [queryMs, polls] = [0, 0];
+  const add = ({ onResult }: Entry): void => {
+    polls++;
+    clock.after(queryMs, () => onResult({ revision: 1 } as never));
+  };
+  const client = Object.assign(
+    Reflect.construct(CommandClient, [{ clock }]) as CommandClient,
+    {
+      reads: { add },
+      listener: { run: () => {} },
+      watches: { size: 1, advanceTo: () => {} },
+      isNotified: () => false,
+    } as object,
+  );
+  const pollsPerSecond = async (durationMs: number): Promise<number> => {
+    queryMs = durationMs;
+    await scene.run(500);
+    polls = 0;
+    await scene.run(1_000);
+    return polls;
+  };
+  await scene.finish(client.setPolling(true));
+  assert.equal(await pollsPerSecond(0), 50);
+  assert.equal(await pollsPerSecond(30), 3);
+  assert.equal(await pollsPerSecond(0), 50);
 });
