@@ -15,6 +15,7 @@ import { latencyBench } from "./latency.ts";
 import { LOADS } from "./load.ts";
 import { meshBench } from "./mesh/bench.ts";
 import type { BenchOptions } from "./options.ts";
+import { overloadBench } from "./overload.ts";
 import { postgresBench, redisBench } from "./postgres/bench.ts";
 import { queueBench } from "./queue.ts";
 import type { Report } from "./rounds.ts";
@@ -111,6 +112,11 @@ export const PROBES: Readonly<Record<string, Benchmark>> = {
     "a well-behaved client's latency while others flood the server",
     floodsBench,
     { rounds: 5, seconds: 2 },
+  ],
+  overload: [
+    "the rate of work at twice the load that a store can carry",
+    overloadBench,
+    { processes: 8, seconds: 10 },
   ],
   tasks: ["the server's longest tasks with a million keys", keysBench, { rows: ["tasks"] }],
   deltas: ["one change and its merge, in small and large CRDTs", deltasBench],

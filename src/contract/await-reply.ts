@@ -21,6 +21,8 @@ export interface CallState {
   sent: boolean;
 }
 
+export type SendRequest = (state: CallState, done: (reply: Reply) => void) => void;
+
 const READS: ReadonlySet<Request["kind"]> = new Set([
   "range",
   "hash",
@@ -47,7 +49,7 @@ export function awaitReply<R extends Request>(
   label: string,
   request: R,
   options: CallOptions | undefined,
-  send: (state: CallState, done: (reply: Reply) => void) => void,
+  send: SendRequest,
   onAbandon: () => QuorateError | undefined = () => undefined,
 ): Promise<ResponseOf[R["kind"]]> {
   const problem = findInvalidCallOption(options);

@@ -372,6 +372,9 @@ export interface CallerStamp {
   readonly firstUnacked: number;
 }
 
+/** Maximum number of unacknowledged commands per caller. */
+export const CALLER_WINDOW_MAX = 4_096;
+
 /** The reply to a request: a response or an error. */
 export type Reply =
   | { readonly ok: true; readonly response: Response }

@@ -14,7 +14,8 @@
 import { asFailure, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import { idle, sleep, toBeat, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
-import { awaitReply, changesState, closedError } from "../../contract/await-reply.ts";
+import { Admission } from "../../contract/admission.ts";
+import { changesState, closedError, type SendRequest } from "../../contract/await-reply.ts";
 import { lostEventsFailure } from "../../contract/epoch.ts";
 import { isStoreGone } from "../../contract/gone.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
@@ -92,6 +93,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
   });
   protected readonly closing: AbortController = new AbortController();
   readonly #options: ClientOptions;
+  readonly #admission: Admission;
   readonly #lanes: Lane[] = [];
   readonly #observers = new Set<(state: keyspace.WireState) => void>();
   /** The lanes that have a fault, and in which an empty command waits for it to end. */
@@ -109,6 +111,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
     this.label = label;
     this.time = new StoreTime(clock);
     this.#options = options;
+    this.#admission = new Admission(options.clock, options.label);
     this.watches = new Watches(dialect, clock, (read) =>
       this.#submitInBackground(this.reads, read),
     );
@@ -264,7 +267,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
       if (entry !== undefined) entry.isWanted = false;
       return this.#connectionError;
     };
-    const send: Parameters<typeof awaitReply>[4] = (state, done) => {
+    const send: SendRequest = (state, done) => {
       const onError = (reason: Failure): void => done({ ok: false, failure: reason });
       const onResult = (result: Result): void => {
         try {
@@ -289,7 +292,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
       };
       lane.add(entry);
     };
-    return awaitReply(this.#options.clock, this.label, request, options, send, onAbandon);
+    return this.#admission.call(request, options, send, onAbandon);
   }
 
   /**

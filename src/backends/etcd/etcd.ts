@@ -40,7 +40,9 @@ import {
 } from "../../wire/etcd/messages.ts";
 import type { Init } from "../../wire/protobuf.ts";
 import { optimistic, type Evaluate } from "../optimistic/pump.ts";
-import { changesState, awaitReply, closedError, connectStep } from "../../contract/await-reply.ts";
+import { Limiter } from "../../base/limiter.ts";
+import { Admission } from "../../contract/admission.ts";
+import { changesState, closedError, connectStep } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import * as convert from "./convert.ts";
 import { failureOf, decodeReply } from "./errors.ts";
@@ -64,6 +66,8 @@ export const ETCD_GUARANTEE: Guarantee = {
 
 const CONNECT_MS = 5_000;
 const PAUSES = { minMs: 20, maxMs: 1_000 };
+/** With many more requests at once, etcd and gRPC finish fewer. */
+const IN_FLIGHT_MAX = 256;
 const UNAVAILABLE = 14;
 /** How long a client relies on the token base that it has read. An operator may raise it. */
 const TOKEN_BASE_MS = 5_000;
@@ -102,8 +106,10 @@ class Etcd implements Keyspace {
   readonly batchesCalls = true;
   readonly label: string;
   readonly #options: EtcdOptions;
+  readonly #admission: Admission;
   #evaluate: Evaluate;
   readonly #gate: Gate;
+  readonly #limiter: Limiter;
   #isPollingGate = false;
   readonly #watches = new Set<EtcdWatch>();
   readonly #listeners = new Set<(state: WireState) => void>();
@@ -122,6 +128,8 @@ class Etcd implements Keyspace {
   constructor(options: EtcdOptions) {
     this.label = options.label;
     this.#options = options;
+    this.#admission = new Admission(options.clock, options.label);
+    this.#limiter = new Limiter(IN_FLIGHT_MAX, options.clock);
     this.#gate = new Gate((request, signal) => this.#send(request, signal), this.label);
     this.#evaluate = this.#newEvaluator();
   }
@@ -190,21 +198,33 @@ class Etcd implements Keyspace {
   #call<R extends contract.Request>(
     request: R,
     options: CallOptions | undefined,
-    deadline = (): number => Infinity,
+    deadline?: () => number,
   ): Promise<contract.ResponseOf[R["kind"]]> {
     if (this.#state === "closed") return Promise.reject(closedError(this.label));
     // A busy client reads the token base early, so that no procedure has to wait for it.
     if (this.#tokenBase !== 0 && this.#tokenBaseAgeMs > TOKEN_BASE_MS / 2)
       this.loadTokenBase().catch(() => {});
     const abandoned = new AbortController();
-    return awaitReply(
-      this.#options.clock,
-      this.label,
+    const epoch = this.#epoch;
+    let withdraw: (() => void) | undefined;
+    return this.#admission.call(
       request,
       options,
-      (state, done) =>
-        void this.#sendWithRetry(request, state, abandoned.signal, deadline).then(done),
+      (state, done) => {
+        const { signal } = abandoned;
+        const send = (): Promise<void> =>
+          this.#sendWithRetry(request, state, signal, { deadline, epoch }).then(done);
+        // Commits and heartbeats cannot wait. A call that has a slot may need the token base.
+        if (
+          deadline !== undefined ||
+          request.kind === "leaseKeepAlive" ||
+          isAboutTokenBase(request)
+        )
+          return void send();
+        withdraw = this.#limiter.request(() => void send().finally(() => this.#limiter.release()));
+      },
       () => {
+        withdraw?.();
         abandoned.abort();
         return this.#connectionError;
       },
@@ -288,13 +308,13 @@ class Etcd implements Keyspace {
     request: contract.Request,
     state: { sent: boolean },
     signal: AbortSignal,
-    deadline: () => number,
+    { deadline = () => Infinity, epoch }: { deadline: (() => number) | undefined; epoch: number },
   ): Promise<contract.Reply> {
+    if (this.#state === "closed") return { ok: false, failure: closedError(this.label).failure };
     const backoff = new Backoff(this.#options, PAUSES);
     const wanted = (): boolean => !signal.aborted && this.#state !== "closed";
-    const epoch = this.#epoch;
     for (;;) {
-      if (this.#wasAway && !isAboutTokenBase(request)) {
+      if ((this.#wasAway || epoch !== this.#epoch) && !isAboutTokenBase(request)) {
         await this.loadTokenBase().catch(() => {});
         // A write may rest on what this client has read before the restore.
         const isOutdated = epoch !== this.#epoch && changesState(request);

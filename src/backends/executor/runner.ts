@@ -16,7 +16,8 @@ import { asFailure, type Failure, type QuorateError } from "../../base/errors.ts
 import { Backoff } from "../../base/ports/backoff.ts";
 import { idle, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
-import { awaitReply } from "../../contract/await-reply.ts";
+import { Admission } from "../../contract/admission.ts";
+import { type SendRequest } from "../../contract/await-reply.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import { TIMEOUT_MS, type ProcedureResult, type RunOptions } from "../../contract/keyspace.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
@@ -54,6 +55,7 @@ export interface RunnerOptions {
 
 export class Runner {
   readonly #options: RunnerOptions;
+  readonly #admission: Admission;
   readonly #role: Role;
   readonly #rounds: Rounds;
   readonly #posts: Posts;
@@ -78,6 +80,7 @@ export class Runner {
   constructor(options: RunnerOptions) {
     const messages = new Messages(options);
     this.#options = options;
+    this.#admission = new Admission(options.clock, options.label);
     this.#role = new Role(options.backend, idle(options.clock), options.policy);
     this.#bypass = new Bypass(options.clock, options.backend.bypassing);
     this.#rounds = new Rounds(options, this.#role, messages, this.#bypass);
@@ -90,12 +93,12 @@ export class Runner {
     args: A,
     options: RunOptions = {},
   ): Promise<ProcedureResult<R>> {
-    const { clock, label, procedures, connectionError } = this.#options;
+    const { clock, procedures, connectionError } = this.#options;
     const { name } = procedure;
     const { prefix = "" as Bytes, timeoutMs = TIMEOUT_MS } = options;
     const request = { kind: "run" as const, procedure: name, args: encodeArgs(args, name), prefix };
     let call: OwnCall | undefined;
-    const send: Parameters<typeof awaitReply>[4] = (state, done) => {
+    const send: SendRequest = (state, done) => {
       const own: OwnCall = (call = {
         name,
         procedure: procedure as never,
@@ -120,7 +123,7 @@ export class Runner {
       if (this.#bypass.allows(own)) this.#wakeBesidePost?.();
       this.#running ??= this.#work();
     };
-    const { result, revision } = await awaitReply(clock, label, request, options, send, () => {
+    const { result, revision } = await this.#admission.call(request, options, send, () => {
       if (call !== undefined) this.#abandon(call);
       return connectionError?.();
     });

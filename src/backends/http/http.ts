@@ -14,12 +14,13 @@
 import { Limiter } from "../../base/limiter.ts";
 import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
+import { Admission } from "../../contract/admission.ts";
 import {
-  awaitReply,
   changesState,
   connectAbortedError,
   closedError,
   type CallState,
+  type SendRequest,
 } from "../../contract/await-reply.ts";
 import { type Lineage, showsLatest } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
@@ -87,6 +88,7 @@ class Http implements keyspace.Keyspace {
   readonly label: string;
   readonly sql?: () => Promise<SqlSupport>;
   readonly #options: HttpOptions;
+  readonly #admission: Admission;
   readonly #link: Link;
   /** Limits the calls in flight, because `fetch` opens a connection for each. */
   readonly #limiter: Limiter;
@@ -100,6 +102,7 @@ class Http implements keyspace.Keyspace {
     this.guarantee = guarantee;
     this.label = options.label;
     this.#options = options;
+    this.#admission = new Admission(options.clock, options.label);
     this.#link = link;
     this.#limiter = new Limiter(options.callsMax, options.clock);
     const sql = hasSql
@@ -140,7 +143,7 @@ class Http implements keyspace.Keyspace {
       abandoned.abort();
       return this.#link.connectionError;
     };
-    const send: Parameters<typeof awaitReply>[4] = (state, done) => {
+    const send: SendRequest = (state, done) => {
       const deadlineMs = clock.monotonicMs() + (options?.timeoutMs ?? TIMEOUT_MS);
       const stopListening = onAbort(closing, () => {
         abandoned.abort();
@@ -154,7 +157,7 @@ class Http implements keyspace.Keyspace {
         },
       );
     };
-    return await awaitReply(clock, label, like as R, options, send, abandon);
+    return await this.#admission.call(like as R, options, send, abandon);
   }
 
   /** Sends `call` until it has a reply. Returns undefined if it was abandoned. Never rejects. */

@@ -8,7 +8,7 @@
  *   stamps. Requests that may have been executed keep their old stamps.
  */
 import type { Failure } from "../../base/errors.ts";
-import type { CallerStamp } from "../../contract/requests.ts";
+import { CALLER_WINDOW_MAX, type CallerStamp } from "../../contract/requests.ts";
 import { id63, type Entropy } from "../../base/ports/entropy.ts";
 
 /**
@@ -42,6 +42,10 @@ export class Caller {
     }
     do this.#oldest++;
     while (this.#ahead.delete(this.#oldest));
+  }
+  /** True if the server would refuse the next stamp. */
+  get isFull(): boolean {
+    return this.#next - this.#oldest >= CALLER_WINDOW_MAX;
   }
   get oldestUnanswered(): number {
     return this.#oldest;

@@ -20,7 +20,7 @@
  *
  * Source for I1: Lee et al., RIFL (SOSP 2015).
  */
-import { fail, failure, type Failure, type QuorateError } from "../../base/errors.ts";
+import { failure, type Failure, type QuorateError } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
 import {
   clusterLineage,
@@ -44,12 +44,8 @@ import { encodeArgs, decodeData } from "../../contract/json-data.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Address, Network } from "../../base/ports/network.ts";
-import {
-  changesState,
-  awaitReply,
-  closedError,
-  type CallState,
-} from "../../contract/await-reply.ts";
+import { Admission } from "../../contract/admission.ts";
+import { changesState, closedError, type CallState } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { encodingError } from "../../wire/native/framing.ts";
 import {
@@ -75,7 +71,7 @@ interface PendingRequest {
   /** When the call times out, by the monotonic clock. */
   readonly deadlineMs: number;
   readonly state: CallState;
-  done: (reply: Reply) => void;
+  readonly done: (reply: Reply) => void;
   /**
    * How many times the request was sent, not counting attempts that were certainly not executed.
    */
@@ -151,6 +147,7 @@ class Remote implements Keyspace {
   readonly label: string;
   readonly overlapsRequests = true;
   readonly #options: RemoteOptions;
+  readonly #admission: Admission;
   readonly #link: Link;
   readonly #watches: RemoteWatches;
   readonly #callers: CallerWindow;
@@ -169,6 +166,7 @@ class Remote implements Keyspace {
     this.guarantee = options.guarantee;
     this.label = options.label;
     this.#options = options;
+    this.#admission = new Admission(options.clock, options.label);
     this.#callers = new CallerWindow(options.entropy);
     this.#link = new Link(options, {
       connected: () => this.#resend(),
@@ -225,12 +223,11 @@ class Remote implements Keyspace {
 
   #call<R extends Request>(request: R, options?: CallOptions): Promise<ResponseOf[R["kind"]]> {
     if (this.#closed !== undefined) return Promise.reject(closedError(this.label));
-    if (this.#waiting.size >= PENDING_MAX || this.#link.full)
-      return Promise.reject(overloaded(this.label, this.#waiting.size));
+    const lacksStamp = this.#callers.current.isFull && STAMPED.has(request.kind);
+    if (lacksStamp || this.#waiting.size >= PENDING_MAX || this.#link.full)
+      return this.#admission.refuse(request);
     let waiting: PendingRequest | undefined;
-    return awaitReply(
-      this.#options.clock,
-      this.label,
+    return this.#admission.call(
       request,
       options,
       (state, done) => {
@@ -535,7 +532,6 @@ class Remote implements Keyspace {
    */
   #abandon(waiting: PendingRequest): void {
     if (!waiting.wanted) return;
-    waiting.done = (): void => {};
     this.#markUnwanted(waiting);
     if (waiting.sends === 0) this.#remove(waiting);
   }
@@ -595,14 +591,6 @@ function timingOf({ deadlineMs }: PendingRequest, nowMs: number): RequestTiming 
 /** Reports whether the server skipped a request because its timeout had passed. */
 function isLate({ code, details }: Failure): boolean {
   return code === "TIMEOUT" && details?.["late"] === true;
-}
-
-function overloaded(label: string, waiting: number): QuorateError {
-  return fail("OVERLOADED", {
-    object: label,
-    what: `has ${waiting} pending requests and cannot accept more`,
-    remedy: "Wait for pending calls to finish before you send more.",
-  });
 }
 
 function tooLarge(kind: string, label: string): Failure {

@@ -13,6 +13,7 @@
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
+import { Backlog } from "../../contract/admission.ts";
 import { type CallOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { Shedding, shedFailure } from "../../contract/shedding.ts";
@@ -81,6 +82,7 @@ export abstract class Batcher<Item, Result> {
   protected inFlight: readonly Batch<Item, Result>[] = [];
   readonly #object: string;
   readonly #shedding = new Shedding();
+  readonly #backlog: Backlog;
   #waiting: Call<Item, Result>[] = [];
   /** True if `#waiting` may contain calls that have ended. */
   #hasWithdrawn = false;
@@ -93,6 +95,7 @@ export abstract class Batcher<Item, Result> {
   constructor(layer: CommitmentLayer, object: string) {
     this.layer = layer;
     this.#object = object;
+    this.#backlog = new Backlog(layer.clock, object);
   }
 
   /** True while a call has not ended. */
@@ -117,7 +120,7 @@ export abstract class Batcher<Item, Result> {
     return undefined;
   }
 
-  /** The call fails with ABORTED if the signal aborts, and with TIMEOUT if the timeout elapses. */
+  /** The call fails with ABORTED or TIMEOUT as `options` say, or with OVERLOADED (`admission.ts`). */
   protected enqueue(item: Item, options: CallOptions): Call<Item, Result> {
     const call = this.add(item, options);
     if (call.isSettled) return call;
@@ -131,8 +134,10 @@ export abstract class Batcher<Item, Result> {
     const call = new Call<Item, Result>(item, timeoutMs, this.layer.clock.monotonicMs());
     if (signal !== undefined) this.#listen(call, signal);
     if (call.isSettled) return call;
-    this.#waiting.push(call);
-    this.#setTimer(call.deadline);
+    if (this.#backlog.admits(this.#waiting.length, timeoutMs)) {
+      this.#waiting.push(call);
+      this.#setTimer(call.deadline);
+    } else this.#backlog.refuse().catch((error: unknown) => call.reject(error));
     return call;
   }
 
@@ -206,6 +211,7 @@ export abstract class Batcher<Item, Result> {
         const sending = this.sendNext(this.#waiting);
         batch = this.inFlight[others];
         await sending;
+        this.#noteReplies(batch?.calls.filter((call) => call.isSettled) ?? []);
       } catch (error) {
         for (const call of batch?.calls ?? this.#waiting.splice(0)) call.reject(error);
       }
@@ -216,6 +222,11 @@ export abstract class Batcher<Item, Result> {
     this.#cancelTimer?.();
     this.#timerAt = Infinity;
     this.#onIdle?.();
+  }
+
+  #noteReplies(calls: readonly Call<Item, Result>[]): void {
+    const [first] = calls;
+    if (first) this.#backlog.noteReplies(calls.length, first.deadline - first.timeoutMs);
   }
 
   #shed(nowMs: number): void {

@@ -263,15 +263,27 @@ export function withObjectName<T>(on: Named, promise: Promise<T>): Promise<T> {
  */
 export function attachObjectName({ object }: Named, error: unknown): unknown {
   if (!QuorateError.is(error) || error.code === "CLOSED" || error.code === "SHUTDOWN") return error;
-  const shared = NAMED_SHED_ERRORS.get(error);
-  if (shared?.object === object) return shared;
-  const named = new QuorateError({ ...error.failure, object }, error.cause);
-  if (wasShed(error)) NAMED_SHED_ERRORS.set(error, named);
-  return named;
+  const copy = (): QuorateError => new QuorateError({ ...error.failure, object }, error.cause);
+  if (TRACED_REFUSALS.has(error)) return withoutStackTrace(copy);
+  if (wasShed(error) || error.code === "OVERLOADED") TRACED_REFUSALS.add(error);
+  return copy();
 }
 
-/** Calls that are shed together share an error. A stack trace for each would cost more than the call. */
-const NAMED_SHED_ERRORS = new WeakMap<QuorateError, QuorateError>();
+/**
+ * Calls that are refused together share an error. Only its first copy gets a stack trace, because a
+ * trace costs more than a successful call.
+ */
+const TRACED_REFUSALS = new WeakSet<QuorateError>();
+
+function withoutStackTrace<T>(create: () => T): T {
+  const limit: unknown = Reflect.get(Error, "stackTraceLimit");
+  Reflect.set(Error, "stackTraceLimit", 0);
+  try {
+    return create();
+  } finally {
+    Reflect.set(Error, "stackTraceLimit", limit);
+  }
+}
 
 /**
  * Returns `layer`. Throws GUARANTEE if its backend does not meet `requires`. The `accept` option of

@@ -19,15 +19,18 @@
  */
 import { fail, failure, type Failure } from "../../base/errors.ts";
 import type { Identity } from "../../contract/auth.ts";
-import type { CallerStamp, Command, Reply } from "../../contract/requests.ts";
+import {
+  CALLER_WINDOW_MAX,
+  type CallerStamp,
+  type Command,
+  type Reply,
+} from "../../contract/requests.ts";
 import { ownerOf, type Authority } from "./auth/authority.ts";
 import type { Base } from "./base.ts";
 import { Callers, type Caller, type StoredReply } from "./callers.ts";
 import type { MetaChange } from "./effects.ts";
 import type { Overlay } from "./overlay.ts";
 
-/** Maximum number of unacknowledged commands per caller. */
-const CALLER_WINDOW_MAX = 4_096;
 /**
  * The interval at which a caller's activity is logged. After this long without a logged command,
  * the caller's next command is logged even if it changes nothing. This keeps the caller from being

@@ -41,6 +41,8 @@ const AFTER_ERROR = { minMs: IDLE_POLL_MS };
 /** The minimum interval between warnings about a persistent error. */
 const WARN_MS = 60_000;
 const ROWS_MAX = 96;
+/** A loser pauses for this many times as long as its attempt took. Losers could otherwise fill a slow executor. */
+const LOSER_PAUSE = { factor: 10, maxMs: 5_000 };
 /** No more rows are added to a page once it reaches this size. */
 const PAGE_BYTES = 1 << 20;
 /**
@@ -121,13 +123,16 @@ export class Mover {
   async run(signal: AbortSignal, onMoved: () => void): Promise<void> {
     const backoff = new Backoff(this.#options, AFTER_ERROR);
     while (!signal.aborted) {
-      let pauseMs = IDLE_POLL_MS;
+      const beganAt = this.#clock.monotonicMs();
+      let pauseMs: number;
       try {
         pauseMs = await this.#movePage();
         backoff.reset();
       } catch (error) {
         const isMovedByOther = QuorateError.is(error, "KEY_NOT_FOUND");
-        if (!isMovedByOther) pauseMs = backoff.nextMs();
+        pauseMs = isMovedByOther
+          ? loserPauseMs(this.#clock.monotonicMs() - beganAt)
+          : backoff.nextMs();
         if (!isMovedByOther && !signal.aborted && !this.#isOutage(error))
           this.#warnThrottled("cannot fetch calls that were made in SQL transactions", error);
       }
@@ -238,6 +243,10 @@ export class Mover {
       this.#warn(`staged row ${rows[0]?.id} is set aside`, error);
     }
   }
+}
+
+function loserPauseMs(attemptMs: number): number {
+  return Math.max(IDLE_POLL_MS, Math.min(LOSER_PAUSE.factor * attemptMs, LOSER_PAUSE.maxMs));
 }
 
 function isCausedByRow(error: unknown): error is QuorateError {

@@ -237,8 +237,8 @@ export const callErrors = {
       title: "a connection has too many pending requests",
       outcome: "definite",
       object: /^quorate:\/\//,
-      what: /^has 163\d\d pending requests/,
-      remedy: /^Wait for pending calls to finish before you send more\.$/,
+      what: /^too many calls of this client wait for the backend/,
+      remedy: /^Make fewer calls at once, and try again later\.$/,
       exit: 3,
       trigger: async (fixture) => {
         const proxy = await fixture.proxy();

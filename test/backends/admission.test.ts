@@ -1,0 +1,93 @@
+/** Tests admission control in virtual time, with a server that executes one request at a time. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Bytes } from "../../src/base/bytes.ts";
+import type { QuorateError } from "../../src/base/errors.ts";
+import { procedureSet } from "../../src/contract/procedure.ts";
+import { CALLER_WINDOW_MAX } from "../../src/contract/requests.ts";
+import type { Driver } from "../../src/store/driver/api.ts";
+import { openDriver } from "../../src/store/driver/driver.ts";
+import { VirtualServers } from "../server/virtual-servers.ts";
+
+const REQUEST_MS = 5;
+const TIMEOUT_MS = 2_000;
+const PUT = { kind: "put", key: "k" as Bytes, value: "v" as Bytes } as const;
+
+async function setUp() {
+  const world = new VirtualServers(1);
+  const { clock, random: entropy } = world.machine;
+  const options = { clock, entropy, procedures: procedureSet([]), label: "slow" };
+  const driver = await world.clock.runUntil(openDriver(options));
+  const counts = { made: 0, received: 0, succeeded: 0, refused: 0 };
+  let freeAtMs = 0;
+  const occupy = (ms: number): number => {
+    freeAtMs = Math.max(freeAtMs, clock.monotonicMs()) + ms;
+    return freeAtMs - clock.monotonicMs();
+  };
+  const submit = driver.submit.bind(driver);
+  driver.submit = (...args: Parameters<Driver["submit"]>) => {
+    if (args[0].kind === "put") counts.received++;
+    clock.after(occupy(REQUEST_MS), () => submit(...args));
+  };
+  world.serve(driver);
+  const keyspace = await world.connect();
+  const put = async (timeoutMs = TIMEOUT_MS): Promise<void> => {
+    counts.made++;
+    try {
+      await keyspace.call(PUT, { timeoutMs });
+      counts.succeeded++;
+    } catch (error) {
+      const { code, outcome } = error as QuorateError;
+      if (code === "OVERLOADED" && outcome === "definite") counts.refused++;
+    }
+  };
+  /** Makes calls at `load` times the capacity. */
+  const offer = async (load: number, forMs: number): Promise<void> => {
+    for (let atMs = 0; atMs < forMs; atMs += REQUEST_MS / load) clock.after(atMs, () => void put());
+    await world.clock.advance(forMs);
+  };
+  return { world, keyspace, counts, occupy, put, offer };
+}
+
+for (const load of [2, 5])
+  test(`[PROC-ADMIT] a server keeps its rate at ${load} times its capacity, and gets no refused call`, async () => {
+    const { world, counts, offer } = await setUp();
+    await offer(load, 5 * TIMEOUT_MS);
+    const before = counts.succeeded;
+    await offer(load, 1_000 * REQUEST_MS);
+    assert.ok(counts.succeeded - before > 900, `${counts.succeeded - before} of 1,000 succeeded`);
+    await world.clock.advance(TIMEOUT_MS);
+    assert.equal(counts.received, counts.made - counts.refused);
+  });
+
+test("[PROC-ADMIT] a flood of one kind of request lets the other kinds through in time", async () => {
+  const { world, keyspace, offer } = await setUp();
+  await offer(2, 3 * TIMEOUT_MS);
+  await world.clock.runUntil(keyspace.call({ kind: "status" }, { timeoutMs: TIMEOUT_MS / 3 }));
+});
+
+test("[PROC-ADMIT] one stall refuses no call", async () => {
+  const { counts, occupy, offer } = await setUp();
+  await offer(0.7, TIMEOUT_MS);
+  occupy(0.8 * TIMEOUT_MS);
+  await offer(0.7, 3 * TIMEOUT_MS);
+  assert.equal(counts.refused, 0);
+});
+
+test("[PROC-ADMIT] a backlog that ends in time refuses no call, even after an earlier overload", async () => {
+  const { world, counts, offer } = await setUp();
+  await offer(2, 3 * TIMEOUT_MS);
+  await world.clock.advance(2 * TIMEOUT_MS);
+  counts.made = counts.succeeded = 0;
+  await offer(0.85 * TIMEOUT_MS, 1);
+  await offer(1, 2 * TIMEOUT_MS);
+  await world.clock.advance(TIMEOUT_MS);
+  assert.equal(counts.succeeded, counts.made);
+});
+
+test("[REM-8] a write that the server's window would refuse is not sent", async () => {
+  const { world, counts, put } = await setUp();
+  for (let at = 0; at < CALLER_WINDOW_MAX + 100; at++) void put(Infinity);
+  await world.clock.advance(4);
+  assert.deepEqual([counts.received, counts.refused], [CALLER_WINDOW_MAX, 100]);
+});
