@@ -85,6 +85,43 @@ test("[PROC-ADMIT] a backlog that ends in time refuses no call, even after an ea
   assert.equal(counts.succeeded, counts.made);
 });
 
+test("[PROC-ADMIT] an outage refuses no call", async () => {
+  const { counts, occupy, offer } = await setUp();
+  await offer(0.7, TIMEOUT_MS);
+  occupy(10 * TIMEOUT_MS);
+  await offer(3, 2 * TIMEOUT_MS);
+  assert.equal(counts.refused, 0);
+});
+
+test("[PROC-ADMIT] an outage that follows an overload refuses no call after one timeout of silence", async () => {
+  const { counts, occupy, offer } = await setUp();
+  await offer(2, 3 * TIMEOUT_MS);
+  occupy(10 * TIMEOUT_MS);
+  await offer(2, 1.5 * TIMEOUT_MS);
+  const before = counts.refused;
+  await offer(2, TIMEOUT_MS);
+  assert.ok(before > 0);
+  assert.equal(counts.refused, before);
+});
+
+test("[PROC-ADMIT] a caller that retries OVERLOADED at once does not block the event loop", async () => {
+  const { world, counts, put, offer } = await setUp();
+  await offer(2, 3 * TIMEOUT_MS);
+  // These calls take the last places in the backlog.
+  for (let at = 0; at < 10; at++) void put();
+  await world.clock.advance(0);
+  counts.refused = 0;
+  const retry = async (): Promise<void> => {
+    let turns = 0;
+    for (let attempt = 1; attempt <= 3; attempt++) {
+      world.machine.clock.soon(() => turns++);
+      await put();
+      assert.deepEqual([counts.refused, turns], [attempt, attempt]);
+    }
+  };
+  await world.clock.runUntil(retry());
+});
+
 test("[REM-8] a write that the server's window would refuse is not sent", async () => {
   const { world, counts, put } = await setUp();
   for (let at = 0; at < CALLER_WINDOW_MAX + 100; at++) void put(Infinity);

@@ -1,4 +1,4 @@
-/** Tests load shedding in virtual time, for each part of a client that sends calls in batches. */
+/** Tests load shedding and admission in virtual time, for each part of a client that sends calls in batches. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Entry, Lane, type LaneOptions } from "../../src/backends/commands/lane.ts";
@@ -109,13 +109,12 @@ function pump(scene: Scene): Send {
 
 type Sender = (scene: Scene) => Send | Promise<Send>;
 
-const SENDERS: Record<string, Sender> = {
+const ADMITTING_SENDERS: Record<string, Sender> = {
   "a batcher": batcher,
-  "a lane": lane,
   "a runner that commits": (scene) => runner(scene, false),
   "a runner that posts": (scene) => runner(scene, true),
-  "the commit pump": pump,
 };
+const SENDERS = { ...ADMITTING_SENDERS, "a lane": lane, "the commit pump": pump };
 
 async function setUp(sender: Sender) {
   const scene = new Scene();
@@ -124,12 +123,14 @@ async function setUp(sender: Sender) {
   scene.server.flushMs = BATCH_MS;
   const counts = { made: 0, succeeded: 0 };
   const shed: { value: string; error: QuorateError; waitedMs: number }[] = [];
+  const refused: string[] = [];
   const call = async (): Promise<void> => {
     const [value, beganAt] = [`call ${counts.made++}`, scene.now()];
     try {
       await send(value);
       counts.succeeded++;
     } catch (error) {
+      if (QuorateError.is(error, "OVERLOADED") && error.outcome === "definite") refused.push(value);
       if (QuorateError.is(error) && wasShed(error))
         shed.push({ value, error, waitedMs: scene.now() - beganAt });
     }
@@ -140,7 +141,7 @@ async function setUp(sender: Sender) {
       scene.machine.in(atMs, () => void call());
     await scene.run(forMs);
   };
-  return { scene, send, counts, shed, offer };
+  return { scene, send, counts, shed, refused, offer };
 }
 
 for (const [name, sender] of Object.entries(SENDERS)) {
@@ -187,6 +188,20 @@ for (const [name, sender] of Object.entries(SENDERS)) {
     assert.equal(counts.succeeded, counts.made);
   });
 }
+
+for (const [name, sender] of Object.entries(ADMITTING_SENDERS))
+  test(`[PROC-ADMIT] ${name} refuses the excess calls at twice its capacity, and they have no effect`, async () => {
+    const { scene, counts, refused, offer } = await setUp(sender);
+    await offer(2, 3 * TIMEOUT_MS);
+    const [succeeded, earlier] = [counts.succeeded, refused.length];
+    await offer(2, 40 * BATCH_MS);
+    assert.ok(counts.succeeded - succeeded > 0.9 * 40 * BATCH_CALLS);
+    assert.ok(refused.length - earlier > 0.9 * 40 * BATCH_CALLS);
+    await scene.run(2 * TIMEOUT_MS);
+    const changes = scene.store.history.flatMap((each) => each.changes);
+    const written = new Set<unknown>(changes.map(({ kv }) => kv?.value));
+    assert.ok(written.has("call 0") && !refused.some((value) => written.has(value)));
+  });
 
 test("[PROC-SHED] a heartbeat passes the backlog of a lane", async () => {
   const { scene, send, offer } = await setUp(lane);
