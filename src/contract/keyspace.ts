@@ -171,6 +171,11 @@ export interface Keyspace {
 export interface RunOptions extends CallOptions {
   /** A prefix for every key that the procedure uses. */
   readonly prefix?: Bytes | undefined;
+  /**
+   * Marks a call that renews or finishes work which has begun. It passes the backlog of its client,
+   * and is neither refused nor shed during an overload.
+   */
+  readonly isUrgent?: boolean | undefined;
 }
 export interface ProcedureResult<R> {
   readonly result: R;
