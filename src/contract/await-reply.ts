@@ -21,8 +21,6 @@ export interface CallState {
   sent: boolean;
 }
 
-export type SendRequest = (state: CallState, done: (reply: Reply) => void) => void;
-
 const READS: ReadonlySet<Request["kind"]> = new Set([
   "range",
   "hash",
@@ -49,7 +47,7 @@ export function awaitReply<R extends Request>(
   label: string,
   request: R,
   options: CallOptions | undefined,
-  send: SendRequest,
+  send: (state: CallState, done: (reply: Reply) => void) => void,
   onAbandon: () => QuorateError | undefined = () => undefined,
 ): Promise<ResponseOf[R["kind"]]> {
   const problem = findInvalidCallOption(options);

@@ -5,6 +5,7 @@ import type { Bytes } from "../../src/base/bytes.ts";
 import type { QuorateError } from "../../src/base/errors.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
 import { CALLER_WINDOW_MAX } from "../../src/contract/requests.ts";
+import { SendWindow, type WindowCall } from "../../src/contract/send-window.ts";
 import type { Driver } from "../../src/store/driver/api.ts";
 import { openDriver } from "../../src/store/driver/driver.ts";
 import { VirtualServers } from "../server/virtual-servers.ts";
@@ -18,7 +19,7 @@ async function setUp() {
   const { clock, random: entropy } = world.machine;
   const options = { clock, entropy, procedures: procedureSet([]), label: "slow" };
   const driver = await world.clock.runUntil(openDriver(options));
-  const counts = { made: 0, received: 0, succeeded: 0, refused: 0 };
+  const counts = { made: 0, received: 0, succeeded: 0, refused: 0, unsent: 0 };
   let freeAtMs = 0;
   const occupy = (ms: number): number => {
     freeAtMs = Math.max(freeAtMs, clock.monotonicMs()) + ms;
@@ -39,6 +40,7 @@ async function setUp() {
     } catch (error) {
       const { code, outcome } = error as QuorateError;
       if (code === "OVERLOADED" && outcome === "definite") counts.refused++;
+      if (outcome === "definite") counts.unsent++;
     }
   };
   /** Makes calls at `load` times the capacity. */
@@ -50,14 +52,14 @@ async function setUp() {
 }
 
 for (const load of [2, 5])
-  test(`[PROC-ADMIT] a server keeps its rate at ${load} times its capacity, and gets no refused call`, async () => {
+  test(`[PROC-ADMIT] a server keeps its rate at ${load} times its capacity, and gets no call whose error is definite`, async () => {
     const { world, counts, offer } = await setUp();
     await offer(load, 5 * TIMEOUT_MS);
     const before = counts.succeeded;
     await offer(load, 1_000 * REQUEST_MS);
     assert.ok(counts.succeeded - before > 900, `${counts.succeeded - before} of 1,000 succeeded`);
     await world.clock.advance(TIMEOUT_MS);
-    assert.equal(counts.received, counts.made - counts.refused);
+    assert.equal(counts.received, counts.made - counts.unsent);
   });
 
 test("[PROC-ADMIT] a flood of one kind of request lets the other kinds through in time", async () => {
@@ -123,8 +125,46 @@ test("[PROC-ADMIT] a caller that retries OVERLOADED at once does not block the e
 });
 
 test("[REM-8] a write that the server's window would refuse is not sent", async () => {
-  const { world, counts, put } = await setUp();
-  for (let at = 0; at < CALLER_WINDOW_MAX + 100; at++) void put(Infinity);
-  await world.clock.advance(4);
+  const { world, counts, occupy, put } = await setUp();
+  occupy(TIMEOUT_MS);
+  // A write that has timed out keeps its stamp until its reply arrives.
+  for (let at = 1; at <= CALLER_WINDOW_MAX + 100; at++) {
+    void put(5);
+    if (at % 4 === 0) await world.clock.advance(0.25);
+  }
   assert.deepEqual([counts.received, counts.refused], [CALLER_WINDOW_MAX, 100]);
 });
+
+test("[PROC-WINDOW] a heartbeat passes a burst that takes ten seconds, and the burst succeeds", async () => {
+  const { world, keyspace, counts, put } = await setUp();
+  const { id } = await world.clock.runUntil(
+    keyspace.call({ kind: "leaseGrant", id: 1n, ttlMs: 60_000 }),
+  );
+  for (let at = 0; at < 10_000 / REQUEST_MS; at++) void put(11_000);
+  while (world.clock.elapsedMs < 10_000)
+    await world.clock.runUntil(keyspace.call({ kind: "leaseKeepAlive", id }, { timeoutMs: 3_000 }));
+  await world.clock.advance(1_000);
+  assert.equal(counts.succeeded, counts.made);
+});
+
+for (const replyMs of [10, 2_000])
+  test(`[PROC-WINDOW] the window doubles if replies take ${replyMs} ms at any load, and keeps the order`, async () => {
+    const { clock: time, machine } = new VirtualServers(0);
+    const window = new SendWindow(machine.clock, Infinity);
+    const sent: number[] = [];
+    for (let at = 0; at < 100; at++) {
+      const send = (): void => {
+        sent.push(at);
+        machine.clock.after(replyMs, () => window.remove(call, true));
+      };
+      const call: WindowCall = {
+        bytes: 64 << 10,
+        isWanted: () => true,
+        send,
+        fail: assert.ifError,
+      };
+      window.add(call, machine.clock.monotonicMs());
+    }
+    await time.advance(4.5 * replyMs);
+    assert.deepEqual(sent, [...Array(1 + 2 + 4 + 8 + 16).keys()]);
+  });

@@ -131,7 +131,7 @@ async function setUp(sender: Sender) {
       counts.succeeded++;
     } catch (error) {
       if (QuorateError.is(error, "OVERLOADED") && error.outcome === "definite") refused.push(value);
-      if (QuorateError.is(error) && wasShed(error))
+      else if (QuorateError.is(error) && wasShed(error))
         shed.push({ value, error, waitedMs: scene.now() - beganAt });
     }
   };
@@ -190,13 +190,13 @@ for (const [name, sender] of Object.entries(SENDERS)) {
 }
 
 for (const [name, sender] of Object.entries(ADMITTING_SENDERS))
-  test(`[PROC-ADMIT] ${name} refuses the excess calls at twice its capacity, and they have no effect`, async () => {
+  test(`[PROC-ADMIT] ${name} refuses the excess calls at three times its capacity, and they have no effect`, async () => {
     const { scene, counts, refused, offer } = await setUp(sender);
-    await offer(2, 3 * TIMEOUT_MS);
+    await offer(3, 3 * TIMEOUT_MS);
     const [succeeded, earlier] = [counts.succeeded, refused.length];
-    await offer(2, 40 * BATCH_MS);
+    await offer(3, 40 * BATCH_MS);
     assert.ok(counts.succeeded - succeeded > 0.9 * 40 * BATCH_CALLS);
-    assert.ok(refused.length - earlier > 0.9 * 40 * BATCH_CALLS);
+    assert.ok(refused.length - earlier > 1.9 * 40 * BATCH_CALLS);
     await scene.run(2 * TIMEOUT_MS);
     const changes = scene.store.history.flatMap((each) => each.changes);
     const written = new Set<unknown>(changes.map(({ kv }) => kv?.value));

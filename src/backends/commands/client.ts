@@ -14,8 +14,8 @@
 import { asFailure, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import { idle, sleep, toBeat, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
-import { Admission } from "../../contract/admission.ts";
-import { changesState, closedError, type SendRequest } from "../../contract/await-reply.ts";
+import { Admission, type SendRequest } from "../../contract/admission.ts";
+import { changesState, closedError } from "../../contract/await-reply.ts";
 import { lostEventsFailure } from "../../contract/epoch.ts";
 import { isStoreGone } from "../../contract/gone.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
@@ -247,7 +247,8 @@ export abstract class CommandClient implements keyspace.Keyspace {
       .then(() => Promise.all(lanes.map((lane) => lane.drained())))
       .then(() => drained.abort());
     await sleep(this.#options.clock, CLOSE_MS, drained.signal);
-    for (const each of [this.runner, ...lanes]) each.end(closedError(this.label).failure);
+    for (const each of [this.#admission, this.runner, ...lanes])
+      each.end(closedError(this.label).failure);
     this.disconnect();
   }
 
@@ -267,7 +268,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
       if (entry !== undefined) entry.isWanted = false;
       return this.#connectionError;
     };
-    const send: SendRequest = (state, done) => {
+    const send: SendRequest = (state, done, deadline) => {
       const onError = (reason: Failure): void => done({ ok: false, failure: reason });
       const onResult = (result: Result): void => {
         try {
@@ -277,7 +278,6 @@ export abstract class CommandClient implements keyspace.Keyspace {
         }
       };
       const timeoutMs = options?.timeoutMs ?? TIMEOUT_MS;
-      const deadline = this.#options.clock.monotonicMs() + timeoutMs;
       const isUrgent = request.kind === "leaseKeepAlive";
       entry = {
         command,

@@ -40,7 +40,6 @@ import {
 } from "../../wire/etcd/messages.ts";
 import type { Init } from "../../wire/protobuf.ts";
 import { optimistic, type Evaluate } from "../optimistic/pump.ts";
-import { Limiter } from "../../base/limiter.ts";
 import { Admission } from "../../contract/admission.ts";
 import { changesState, closedError, connectStep } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
@@ -109,7 +108,6 @@ class Etcd implements Keyspace {
   readonly #admission: Admission;
   #evaluate: Evaluate;
   readonly #gate: Gate;
-  readonly #limiter: Limiter;
   #isPollingGate = false;
   readonly #watches = new Set<EtcdWatch>();
   readonly #listeners = new Set<(state: WireState) => void>();
@@ -128,8 +126,7 @@ class Etcd implements Keyspace {
   constructor(options: EtcdOptions) {
     this.label = options.label;
     this.#options = options;
-    this.#admission = new Admission(options.clock, options.label);
-    this.#limiter = new Limiter(IN_FLIGHT_MAX, options.clock);
+    this.#admission = new Admission(options.clock, options.label, IN_FLIGHT_MAX);
     this.#gate = new Gate((request, signal) => this.#send(request, signal), this.label);
     this.#evaluate = this.#newEvaluator();
   }
@@ -206,25 +203,14 @@ class Etcd implements Keyspace {
       this.loadTokenBase().catch(() => {});
     const abandoned = new AbortController();
     const epoch = this.#epoch;
-    let withdraw: (() => void) | undefined;
+    // A commit has waited in the pump already. Calls in flight may wait for the token base.
+    const isUrgent = deadline !== undefined || isAboutTokenBase(request);
     return this.#admission.call(
       request,
-      options,
-      (state, done) => {
-        const { signal } = abandoned;
-        const send = (): Promise<void> =>
-          this.#sendWithRetry(request, state, signal, { deadline, epoch }).then(done);
-        // Commits and heartbeats cannot wait. A call that has a slot may need the token base.
-        if (
-          deadline !== undefined ||
-          request.kind === "leaseKeepAlive" ||
-          isAboutTokenBase(request)
-        )
-          return void send();
-        withdraw = this.#limiter.request(() => void send().finally(() => this.#limiter.release()));
-      },
+      { ...options, isUrgent },
+      (state, done) =>
+        void this.#sendWithRetry(request, state, abandoned.signal, { deadline, epoch }).then(done),
       () => {
-        withdraw?.();
         abandoned.abort();
         return this.#connectionError;
       },
@@ -293,6 +279,7 @@ class Etcd implements Keyspace {
     this.#setState("closed");
     const reason = closedError(this.label).failure;
     for (const watch of [...this.#watches]) watch.end(reason);
+    this.#admission.end(reason);
     this.#options.client.close();
     return Promise.resolve();
   }
@@ -310,7 +297,6 @@ class Etcd implements Keyspace {
     signal: AbortSignal,
     { deadline = () => Infinity, epoch }: { deadline: (() => number) | undefined; epoch: number },
   ): Promise<contract.Reply> {
-    if (this.#state === "closed") return { ok: false, failure: closedError(this.label).failure };
     const backoff = new Backoff(this.#options, PAUSES);
     const wanted = (): boolean => !signal.aborted && this.#state !== "closed";
     for (;;) {

@@ -24,6 +24,7 @@ export interface OwnCall extends Call {
   readonly timeoutMs: number;
   /** The monotonic time at which the call times out. */
   readonly deadline: number;
+  readonly isUrgent?: boolean;
   readonly state: CallState;
   /** How often the call may still be posted. With 0, only this process runs it. */
   postsLeft: number;

@@ -16,8 +16,7 @@ import { asFailure, type Failure, type QuorateError } from "../../base/errors.ts
 import { Backoff } from "../../base/ports/backoff.ts";
 import { idle, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
-import { Admission } from "../../contract/admission.ts";
-import { type SendRequest } from "../../contract/await-reply.ts";
+import { Admission, type SendRequest } from "../../contract/admission.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import { TIMEOUT_MS, type ProcedureResult, type RunOptions } from "../../contract/keyspace.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
@@ -97,16 +96,18 @@ export class Runner {
     const { name } = procedure;
     const { prefix = "" as Bytes, timeoutMs = TIMEOUT_MS } = options;
     const request = { kind: "run" as const, procedure: name, args: encodeArgs(args, name), prefix };
+    const count = procedure.callsIn?.(args) ?? 1;
     let call: OwnCall | undefined;
-    const send: SendRequest = (state, done) => {
+    const send: SendRequest = (state, done, deadline) => {
       const own: OwnCall = (call = {
         name,
         procedure: procedure as never,
         prefix,
         args: request.args,
-        count: procedure.callsIn?.(args) ?? 1,
+        count,
         timeoutMs,
-        deadline: clock.monotonicMs() + timeoutMs,
+        deadline,
+        isUrgent: options.isUrgent === true,
         state,
         postsLeft: procedures.get(name)?.run === procedure.run ? POSTS_MAX : 0,
         isOver: false,
@@ -157,6 +158,7 @@ export class Runner {
 
   /** Fails every call with `reason`, which must be definite. Calls that were sent fail as indefinite. */
   end(reason: Failure): void {
+    this.#admission.end(reason);
     for (const { state, finish } of this.#calls)
       finish({ ok: false, failure: state.sent ? { ...reason, outcome: "indefinite" } : reason });
   }

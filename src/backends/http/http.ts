@@ -14,19 +14,17 @@
 import { Limiter } from "../../base/limiter.ts";
 import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import { Admission } from "../../contract/admission.ts";
+import { Admission, isUrgent, type SendRequest } from "../../contract/admission.ts";
 import {
   changesState,
   connectAbortedError,
   closedError,
   type CallState,
-  type SendRequest,
 } from "../../contract/await-reply.ts";
 import { type Lineage, showsLatest } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import type * as keyspace from "../../contract/keyspace.ts";
-import { TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Command, Reply, Request, ResponseOf } from "../../contract/requests.ts";
 import type { SqlSupport } from "../../contract/sql.ts";
@@ -132,7 +130,7 @@ class Http implements keyspace.Keyspace {
     like: Request,
   ): Promise<ResponseOf[R["kind"]]> {
     const isWrite = changesState(like);
-    const { clock, label } = this.#options;
+    const { label } = this.#options;
     const { signal: closing } = this.#closing;
     const refused = closing.aborted
       ? closedError(label).failure
@@ -143,29 +141,26 @@ class Http implements keyspace.Keyspace {
       abandoned.abort();
       return this.#link.connectionError;
     };
-    const send: SendRequest = (state, done) => {
-      const deadlineMs = clock.monotonicMs() + (options?.timeoutMs ?? TIMEOUT_MS);
+    const send: SendRequest = (state, done, deadlineMs) => {
       const stopListening = onAbort(closing, () => {
         abandoned.abort();
         const outcome = state.sent && isWrite ? "indefinite" : "definite";
         done({ ok: false, failure: { ...closedError(label).failure, outcome } });
       });
-      void this.#send({ request, isWrite, state, deadlineMs, signal: abandoned.signal }).then(
-        (reply) => {
-          stopListening();
-          if (reply !== undefined) done(reply);
-        },
-      );
+      const call = { request, isWrite, state, deadlineMs, signal: abandoned.signal };
+      void this.#send(call, !isUrgent(request, options)).then((reply) => {
+        stopListening();
+        if (reply !== undefined) done(reply);
+      });
     };
     return await this.#admission.call(like as R, options, send, abandon);
   }
 
   /** Sends `call` until it has a reply. Returns undefined if it was abandoned. Never rejects. */
-  async #send(call: Call): Promise<Reply | undefined> {
+  async #send(call: Call, needsSlot: boolean): Promise<Reply | undefined> {
     const { request, isWrite, state, signal } = call;
-    // A session's heartbeat must not wait behind a backlog of calls.
     const isHeartbeat = request.kind === "leaseKeepAlive";
-    if (!isHeartbeat && !(await this.#limiter.acquire(call))) return undefined;
+    if (needsSlot && !(await this.#limiter.acquire(call))) return undefined;
     try {
       for (;;) {
         const reply = await this.#attempt(call);
@@ -179,7 +174,7 @@ class Http implements keyspace.Keyspace {
         if (hasNoEffect && !isHeartbeat) state.sent = false;
       }
     } finally {
-      if (!isHeartbeat) this.#limiter.release();
+      if (needsSlot) this.#limiter.release();
     }
   }
 
@@ -231,6 +226,7 @@ class Http implements keyspace.Keyspace {
   }
 
   close(): Promise<void> {
+    this.#admission.end(closedError(this.label).failure);
     this.#closing.abort();
     this.#link.close();
     return Promise.resolve();

@@ -59,7 +59,7 @@ const HANDSHAKE_MS = 5_000;
 /** The handshake timeout when there are other endpoints to try. */
 const FAILOVER_HANDSHAKE_MS = 1_500;
 /** New requests are rejected while more than this many bytes wait to be sent. */
-const BACKLOG_BYTES_MAX: number = 64 << 20;
+export const BACKLOG_BYTES_MAX: number = 64 << 20;
 /**
  * How long the server can stay silent before the client pings it. After `SILENCE_MAX_MS` of
  * silence, the client disconnects.

@@ -31,7 +31,6 @@ import {
 } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import {
-  TIMEOUT_MS,
   type CallOptions,
   type Keyspace,
   type ProcedureResult,
@@ -44,7 +43,7 @@ import { encodeArgs, decodeData } from "../../contract/json-data.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Address, Network } from "../../base/ports/network.ts";
-import { Admission } from "../../contract/admission.ts";
+import { Admission, isUrgent } from "../../contract/admission.ts";
 import { changesState, closedError, type CallState } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { encodingError } from "../../wire/native/framing.ts";
@@ -55,7 +54,7 @@ import {
 } from "../../wire/native/messages.ts";
 import { CallerWindow, toWireStamp, type Stamp } from "./caller-window.ts";
 import { FollowerReads } from "./follower-reads.ts";
-import { Link, type SendResult } from "./link.ts";
+import { BACKLOG_BYTES_MAX, Link, type SendResult } from "./link.ts";
 import { RemoteWatches } from "./watches.ts";
 
 /** The maximum number of pending requests. Further calls fail with OVERLOADED. */
@@ -224,14 +223,17 @@ class Remote implements Keyspace {
   #call<R extends Request>(request: R, options?: CallOptions): Promise<ResponseOf[R["kind"]]> {
     if (this.#closed !== undefined) return Promise.reject(closedError(this.label));
     const lacksStamp = this.#callers.current.isFull && STAMPED.has(request.kind);
-    if (lacksStamp || this.#waiting.size >= PENDING_MAX || this.#link.full)
+    const { calls, bytes } = this.#admission.pending;
+    const isFull =
+      (calls >= PENDING_MAX || bytes > BACKLOG_BYTES_MAX) && !isUrgent(request, options);
+    if (isFull || lacksStamp || this.#waiting.size >= PENDING_MAX || this.#link.full)
       return this.#admission.refuse(request);
     let waiting: PendingRequest | undefined;
     return this.#admission.call(
       request,
       options,
-      (state, done) => {
-        waiting = this.#send(request, options?.timeoutMs ?? TIMEOUT_MS, state, done);
+      (state, done, deadlineMs) => {
+        waiting = this.#send(request, deadlineMs, state, done);
       },
       () => {
         if (waiting !== undefined) this.#abandon(waiting);
@@ -299,6 +301,7 @@ class Remote implements Keyspace {
   }
 
   #failAll(reason: Failure): void {
+    this.#admission.end(reason);
     for (const waiting of this.#waiting.all()) {
       this.#remove(waiting);
       const { state, done, request } = waiting;
@@ -309,14 +312,13 @@ class Remote implements Keyspace {
 
   #send(
     request: Request,
-    timeoutMs: number,
+    deadlineMs: number,
     state: CallState,
     done: (reply: Reply) => void,
   ): PendingRequest {
     const stamp = STAMPED.has(request.kind) ? this.#stamp() : undefined;
     this.#wanted++;
     this.#link.keepAlive(true);
-    const deadlineMs = this.#options.clock.monotonicMs() + timeoutMs;
     return this.#enqueue({ request, stamp, deadlineMs, state, done, wanted: true });
   }
 

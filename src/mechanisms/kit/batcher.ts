@@ -13,7 +13,7 @@
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import { Backlog } from "../../contract/admission.ts";
+import { Backlog } from "../../contract/backlog.ts";
 import { type CallOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { Shedding, shedFailure } from "../../contract/shedding.ts";

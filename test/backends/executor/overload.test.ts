@@ -130,7 +130,11 @@ test("[EXE-29] large calls share a round, but batches count with all their calls
     (tx, text: string) => tx.put("a/1" as Bytes, text.slice(0, 1) as Bytes),
     String,
   );
-  await scene.finish(Promise.all([1, 2, 3].map(() => client.runner.run(put, "x".repeat(100_000)))));
+  const putThree = () =>
+    scene.finish(Promise.all([1, 2, 3].map(() => client.runner.run(put, "x".repeat(100_000)))));
+  await putThree(); // opens the send window
+  client.requests.length = 0;
+  await putThree();
   assert.deepEqual(client.requests.splice(0), ["commit"]);
   const batch = { ...put, callsIn: () => 64 };
   await scene.finish(Promise.all([1, 2, 3].map(() => client.runner.run(batch, "x"))));

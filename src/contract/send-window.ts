@@ -1,0 +1,93 @@
+/**
+ * Limits how much a client has sent without a reply. A backlog then waits in the client, where a
+ * heartbeat can pass it. In a socket's buffer, nothing could.
+ *
+ * Invariants:
+ * - I1 Calls are sent in their order. One call can always be in flight, however large it is.
+ * - I2 A full window doubles in each round trip, until replies take much longer than at its smallest
+ *   size. Then it shrinks. A backend that is slow at every size does not keep it small.
+ *
+ * Source: Shalunov et al., LEDBAT (RFC 6817).
+ */
+import type { Failure } from "../base/errors.ts";
+import type { Clock } from "../base/ports/clock.ts";
+
+const BYTES_MIN = 64 << 10;
+/** A smaller call counts as this size. */
+const CALL_BYTES_MIN = 256;
+/** The window aims at this much more delay than it has at its smallest size. */
+const DELAY = { factor: 1.1, plusMs: 150 };
+/** A window that was not needed for this long returns to its smallest size. */
+const UNUSED_MS = 1_000;
+
+export interface WindowCall {
+  readonly bytes: number;
+  /** Reports whether the call should still be sent after it has waited. */
+  isWanted(): boolean;
+  send(): void;
+  fail(reason: Failure): void;
+  /** The window sets these. */
+  flight?: { readonly sentAtMs: number; readonly isBaseline: boolean } | undefined;
+  next?: WindowCall | undefined;
+}
+
+export class SendWindow {
+  readonly #clock: Clock;
+  readonly #callsMax: number;
+  #bytesMax = BYTES_MIN;
+  #calls = 0;
+  #bytes = 0;
+  #baselineMs = 0;
+  #neededAtMs = 0;
+  #first: WindowCall | undefined;
+  #last: WindowCall | undefined;
+
+  constructor(clock: Clock, callsMax: number) {
+    this.#clock = clock;
+    this.#callsMax = callsMax;
+  }
+
+  add(call: WindowCall, nowMs: number): void {
+    if (this.#bytes < BYTES_MIN && nowMs > this.#neededAtMs + UNUSED_MS) this.#bytesMax = BYTES_MIN;
+    if (this.#first === undefined && this.#hasRoom) return this.#send(call, nowMs);
+    if (this.#last === undefined) this.#first = call;
+    else this.#last.next = call;
+    this.#last = call;
+  }
+
+  /** Frees the room of a call that has ended, and sends the next calls. */
+  remove({ flight, bytes }: WindowCall, hasReply: boolean): void {
+    if (flight === undefined) return;
+    const [nowMs, size] = [this.#clock.monotonicMs(), Math.max(bytes, CALL_BYTES_MIN)];
+    const tookMs = nowMs - flight.sentAtMs;
+    if (hasReply && flight.isBaseline) this.#baselineMs = tookMs;
+    if (tookMs > DELAY.factor * this.#baselineMs + DELAY.plusMs)
+      this.#bytesMax = Math.max(BYTES_MIN, this.#bytesMax - size / 2);
+    else if (hasReply && this.#bytes >= this.#bytesMax) this.#bytesMax += size;
+    if (this.#bytes >= BYTES_MIN) this.#neededAtMs = nowMs;
+    this.#calls--;
+    this.#bytes -= size;
+    while (this.#first !== undefined && this.#hasRoom) {
+      const call = this.#first;
+      [this.#first, call.next] = [call.next, undefined];
+      if (this.#first === undefined) this.#last = undefined;
+      if (call.isWanted()) this.#send(call, nowMs);
+    }
+  }
+
+  failWaiting(reason: Failure): void {
+    for (let call = this.#first; call !== undefined; call = call.next) call.fail(reason);
+    this.#first = this.#last = undefined;
+  }
+
+  get #hasRoom(): boolean {
+    return this.#bytes < this.#bytesMax && this.#calls < this.#callsMax;
+  }
+
+  #send(call: WindowCall, nowMs: number): void {
+    call.flight = { sentAtMs: nowMs, isBaseline: this.#bytesMax === BYTES_MIN };
+    this.#calls++;
+    this.#bytes += Math.max(call.bytes, CALL_BYTES_MIN);
+    call.send();
+  }
+}
