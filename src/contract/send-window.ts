@@ -60,7 +60,8 @@ export class SendWindow {
     if (flight === undefined) return;
     const [nowMs, size] = [this.#clock.monotonicMs(), Math.max(bytes, CALL_BYTES_MIN)];
     const tookMs = nowMs - flight.sentAtMs;
-    if (hasReply && flight.isBaseline) this.#baselineMs = tookMs;
+    const isBaseline = flight.isBaseline && this.#bytesMax === BYTES_MIN;
+    if (hasReply && (isBaseline || tookMs < this.#baselineMs)) this.#baselineMs = tookMs;
     if (tookMs > DELAY.factor * this.#baselineMs + DELAY.plusMs)
       this.#bytesMax = Math.max(BYTES_MIN, this.#bytesMax - size / 2);
     else if (hasReply && this.#bytes >= this.#bytesMax) this.#bytesMax += size;

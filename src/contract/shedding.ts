@@ -12,6 +12,8 @@ import { failure, type Failure, type QuorateError } from "../base/errors.ts";
 
 /** A call needs the time of this many batches, because their times vary. */
 const MARGIN = 4;
+/** So few calls are no backlog, and keep their order. */
+const IN_ORDER_MAX = 16;
 
 interface Timed {
   readonly timeoutMs: number;
@@ -46,6 +48,18 @@ export class Shedding {
     }
     return [];
   }
+}
+
+/**
+ * Moves the urgent calls of a backlog to its front, in their order. They stay behind the oldest other
+ * call, so that busy workers cannot starve new calls.
+ */
+export function urgentFirst<C extends Timed>(waiting: C[]): C[] {
+  if (waiting.length <= IN_ORDER_MAX) return waiting;
+  const oldest = waiting.find((call) => call.isUrgent !== true);
+  const [first, last]: [C[], C[]] = [[], []];
+  for (const call of waiting) (call.isUrgent === true || call === oldest ? first : last).push(call);
+  return first.concat(last);
 }
 
 export function shedFailure(object: string): Failure {

@@ -204,10 +204,10 @@ class Etcd implements Keyspace {
     const abandoned = new AbortController();
     const epoch = this.#epoch;
     // A commit has waited in the pump already. Calls in flight may wait for the token base.
-    const isUrgent = deadline !== undefined || isAboutTokenBase(request);
+    const skipsBacklog = deadline !== undefined || isAboutTokenBase(request);
     return this.#admission.call(
       request,
-      { ...options, isUrgent },
+      skipsBacklog ? { ...options, isUrgent: true } : options,
       (state, done) =>
         void this.#sendWithRetry(request, state, abandoned.signal, { deadline, epoch }).then(done),
       () => {

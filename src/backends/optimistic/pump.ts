@@ -11,7 +11,7 @@
  *   retried, and its calls fail as indefinite.
  * - I2 A call's result or error reflects the state at a single point after the call began. Its
  *   reads were either fetched after the call began or validated by a commit.
- * - I3 Calls with the same contention key complete in order.
+ * - I3 Calls with the same contention key complete in order, except that urgent calls pass a backlog.
  * - I4 A commit is not sent, or sent again, after one of its writing calls has timed out or was
  *   aborted. This needs a backend that provides `transact`.
  *
@@ -36,7 +36,7 @@ import {
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Reply, TxnOperation, TxnRequest, TxnResponse } from "../../contract/requests.ts";
 import type { Write } from "../../contract/procedure-tx.ts";
-import { Shedding, shedFailure } from "../../contract/shedding.ts";
+import { Shedding, shedFailure, urgentFirst } from "../../contract/shedding.ts";
 import { OPERATIONS_MAX } from "../../contract/validate.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
@@ -111,6 +111,7 @@ interface Job extends Call {
   readonly deadline: number;
   /** The call's sequence number, assigned in order of arrival. */
   readonly number: number;
+  readonly isUrgent: boolean;
   conflicts: number;
   /** True if the call timed out or was aborted. */
   abandoned: boolean;
@@ -189,6 +190,7 @@ class Pump {
           timeoutMs,
           deadline: this.#options.clock.monotonicMs() + timeoutMs,
           number: ++this.#calls,
+          isUrgent: options.isUrgent === true,
           conflicts: 0,
           abandoned: false,
         };
@@ -240,6 +242,7 @@ class Pump {
     const beganAt = clock.monotonicMs();
     const late = queue.shedding.select(queue.jobs, beganAt);
     if (late.length > 0) this.#fail(queue, late, shedFailure(this.#keyspace.label));
+    queue.jobs = urgentFirst(queue.jobs);
     const jobs = queue.jobs.slice(0, queue.runsSingleCall ? 1 : CALLS_MAX);
     queue.runsSingleCall = false;
     try {
@@ -269,7 +272,7 @@ class Pump {
     // not commit. The batch will be evaluated again without it.
     if (batch.some((job) => job.abandoned)) return;
     const readers = jobs.slice(0, outcomes.findIndex(wrote));
-    if ((readers.at(-1)?.number ?? Infinity) <= cache.freshFor) {
+    if (isFreshFor(cache, readers)) {
       // Complete the read-only calls at the front of the batch now. Including their reads would
       // only make the commit more likely to conflict.
       const seen = outcomes.map((outcome) => ({ ...outcome, overtaken: false }));
@@ -294,7 +297,7 @@ class Pump {
         tokenBase: this.#options.tokenBase?.() ?? 0,
       });
       const { missing, allReads, writes, outcomes } = evaluation;
-      const isFresh = (jobs[outcomes.length - 1]?.number ?? Infinity) <= cache.freshFor;
+      const isFresh = isFreshFor(cache, jobs.slice(0, outcomes.length));
       const isUsable = isPinned || allReads.length === 0 || isFresh || writes.size > 0;
       if (missing.length === 0 && isUsable) return { cache, evaluation };
       if (cache.freshFor === 0 && this.#leased.guess(cache, missing)) continue;
@@ -323,7 +326,7 @@ class Pump {
       const revision = cache.revision === 0 ? undefined : cache.revision;
       const success = page.map((read) => rangeFor(read, revision));
       const request = { kind: "txn" as const, compare: [], success, failure: [] };
-      const read = await this.#keyspace.call(request, this.#longestTimeout(jobs));
+      const read = await this.#keyspace.call(request, this.#optionsOf(jobs));
       if (cache.revision === 0) cache.revision = read.revision;
       cacheResults(cache, page, read);
     }
@@ -347,7 +350,7 @@ class Pump {
     const freshFor = this.#calls;
     let committed: TxnResponse;
     try {
-      committed = await transact(request, this.#longestTimeout(jobs), deadline);
+      committed = await transact(request, this.#optionsOf(jobs), deadline);
     } catch (error) {
       queue.cache = undefined;
       this.#handleCommitError(queue, jobs, outcomes, asFailure(error, this.#keyspace.label));
@@ -402,12 +405,13 @@ class Pump {
   }
 
   /**
-   * Returns the timeout for a request that several calls share, which is the longest time that one
-   * of them has left. The margin lets each call time out on its own first.
+   * Returns the options of a request that several calls share. Its timeout is the longest time that
+   * one of them has left. The margin lets each call time out on its own first.
    */
-  #longestTimeout(jobs: readonly Job[]): CallOptions {
+  #optionsOf(jobs: readonly Job[]): RunOptions {
     const leftMs = Math.max(...jobs.map((job) => job.deadline)) - this.#options.clock.monotonicMs();
-    return { timeoutMs: Math.max(0, Math.ceil(leftMs)) + TIMEOUT_MARGIN_MS };
+    const isUrgent = jobs.some((job) => job.isUrgent);
+    return { isUrgent, timeoutMs: Math.max(0, Math.ceil(leftMs)) + TIMEOUT_MARGIN_MS };
   }
 
   #complete(
@@ -442,6 +446,11 @@ class Pump {
       remedy: "Try again later, or make these calls from fewer processes.",
     });
   }
+}
+
+/** Tests every call, because an urgent call can precede older ones (I2). */
+function isFreshFor({ freshFor }: Cache, jobs: readonly Job[]): boolean {
+  return jobs.length > 0 && jobs.every((job) => job.number <= freshFor);
 }
 
 function wrote(outcome: Outcome | undefined): boolean {

@@ -5,7 +5,7 @@
  *
  * Invariants:
  * - I1 Steps run in the order in which they were submitted. With `keysOf`, that holds for the steps
- *   of each key, even if a request is split, refused or sent again.
+ *   of each key, even if a request is split, refused or sent again. Only an urgent step passes others.
  * - I2 A step that has not been sent has certainly not run.
  * - I3 A step that throws changes nothing, and the other steps of its batch still commit.
  * - I4 A batcher is kept only while it has steps, so an idle namespace takes no memory.
@@ -14,7 +14,7 @@
  */
 import { must } from "../../base/assert.ts";
 import { asFailure, QuorateError, type Failure } from "../../base/errors.ts";
-import type { CallOptions, Keyspace } from "../../contract/keyspace.ts";
+import type { Keyspace, RunOptions } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { BATCH_KEYS_MAX, type Procedure, type Tx } from "../../contract/procedure.ts";
 import { deferCall, type DeferredCall } from "../../contract/sql.ts";
@@ -128,7 +128,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
    * TIMEOUT if the timeout elapses. In those two cases, the step might still take effect if its
    * batch was already sent.
    */
-  call(step: S, options: CallOptions): Promise<R> {
+  call(step: S, options: RunOptions): Promise<R> {
     const { keyspace, prefix } = this.layer;
     if (keyspace.batchesCalls !== true && keyspace.spansRequests !== true)
       return this.enqueue(step, options).result;
@@ -198,11 +198,12 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     const { keyspace, prefix } = this.layer;
     const batch = this.take(this.#nextSize(waiting));
     const { calls } = batch;
-    const { signal, timeoutMs } = this.optionsOf(batch);
+    const { signal, timeoutMs, isUrgent } = this.optionsOf(batch);
     try {
       const steps = calls.map(({ item }) => item);
       const args = this.#procedure.folding?.fold(steps) ?? steps;
-      const { result } = await keyspace.run(this.#procedure, args, { signal, timeoutMs, prefix });
+      const options = { signal, timeoutMs, prefix, isUrgent };
+      const { result } = await keyspace.run(this.#procedure, args, options);
       if (this.#handingOut !== undefined) await this.#handingOut;
       else if (this.inFlight.length > 1) this.#handingOut = this.#handOutAlone();
       if (this.#steadyBatches > 0) this.#steadyBatches--;

@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - I1 Calls are sent in their order, and one batch is in flight at a time. A subclass can allow a
- *   second one, and can postpone calls.
+ *   second one, and can postpone calls. Urgent calls pass a backlog.
  * - I2 A call that is aborted or times out is definite only if no part of it can have been applied.
  *   It joins no later batch.
  * - I3 A batch whose callers have all given up is aborted or times out, so it is not sent later.
@@ -14,9 +14,9 @@ import { fail, QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { Backlog } from "../../contract/backlog.ts";
-import { type CallOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
+import { type RunOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
-import { Shedding, shedFailure } from "../../contract/shedding.ts";
+import { Shedding, shedFailure, urgentFirst } from "../../contract/shedding.ts";
 import { asIndefinite } from "./retry-waiting.ts";
 
 /** Fewer calls do not pay for a second request. */
@@ -31,6 +31,7 @@ export class Call<Item, Result> {
   batch: Batch<Item, Result> | undefined;
   /** True if an earlier batch has applied a part of the call. Every error is then indefinite. */
   isPartlyApplied = false;
+  isUrgent = false;
   isSettled = false;
   signal: AbortSignal | undefined;
   /** Removes the abort listener. Set only if the caller gave a signal. */
@@ -86,6 +87,8 @@ export abstract class Batcher<Item, Result> {
   #waiting: Call<Item, Result>[] = [];
   /** True if `#waiting` may contain calls that have ended. */
   #hasWithdrawn = false;
+  /** True if `#waiting` may contain urgent calls. */
+  #hasUrgent = false;
   /** The number of running `#sendAll` loops. Each has at most one batch in flight. */
   #senders = 0;
   #onIdle: (() => void) | undefined;
@@ -120,8 +123,8 @@ export abstract class Batcher<Item, Result> {
     return undefined;
   }
 
-  /** The call fails with ABORTED or TIMEOUT as `options` say, or with OVERLOADED (`admission.ts`). */
-  protected enqueue(item: Item, options: CallOptions): Call<Item, Result> {
+  /** The call fails with ABORTED or TIMEOUT as `options` say, or with OVERLOADED (`backlog.ts`). */
+  protected enqueue(item: Item, options: RunOptions): Call<Item, Result> {
     const call = this.add(item, options);
     if (call.isSettled) return call;
     if (this.#senders === 0) void this.#sendAll();
@@ -130,11 +133,15 @@ export abstract class Batcher<Item, Result> {
   }
 
   /** Like `enqueue`, but sends nothing. Call `sendNow` after the last call. */
-  protected add(item: Item, { signal, timeoutMs = TIMEOUT_MS }: CallOptions): Call<Item, Result> {
+  protected add(
+    item: Item,
+    { signal, timeoutMs = TIMEOUT_MS, isUrgent }: RunOptions,
+  ): Call<Item, Result> {
     const call = new Call<Item, Result>(item, timeoutMs, this.layer.clock.monotonicMs());
     if (signal !== undefined) this.#listen(call, signal);
     if (call.isSettled) return call;
-    if (this.#backlog.admits(this.#waiting.length, timeoutMs)) {
+    if (isUrgent === true) this.#hasUrgent = call.isUrgent = true;
+    if (call.isUrgent || this.#backlog.admits(this.#waiting.length, timeoutMs)) {
       this.#waiting.push(call);
       this.#setTimer(call.deadline);
     } else this.#backlog.refuse().catch((error: unknown) => call.reject(error));
@@ -158,12 +165,12 @@ export abstract class Batcher<Item, Result> {
   }
 
   /** Returns the options of the request that carries `batch` (I3). */
-  protected optionsOf({ calls, deadline, aborting }: Batch<Item, Result>): CallOptions {
+  protected optionsOf({ calls, deadline, aborting }: Batch<Item, Result>): RunOptions {
     const timeoutMs = Math.max(1, deadline - this.layer.clock.monotonicMs());
     // A new signal is costly, and `timeoutMs` already ends a request whose callers have timed out.
     const first = calls[0]?.signal;
     const signal = calls.every((call) => call.signal === first) ? first : aborting.signal;
-    return { signal, timeoutMs };
+    return { signal, timeoutMs, isUrgent: calls.some((call) => call.isUrgent) };
   }
 
   /** Returns the unsettled calls to the front of the queue. The batch's outcome must be known. */
@@ -204,6 +211,8 @@ export abstract class Batcher<Item, Result> {
       const beganAt = this.layer.clock.monotonicMs();
       this.#shed(beganAt);
       this.#dropWithdrawn();
+      this.#hasUrgent &&= this.#waiting.some((call) => call.isUrgent);
+      if (this.#hasUrgent) this.#waiting = urgentFirst(this.#waiting);
       const others = this.inFlight.length;
       if (this.#waiting.length === 0 || (others > 0 && !this.mayOverlap?.(this.#waiting))) break;
       let batch: Batch<Item, Result> | undefined;
@@ -211,7 +220,8 @@ export abstract class Batcher<Item, Result> {
         const sending = this.sendNext(this.#waiting);
         batch = this.inFlight[others];
         await sending;
-        this.#noteReplies(batch?.calls.filter((call) => call.isSettled) ?? []);
+        // Urgent calls say nothing about how fast the backlog moves.
+        this.#noteReplies(batch?.calls.filter((call) => call.isSettled && !call.isUrgent) ?? []);
       } catch (error) {
         for (const call of batch?.calls ?? this.#waiting.splice(0)) call.reject(error);
       }

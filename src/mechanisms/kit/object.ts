@@ -9,7 +9,7 @@ import { fail, QuorateError } from "../../base/errors.ts";
 import { queryAfter } from "../../base/url-query.ts";
 import { formatValue, invalidValue, requireCallOptions } from "../../contract/call-options.ts";
 import { unmetRequirements, type Requirement } from "../../contract/guarantee.ts";
-import type { CallOptions, ProcedureResult } from "../../contract/keyspace.ts";
+import type { CallOptions, ProcedureResult, RunOptions } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "../../contract/requests.ts";
@@ -69,11 +69,14 @@ export class PrimitiveObject {
   readonly layer: CommitmentLayer;
   /** The prefix of the object's keys, without the namespace. */
   readonly prefix: Bytes;
+  /** See `urgent`. */
+  readonly isUrgent: boolean;
   readonly #kind: Kind;
   readonly #givenName: Name;
   #unordered: PrimitiveObject | undefined;
+  #urgent: PrimitiveObject | undefined;
 
-  constructor(on: OnCommitment, given: Kind, name: Name) {
+  constructor(on: OnCommitment, given: Kind, name: Name, isUrgent = false) {
     const { name: kind, keyPrefix = kind, itemName = "item", requires } = given;
     requireConnection(kind, on);
     this.name = nameText(name, kind);
@@ -81,6 +84,7 @@ export class PrimitiveObject {
     this.itemName = itemName;
     this.layer = requireGuarantee(on.commitment, requires, this.object);
     this.prefix = prefixOf(keyPrefix, this.name);
+    this.isUrgent = isUrgent;
     this.#kind = given;
     this.#givenName = name;
   }
@@ -88,8 +92,16 @@ export class PrimitiveObject {
   /** The same object, whose requests do not wait for staged calls. It is meant for a worker's turns. */
   get unordered(): PrimitiveObject {
     if (!this.#waitsForStaged) return this;
-    const kind = { ...this.#kind, isStaged: false };
-    return (this.#unordered ??= objectOf({ commitment: this.layer }, kind, this.#givenName));
+    return (this.#unordered ??= this.#copy({ ...this.#kind, isStaged: false }, this.isUrgent));
+  }
+
+  /** The same object, whose procedures renew or finish begun work. See `RunOptions.isUrgent`. */
+  get urgent(): PrimitiveObject {
+    return (this.#urgent ??= this.#copy(this.#kind, true));
+  }
+
+  #copy(kind: Kind, isUrgent: boolean): PrimitiveObject {
+    return new PrimitiveObject({ commitment: this.layer }, kind, this.#givenName, isUrgent);
   }
 
   /** Names the object to `SqlSupport`. */
@@ -127,7 +139,10 @@ export class PrimitiveObject {
     const of = this.#waitsForStaged && { ...this.inSql, scope: items && scopeOf(items) };
     const call = of ? await waitForStaged(this, options, of) : options;
     try {
-      return await batcherFor(this.layer, procedure).call(step, call ?? {});
+      return await batcherFor(this.layer, procedure).call(
+        step,
+        this.isUrgent ? asUrgent(call) : (call ?? {}),
+      );
     } catch (error) {
       throw attachObjectName(this, error);
     }
@@ -237,11 +252,15 @@ export async function waitForStaged(
   return { ...call, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
 }
 
+export function asUrgent({ signal, timeoutMs }: CallOptions = {}): RunOptions {
+  return { signal, timeoutMs, isUrgent: true };
+}
+
 type Named = Pick<PrimitiveObject, "object">;
 
 /** Runs a procedure and returns its result and revision. Errors name the object. */
 export async function runProcedure<A, R>(
-  on: Named & Pick<PrimitiveObject, "layer">,
+  on: Named & Pick<PrimitiveObject, "layer"> & Pick<RunOptions, "isUrgent">,
   procedure: Procedure<A, R>,
   args: A,
   options: CallOptions = {},
@@ -249,7 +268,8 @@ export async function runProcedure<A, R>(
   requireCallOptions(on.object, options, {});
   const { signal, timeoutMs } = options;
   const { keyspace, prefix } = on.layer;
-  return await withObjectName(on, keyspace.run(procedure, args, { signal, timeoutMs, prefix }));
+  const call = { signal, timeoutMs, prefix, isUrgent: on.isUrgent };
+  return await withObjectName(on, keyspace.run(procedure, args, call));
 }
 
 /** Applies `attachObjectName` to the error if `promise` rejects. */

@@ -58,7 +58,7 @@ class SagaSource extends JobSource<Call> {
 
   protected call(step: WorkerStep, options: CallOptions): Promise<TurnResult> {
     const [on, given] = [
-      this.#on.unordered,
+      this.#on.unordered.urgent,
       { ...step, prefix: this.#on.prefix, plan: this.#plan },
     ];
     return on.step(sagaTurns, given, options).catch((error: unknown) => {

@@ -78,7 +78,7 @@ export async function coordinate(
     try {
       const step = { do: "commit", prefix: on.prefix, id } as const;
       // With only the time that is left, a slow prepare would often end in an indefinite error.
-      ({ decision } = await on.step(twoPhaseSteps, step, options));
+      ({ decision } = await on.urgent.step(twoPhaseSteps, step, options));
     } catch (error) {
       if (!QuorateError.is(error) || error.outcome === "indefinite") throw inDoubt(id, error);
       await finish("abort");
@@ -141,7 +141,7 @@ async function applyDecision(
   await Promise.all(asked.map(apply));
   const names = branches.map(({ name }) => name);
   const participants = names.filter((name) => !failed.has(name));
-  await on
+  await on.urgent
     .step(
       twoPhaseSteps,
       { do: "settle", prefix: on.prefix, id, decision, participants, silent },

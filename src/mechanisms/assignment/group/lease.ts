@@ -82,7 +82,8 @@ export function groupLeases(on: PrimitiveObject, count: Partitioning["count"]): 
     const why = `lease ${id} has expired, was released, or never existed`;
     const args = { ...step, prefix: on.prefix };
     const isWellFormed = /^[0-9a-f]{1,16}$/.test(id);
-    const { lease } = isWellFormed ? await on.run(leaseStep, args, { signal, timeoutMs }) : {};
+    const via = step.intent === "join" ? on : on.urgent;
+    const { lease } = isWellFormed ? await via.run(leaseStep, args, { signal, timeoutMs }) : {};
     return lease === undefined ? { ok: false, reason: "not-found", why } : leaseOf(id, lease);
   };
   return {

@@ -311,7 +311,8 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
   }
 
   #send<R>(step: CallerStep, options?: CallOptions): Promise<R> {
-    return this.#on.step(queueTurns, { ...step, prefix: this.#on.prefix }, options) as Promise<R>;
+    const on = step.do === "claim" ? this.#on : this.#on.urgent;
+    return on.step(queueTurns, { ...step, prefix: this.#on.prefix }, options) as Promise<R>;
   }
 }
 

@@ -252,7 +252,7 @@ export class QueueSource<T> extends JobSource<RunningJob<T>> {
   protected call(step: WorkerStep, options: CallOptions): Promise<TurnResult> {
     const given = { ...step, prefix: this.#on.prefix };
     const send = (sent: typeof given): Promise<TurnResult> =>
-      this.#on.unordered.step(queueTurns, sent, options) as Promise<TurnResult>;
+      this.#on.unordered.urgent.step(queueTurns, sent, options) as Promise<TurnResult>;
     if (given.do !== "turn" || given.want === 0 || !this.#replacements) return send(given);
     return this.#replacements.turn(this.claimMs, (stopsAtId) => send({ ...given, stopsAtId }));
   }

@@ -245,7 +245,9 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     const reply =
       step === "declare"
         ? await this.#declaration.store()
-        : await this.#on.step(scheduleSteps, { key, ...step } as ScheduleStep, { timeoutMs });
+        : await this.#on.urgent.step(scheduleSteps, { key, ...step } as ScheduleStep, {
+            timeoutMs,
+          });
     // In a new epoch, the store may have lost this definition.
     this.#isDeclared =
       step === "declare" || (this.#isDeclared && this.#epoch === epochOf(this.#on.layer));

@@ -4,13 +4,14 @@
  * later release. If the connection has no lock request in flight, it sends the next one at once.
  *
  * Invariants:
- * - I1 The requests for one lock are first sent in their order, and never in the same batch.
+ * - I1 The requests for one lock are first sent in their order, and never in the same batch. The
+ *   backend may let an urgent one pass.
  * - I2 A request is sent again alone only if its batch certainly has not applied it.
  * - I3 The joins of a batch have one session. So a lost session fails no other call.
  */
 import { must } from "../../../base/assert.ts";
 import { QuorateError } from "../../../base/errors.ts";
-import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
+import type { Keyspace, RunOptions } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
 import { shouldSplit } from "../../kit/batch.ts";
@@ -23,7 +24,7 @@ interface Request {
   readonly on: Queues;
   readonly many: ManyLocks<Step, unknown>;
   readonly args: Step;
-  readonly options: CallOptions;
+  readonly options: RunOptions;
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -49,7 +50,7 @@ export function runBatched<A extends Step, R>(
   on: Queues,
   many: ManyLocks<A, R>,
   args: A,
-  options: CallOptions,
+  options: RunOptions,
 ): Promise<R> {
   const { keyspace, prefix } = on.layer;
   const { gathered, inFlight } = trafficOf(on.layer);
@@ -70,12 +71,12 @@ export function runInOrder<A, R>(
   on: Queues,
   procedure: Procedure<A, R>,
   args: A,
-  { signal, timeoutMs }: CallOptions = {},
+  { signal, timeoutMs, isUrgent }: RunOptions = {},
 ): Promise<R> {
   const { keyspace, prefix } = on.layer;
   const traffic = trafficOf(on.layer);
   sendGathered(traffic.gathered);
-  const reply = keyspace.run(procedure, args, { signal, timeoutMs, prefix });
+  const reply = keyspace.run(procedure, args, { signal, timeoutMs, prefix, isUrgent });
   traffic.inFlight++;
   return reply.then(
     ({ result }) => {
@@ -156,7 +157,7 @@ class LockBatch extends Batcher<Request, unknown> {
       else if (!call.isSettled) {
         const timeoutMs = Math.max(1, call.deadline - this.layer.clock.monotonicMs());
         call.resolve(
-          runInOrder(on, many.single, call.item.args, { signal: call.signal, timeoutMs }),
+          runInOrder(on, many.single, call.item.args, { ...call.item.options, timeoutMs }),
         );
       }
     }

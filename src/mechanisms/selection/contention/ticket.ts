@@ -8,7 +8,7 @@
 import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
-import { runProcedure, withObjectName } from "../../kit/object.ts";
+import { asUrgent, runProcedure, withObjectName } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import type { HoldInit } from "../../kit/session-hold.ts";
 import { whyBlocked } from "./api.ts";
@@ -229,7 +229,9 @@ export class Ticket {
     const waits = this.#held?.map((each) => waitsKey(each, this.id));
     const semaphore = rule.kind === "permits" ? prefix : undefined;
     const [{ key, others }, isLong] = [this.#named, this.#isLong];
-    return this.#batch(leaveMany, { key, others, ...which, waits, semaphore, isLong }, call);
+    // Without a revision, this may undo an unanswered join. It must stay behind that join.
+    const options = which.created === 0 ? call : asUrgent(call);
+    return this.#batch(leaveMany, { key, others, ...which, waits, semaphore, isLong }, options);
   }
 
   detach(created: number, ttlMs: number, call: CallOptions): Promise<Deadline> {
@@ -241,7 +243,7 @@ export class Ticket {
   }
 
   extend(ttlMs: number, call?: CallOptions): Promise<Deadline> {
-    return this.#run(extend, { ...this.#named, ttlMs }, call);
+    return this.#run(extend, { ...this.#named, ttlMs }, asUrgent(call));
   }
 
   whyBlocked(position: QueuePosition): string {

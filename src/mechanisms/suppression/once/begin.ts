@@ -93,11 +93,12 @@ export async function claimKey(
   const hasSql = step.salt === undefined && (await sqlOf(on, wait.call())) !== undefined;
   for (;;) {
     const sentAt = clock.monotonicMs();
+    let mayHold = isHeld;
     const begun = hasSql
-      ? beginBesideTransactions(on, step, wait)
+      ? beginBesideTransactions(on, step, wait, () => (mayHold = true))
       : on.step(onceSteps, { ...step, salt: claim }, wait.call());
     const reply = await begun.catch((error: unknown) => {
-      if (isHeld || hasSql || !QuorateError.is(error) || error.outcome === "indefinite")
+      if (mayHold || !QuorateError.is(error) || error.outcome === "indefinite")
         releaseClaim(on, step);
       throw error;
     });
@@ -131,6 +132,7 @@ async function beginBesideTransactions(
   on: PrimitiveObject,
   given: Wanted["step"],
   { call }: Wait,
+  onClaimed: () => void,
 ): Promise<OnceReply | { readonly is: "locked" }> {
   const { key, claim } = given;
   // The first try need not wait for staged calls: `peek` verifies a claim, and a result is final.
@@ -140,11 +142,12 @@ async function beginBesideTransactions(
       if (reply.is === "done" || through === on) return reply;
       continue;
     }
-    let seen = await peek(on, key, call());
+    if (reply.is === "yours") onClaimed();
+    let seen = await peek(on.urgent, key, call());
     if (reply.is === "yours") {
       const isCurrent = reply.attempt > 1 || seen?.counter === reply.counter;
       if (seen?.state?.claim === claim && isCurrent) return reply;
-      await on.unordered.step(onceSteps, { do: "release", key, claim }, call());
+      await on.unordered.urgent.step(onceSteps, { do: "release", key, claim }, call());
       stale++;
       // The transaction may have seen this claim and released its lock, so test the lock again.
       seen ??= await peek(on, key, call());

@@ -14,7 +14,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Values } from "../../../contract/sql.ts";
 import { idOfNamespace } from "../../kit/fingerprint.ts";
-import { type PrimitiveObject, sqlOf, withObjectName } from "../../kit/object.ts";
+import { asUrgent, type PrimitiveObject, sqlOf, withObjectName } from "../../kit/object.ts";
 import * as layout from "./layout.ts";
 import { type OnceReply, type OnceStep, onceSteps } from "./procedures.ts";
 
@@ -58,7 +58,8 @@ export async function peek(
   call: CallOptions | undefined,
 ): Promise<Seen | undefined> {
   const sql = await sqlOf(on, call);
-  const values = sql && (await withObjectName(on, sql.peek(on.inSql, keysOf(key), call)));
+  const options = on.isUrgent ? asUrgent(call) : call;
+  const values = sql && (await withObjectName(on, sql.peek(on.inSql, keysOf(key), options)));
   return values && seenIn(on, key, values);
 }
 
@@ -69,7 +70,8 @@ export async function sendStep(
   claimMs: number,
   call: CallOptions | undefined,
 ): Promise<OnceReply> {
-  const send = (given: OnceStep): Promise<OnceReply> => on.unordered.step(onceSteps, given, call);
+  const send = (given: OnceStep): Promise<OnceReply> =>
+    on.unordered.urgent.step(onceSteps, given, call);
   if (on.layer.keyspace.sql === undefined || step.do === "release") return await send(step);
   const marginMs = Math.ceil(claimMs / 3);
   for (let reserved: OnceStep["reserved"]; ;) {
@@ -78,7 +80,7 @@ export async function sendStep(
     if ((await sqlOf(on, call)) === undefined) return await send(step);
     // Check twice. A transaction that sees the reservation releases its lock at once.
     const key = step.key as Bytes;
-    const seen = (await peek(on, key, call)) ?? (await peek(on, key, call));
+    const seen = (await peek(on.urgent, key, call)) ?? (await peek(on.urgent, key, call));
     reserved = { until: reply.until, isTaken: seen?.state?.claim !== step.claim };
   }
 }

@@ -184,7 +184,13 @@ function keepRenewing(
   const renewAfter = (sentAt: number): void => {
     cancel = clock.after(sentAt + claimMs * RENEW_SHARE - clock.monotonicMs(), () => void renew());
   };
-  renewAfter(claimed.sentAt);
+  const ageMs = clock.monotonicMs() - claimed.sentAt;
+  if (ageMs < claimMs * RENEW_SHARE) renewAfter(claimed.sentAt);
+  else
+    cancel = clock.after(0, () => {
+      // The claim has waited in a backlog. If the work has ended, its outcome may save the renewal.
+      cancel = clock.after(claim.isHeld() ? 0 : (claimMs - ageMs) / 2, () => void renew());
+    });
   return () => {
     isStopped = true;
     cancel();

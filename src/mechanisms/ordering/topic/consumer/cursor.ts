@@ -170,7 +170,7 @@ export class Cursor {
     const full = { ...step, ...this.fence, position: this.next, effort: { ...this.effort } };
     const send = async (): Promise<Standing | undefined> => {
       const reply = await this.#retry(
-        () => this.#subscription.on.unordered.step(consume, full),
+        () => this.#subscription.on.unordered.urgent.step(consume, full),
         signal,
       );
       if (typeof reply === "string") {

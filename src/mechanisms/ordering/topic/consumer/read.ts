@@ -81,7 +81,7 @@ async function* readEvents<T>(
         if (parsed === undefined) continue;
         const ack: ReadEvent["ack"] = async (call) => {
           const step = { do: "commit", ...fence, position: stored.position + 1 } as const;
-          const reply = await on.step(consume, step, call);
+          const reply = await on.urgent.step(consume, step, call);
           if (typeof reply !== "string") return { ok: true, duplicate: reply.isDuplicate };
           cursor.refused(reply, fence);
           return fenceRefusal(reply === "stale-token" ? reply : "reset");
@@ -207,7 +207,7 @@ export async function ackPosition(
   requirePosition(on, position);
   const fence = { prefix: on.prefix, group, partition, token, generation };
   const step = { do: "ack", ...fence, position: position + 1 } as const;
-  const reply = await on.step(consume, step, { signal, timeoutMs });
+  const reply = await on.urgent.step(consume, step, { signal, timeoutMs });
   if (reply === "not-found") return notFound(`event ${position} in partition ${partition}`);
   return typeof reply === "string"
     ? fenceRefusal(reply)

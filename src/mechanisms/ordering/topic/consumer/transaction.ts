@@ -50,11 +50,13 @@ export async function transactEvent<R>(
     async (attempt, { value, appends, topics }, call): Promise<EventTransacted<R> | "conflict"> => {
       const args = { ...target, ...keysOf(on.layer.prefix, attempt), appends };
       const left = await waitForStaged(on, call, topics);
-      const outcome = await on.unordered.run(transact, args, left).catch((error: unknown) => {
-        // The first counts of a minute take further keys, unless they are brief.
-        if (!QuorateError.is(error, "TOO_MANY_OPERATIONS")) throw error;
-        return on.unordered.run(transact, { ...args, isBrief: true }, left);
-      });
+      const outcome = await on.unordered.urgent
+        .run(transact, args, left)
+        .catch((error: unknown) => {
+          // The first counts of a minute take further keys, unless they are brief.
+          if (!QuorateError.is(error, "TOO_MANY_OPERATIONS")) throw error;
+          return on.unordered.urgent.run(transact, { ...args, isBrief: true }, left);
+        });
       if (outcome === "committed") return { ok: true, duplicate: false, value };
       if (outcome === "duplicate") return { ok: true, duplicate: true };
       if (outcome === "overlap" || outcome === "letter") {

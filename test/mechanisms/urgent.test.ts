@@ -1,0 +1,155 @@
+/** Tests in virtual time that begun work is renewed and finished during an overload. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { optimistic } from "../../src/backends/optimistic/pump.ts";
+import type { Bytes } from "../../src/base/bytes.ts";
+import { fail } from "../../src/base/errors.ts";
+import type { Keyspace } from "../../src/contract/keyspace.ts";
+import { procedure } from "../../src/contract/procedure.ts";
+import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
+import { schedule } from "../../src/mechanisms/assignment/schedule/schedule.ts";
+import { lock } from "../../src/mechanisms/selection/lock/lock.ts";
+import { once } from "../../src/mechanisms/suppression/once/once.ts";
+import { type Virtual, virtual } from "../../src/testing/index.ts";
+import { wrapped } from "../support/wrapped.ts";
+
+const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
+const REFUSAL = fail("OVERLOADED", { object: "x", what: "is refused", remedy: "" });
+const KEY = "k" as Bytes;
+const read = procedure(
+  "test/read@1",
+  (tx, _: null) => tx.get(KEY)?.value ?? "",
+  () => "",
+);
+
+/** Returns a connection that, after `overload`, refuses every procedure that is not urgent. */
+function refusing({ q }: Virtual) {
+  let [isOverloaded, requests] = [false, 0];
+  const on = wrapped(q, (inner) => ({
+    sql: async () => await inner.sql?.(),
+    run: (...all) => {
+      requests++;
+      return isOverloaded && all[2]?.isUrgent !== true
+        ? Promise.reject(REFUSAL)
+        : inner.run(...all);
+    },
+  }));
+  return { on, overload: () => void (isOverloaded = true), requests: () => requests };
+}
+
+test("[PROC-URGENT] a flood of once costs no running work its claim, and delays no result", async () => {
+  await using world = await virtual();
+  const { clock } = world;
+  const slow = wrapped(world.q, (inner) => ({
+    run: (...all) => clock.sleep(1_000).then(() => inner.run(...all)),
+  }));
+  const pay = once(slow, "pay", ONCE);
+  let wasLost: unknown;
+  const calls: Promise<unknown>[] = [
+    pay
+      .run("long", ({ signal }) => clock.sleep(15_000).then(() => signal.aborted))
+      .then((result) => (wasLost = result.ok ? result.value : result)),
+  ];
+  for (let tick = 0; tick < 200; tick++) {
+    for (let at = 0; at < 20; at++) calls.push(pay.run(`${tick} ${at}`, () => 1).catch(() => {}));
+    await clock.advance(100);
+  }
+  const duringFlood = wasLost;
+  await clock.runUntil(Promise.all(calls));
+  assert.equal(duringFlood, false);
+});
+
+test("[PROC-URGENT] a refused once sends no release on a backend with SQL", async () => {
+  await using world = await virtual();
+  const { on, overload, requests } = refusing(world);
+  overload();
+  await assert.rejects(world.clock.runUntil(once(on, "pay", ONCE).run("k", () => 1)), {
+    code: "OVERLOADED",
+  });
+  await world.clock.advance(5_000);
+  assert.equal(requests(), 1);
+});
+
+test("[PROC-URGENT] the workers of a queue and a schedule keep their claims", async () => {
+  await using world = await virtual();
+  const [{ clock }, { on, overload }, stop] = [world, refusing(world), new AbortController()];
+  const lost: boolean[] = [];
+  const handler = ({ signal }: { readonly signal: AbortSignal }): Promise<void> =>
+    clock.sleep(120_000).then(() => void lost.push(signal.aborted));
+  await queue(on, "jobs").add(1);
+  queue(on, "jobs").work(handler, { signal: stop.signal });
+  schedule(on, "tick", { everyMs: 1_000 }).work(handler, { signal: stop.signal });
+  await clock.advance(2_000);
+  overload();
+  await clock.advance(100_000);
+  stop.abort();
+  await clock.advance(30_000);
+  assert.deepEqual(lost, [false, false]);
+});
+
+test("[PROC-URGENT] a manual claim is extended and completed, but a new one is refused", async () => {
+  await using world = await virtual();
+  const { on, overload } = refusing(world);
+  const jobs = queue(on, "jobs");
+  await jobs.add(1);
+  const claimId = (await jobs.claim()).jobs[0]?.claimId ?? "";
+  overload();
+  assert.ok((await jobs.extend(claimId)).ok);
+  assert.ok((await jobs.complete(claimId)).ok);
+  await assert.rejects(jobs.claim({ waitMs: 0 }), { code: "OVERLOADED" });
+});
+
+test("[PROC-URGENT] locks are released, alone and in a batch", async () => {
+  await using world = await virtual();
+  const [{ on, overload }, names] = [refusing(world), ["a", "b", "c"]];
+  const holds = await Promise.all(names.map((name) => lock(on, name).acquire()));
+  overload();
+  await Promise.all(holds.map((held) => held.release()));
+  for (const name of names) assert.ok((await world.q.lock(name).tryAcquire()).ok);
+});
+
+/** Returns a commit pump whose replies take 100 ms. */
+function slowPump(world: Virtual) {
+  const { keyspace, clock, entropy } = world.q.commitment;
+  const call: Keyspace["call"] = (...all) =>
+    keyspace.call(...all).finally(() => world.clock.sleep(100));
+  return optimistic({ ...keyspace, call }, { clock, entropy, now: () => 0 });
+}
+
+test("[PROC-URGENT] in the pump, urgent calls pass all others but the oldest", async () => {
+  await using world = await virtual();
+  const [run, order] = [slowPump(world), [] as number[]];
+  const calls = Array.from({ length: 302 }, (_, at) =>
+    run(read, null, { isUrgent: at >= 300 }).then(() => order.push(at)),
+  );
+  await world.clock.runUntil(Promise.all(calls));
+  assert.deepEqual(order.slice(0, 4), [0, 300, 301, 1]);
+});
+
+test("[PROC-URGENT] an urgent call does not read what the pump has cached for older calls", async () => {
+  await using world = await virtual();
+  const run = slowPump(world);
+  for (let at = 0; at < 200; at++) void run(read, null);
+  await world.clock.advance(50);
+  await world.q.commitment.keyspace.call({ kind: "put", key: KEY, value: "new" as Bytes });
+  assert.equal((await world.clock.runUntil(run(read, null, { isUrgent: true }))).result, "new");
+});
+
+test("[PROC-URGENT] a claim that arrives late is renewed only for long work", async () => {
+  for (const [workMs, expected] of [
+    [0, 2],
+    [100, 3],
+  ] as const) {
+    await using world = await virtual();
+    const { clock } = world;
+    let requests = 0;
+    const slow = wrapped(world.q, (inner) => ({
+      run: (...all) => clock.sleep(++requests === 1 ? 5_000 : 500).then(() => inner.run(...all)),
+    }));
+    await clock.runUntil(
+      once(slow, "pay", ONCE).run("k", () => (workMs > 0 ? clock.sleep(workMs) : undefined)),
+    );
+    await clock.advance(10_000);
+    assert.equal(requests, expected);
+  }
+});
