@@ -18,7 +18,7 @@ const REFUSAL = fail("OVERLOADED", { object: "x", what: "is refused", remedy: ""
 const KEY = "k" as Bytes;
 const read = procedure(
   "test/read@1",
-  (tx, _: null) => tx.get(KEY)?.value ?? "",
+  (tx, _args: null) => tx.get(KEY)?.value ?? "",
   () => "",
 );
 

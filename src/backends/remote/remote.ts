@@ -30,12 +30,12 @@ import {
   showsLatest,
 } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
-import {
-  type CallOptions,
-  type Keyspace,
-  type ProcedureResult,
-  type RunOptions,
-  type WireState,
+import type {
+  CallOptions,
+  Keyspace,
+  ProcedureResult,
+  RunOptions,
+  WireState,
 } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Reply, Request, ResponseOf, RunResponse } from "../../contract/requests.ts";
