@@ -2,10 +2,10 @@
  * The way of a call to a backend in another process. A `Backlog` admits it, and a `SendWindow`
  * decides when it is sent. Heartbeats and other urgent calls skip both.
  *
- * Each procedure and each kind of request has its own pair, so that a flood holds up no other kind.
+ * Each primitive and each kind of request has its own pair, so that a flood holds up no other kind.
  * Plain writes share one pair, and so keep their order.
  */
-import type { Failure, QuorateError } from "../base/errors.ts";
+import type { QuorateError } from "../base/errors.ts";
 import type { Clock } from "../base/ports/clock.ts";
 import { awaitReply, type CallState, changesState } from "./await-reply.ts";
 import { Backlog } from "./backlog.ts";
@@ -84,13 +84,13 @@ export class Admission {
         done(reply);
         end(hasReply);
       };
-      const fail = (failure: Failure): void => finish({ ok: false, failure });
       const isWanted = (): boolean => {
         const leftMs = deadline - clock.monotonicMs();
-        if (backlog.isOverloaded && leftMs < timeoutMs / 2) fail(shedFailure(label));
+        if (leftMs < timeoutMs / 2 && backlog.isOverloadedFor(timeoutMs))
+          finish({ ok: false, failure: shedFailure(label) });
         return call !== undefined && leftMs > 0 && options?.signal?.aborted !== true;
       };
-      call = { bytes, isWanted, fail, send: () => send(state, finish, deadline) };
+      call = { bytes, isWanted, send: () => send(state, finish, deadline) };
       this.#count(kind, 1, bytes);
       window.add(call, calledAtMs);
     };
@@ -106,10 +106,9 @@ export class Admission {
     return this.#kindOf(classify(request).name).backlog.refuse();
   }
 
-  /** Fails the calls that have not been sent. */
-  end(reason: Failure): void {
-    for (const { window } of this.#kinds.values())
-      window.failWaiting({ ...reason, outcome: "definite" });
+  /** Hands all waiting calls to the backend. Call it before the backend finishes or fails its calls. */
+  flush(): void {
+    for (const { window } of this.#kinds.values()) window.flush();
   }
 
   #count(kind: Kind, change: 1 | -1, bytes: number): void {
@@ -136,7 +135,10 @@ export function isUrgent(request: Request, options: RunOptions | undefined): boo
 function classify(request: Request): { readonly name: string; readonly bytes: number } {
   try {
     const { kind } = request;
-    if (kind === "run") return { name: request.procedure, bytes: request.args.length || 0 };
+    if (kind === "run") {
+      const { procedure, args } = request;
+      return { name: procedure.slice(0, procedure.lastIndexOf("/") + 1), bytes: args.length || 0 };
+    }
     const isWrite =
       kind === "txn" ? changesState(request) : kind === "put" || kind === "deleteRange";
     return { name: isWrite ? "write" : kind, bytes: requestBytes(request as Command) || 0 };

@@ -43,16 +43,18 @@ export class Backlog {
     this.#object = object;
   }
 
-  get isOverloaded(): boolean {
-    return this.#overloadedMs > 0;
+  /** An overload ends when no call was refused for a whole timeout. */
+  isOverloadedFor(timeoutMs: number): boolean {
+    if (this.#overloadedMs === 0) return false;
+    if (this.#clock.monotonicMs() > this.#refusedAtMs + this.#overloadedMs) this.#overloadedMs = 0;
+    return this.#overloadedMs > 0 && timeoutMs <= this.#overloadedMs;
   }
 
   /** `size` is the number of waiting calls. */
   admits(size: number, timeoutMs: number): boolean {
-    if (this.isOverloaded && this.#clock.monotonicMs() > this.#refusedAtMs + this.#overloadedMs)
-      this.#overloadedMs = 0;
+    const isOverloaded = this.isOverloadedFor(0);
     if (size < BACKLOG_MIN) {
-      if (this.isOverloaded) return true;
+      if (isOverloaded) return true;
       // Without a backlog, the rate says nothing about the backend.
       this.#window = undefined;
       this.#lastRate = this.#earlierRate = Infinity;
@@ -93,7 +95,7 @@ export class Backlog {
     return (this.#refusal ??= new Promise((_, reject) => {
       const what = "too many calls of this client wait for the backend, so this one was not sent";
       const remedy = "Make fewer calls at once, and try again later.";
-      const details = { shed: this.isOverloaded };
+      const details = { shed: this.isOverloadedFor(0) };
       const error = fail("OVERLOADED", { object: this.#object, what, remedy, details });
       this.#clock.soon(() => {
         this.#refusal = undefined;

@@ -4,12 +4,11 @@
  *
  * Invariants:
  * - I1 Calls are sent in their order. One call can always be in flight, however large it is.
- * - I2 A full window doubles in each round trip, until replies take much longer than at its smallest
+ * - I2 A full window grows in each round trip, until replies take much longer than at its smallest
  *   size. Then it shrinks. A backend that is slow at every size does not keep it small.
  *
  * Source: Shalunov et al., LEDBAT (RFC 6817).
  */
-import type { Failure } from "../base/errors.ts";
 import type { Clock } from "../base/ports/clock.ts";
 
 const BYTES_MIN = 64 << 10;
@@ -18,14 +17,15 @@ const CALL_BYTES_MIN = 256;
 /** The window aims at this much more delay than it has at its smallest size. */
 const DELAY = { factor: 1.1, plusMs: 150 };
 /** A window that was not needed for this long returns to its smallest size. */
-const UNUSED_MS = 1_000;
+const UNUSED_MS = 30_000;
+/** A window more than doubles if, at the last reply's speed, the larger one would take at most this long. */
+const GROWTH = { withinMs: 500, factorMax: 8 };
 
 export interface WindowCall {
   readonly bytes: number;
   /** Reports whether the call should still be sent after it has waited. */
   isWanted(): boolean;
   send(): void;
-  fail(reason: Failure): void;
   /** The window sets these. */
   flight?: { readonly sentAtMs: number; readonly isBaseline: boolean } | undefined;
   next?: WindowCall | undefined;
@@ -64,21 +64,26 @@ export class SendWindow {
     if (hasReply && (isBaseline || tookMs < this.#baselineMs)) this.#baselineMs = tookMs;
     if (tookMs > DELAY.factor * this.#baselineMs + DELAY.plusMs)
       this.#bytesMax = Math.max(BYTES_MIN, this.#bytesMax - size / 2);
-    else if (hasReply && this.#bytes >= this.#bytesMax) this.#bytesMax += size;
+    else if (hasReply && this.#bytes >= this.#bytesMax)
+      this.#bytesMax += size * (growthAfter(tookMs) - 1);
     if (this.#bytes >= BYTES_MIN) this.#neededAtMs = nowMs;
     this.#calls--;
     this.#bytes -= size;
-    while (this.#first !== undefined && this.#hasRoom) {
+    this.#sendWaiting(nowMs, false);
+  }
+
+  /** Sends all waiting calls, whether there is room or not. */
+  flush(): void {
+    this.#sendWaiting(this.#clock.monotonicMs(), true);
+  }
+
+  #sendWaiting(nowMs: number, sendsAll: boolean): void {
+    while (this.#first !== undefined && (sendsAll || this.#hasRoom)) {
       const call = this.#first;
       [this.#first, call.next] = [call.next, undefined];
       if (this.#first === undefined) this.#last = undefined;
       if (call.isWanted()) this.#send(call, nowMs);
     }
-  }
-
-  failWaiting(reason: Failure): void {
-    for (let call = this.#first; call !== undefined; call = call.next) call.fail(reason);
-    this.#first = this.#last = undefined;
   }
 
   get #hasRoom(): boolean {
@@ -91,4 +96,8 @@ export class SendWindow {
     this.#bytes += Math.max(call.bytes, CALL_BYTES_MIN);
     call.send();
   }
+}
+
+function growthAfter(tookMs: number): number {
+  return Math.max(2, Math.min(GROWTH.withinMs / tookMs, GROWTH.factorMax));
 }

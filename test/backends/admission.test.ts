@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../src/base/bytes.ts";
 import type { QuorateError } from "../../src/base/errors.ts";
+import { Admission } from "../../src/contract/admission.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
 import { CALLER_WINDOW_MAX } from "../../src/contract/requests.ts";
 import { SendWindow, type WindowCall } from "../../src/contract/send-window.ts";
@@ -147,8 +148,11 @@ test("[PROC-WINDOW] a heartbeat passes a burst that takes ten seconds, and the b
   assert.equal(counts.succeeded, counts.made);
 });
 
-for (const replyMs of [10, 2_000])
-  test(`[PROC-WINDOW] the window doubles if replies take ${replyMs} ms at any load, and keeps the order`, async () => {
+for (const [replyMs, factor] of [
+  [100, 5],
+  [2_000, 2],
+] as const)
+  test(`[PROC-WINDOW] the window grows ${factor}-fold if replies take ${replyMs} ms at any load, and keeps the order`, async () => {
     const { clock: time, machine } = new VirtualServers(0);
     const window = new SendWindow(machine.clock, Infinity);
     const sent: number[] = [];
@@ -161,10 +165,41 @@ for (const replyMs of [10, 2_000])
         bytes: 64 << 10,
         isWanted: () => true,
         send,
-        fail: assert.ifError,
       };
       window.add(call, machine.clock.monotonicMs());
     }
-    await time.advance(4.5 * replyMs);
-    assert.deepEqual(sent, [...Array(1 + 2 + 4 + 8 + 16).keys()]);
+    await time.advance(2.5 * replyMs);
+    assert.deepEqual(sent, [...Array(1 + factor + factor ** 2).keys()]);
   });
+
+test("[PROC-ADMIT] an impatient call does not fail a burst of patient ones", async () => {
+  const { world, counts, put } = await setUp();
+  for (let at = 0; at < 1_800; at++) void put(10_000);
+  await world.clock.advance(2_000);
+  void put(1_000);
+  await world.clock.advance(8_000);
+  assert.deepEqual([counts.succeeded, counts.refused], [1_800, 1]);
+});
+
+test("[PROC-WINDOW] close sends the writes that wait for the window", async () => {
+  const { world, keyspace, counts, put } = await setUp();
+  for (let at = 0; at < 300; at++) void put();
+  await keyspace.close();
+  await world.clock.advance(100);
+  assert.equal(counts.received, 300);
+});
+
+test("[PROC-WINDOW] the procedures of one primitive keep their order, and hold up no other primitive", () => {
+  const admission = new Admission(new VirtualServers(0).machine.clock, "x");
+  const sent: string[] = [];
+  for (const procedure of ["a/lock/many@1", "a/lock/many@1", "a/lock/one@1", "a/queue/add@1"]) {
+    const request = { kind: "run", procedure, args: "x".repeat(64 << 10) as Bytes } as const;
+    void admission.call(
+      request,
+      {},
+      () => void sent.push(procedure),
+      () => undefined,
+    );
+  }
+  assert.deepEqual(sent, ["a/lock/many@1", "a/queue/add@1"]);
+});

@@ -240,6 +240,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
     this.closing.abort();
     void this.setPolling(false);
     this.watches.end(closedError(this.label).failure);
+    this.#admission.flush();
     const drained = new AbortController();
     const lanes = this.#lanes;
     void this.runner
@@ -247,8 +248,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
       .then(() => Promise.all(lanes.map((lane) => lane.drained())))
       .then(() => drained.abort());
     await sleep(this.#options.clock, CLOSE_MS, drained.signal);
-    for (const each of [this.#admission, this.runner, ...lanes])
-      each.end(closedError(this.label).failure);
+    for (const each of [this.runner, ...lanes]) each.end(closedError(this.label).failure);
     this.disconnect();
   }
 

@@ -279,7 +279,7 @@ class Etcd implements Keyspace {
     this.#setState("closed");
     const reason = closedError(this.label).failure;
     for (const watch of [...this.#watches]) watch.end(reason);
-    this.#admission.end(reason);
+    this.#admission.flush();
     this.#options.client.close();
     return Promise.resolve();
   }
@@ -297,6 +297,7 @@ class Etcd implements Keyspace {
     signal: AbortSignal,
     { deadline = () => Infinity, epoch }: { deadline: (() => number) | undefined; epoch: number },
   ): Promise<contract.Reply> {
+    if (this.#state === "closed") return { ok: false, failure: closedError(this.label).failure };
     const backoff = new Backoff(this.#options, PAUSES);
     const wanted = (): boolean => !signal.aborted && this.#state !== "closed";
     for (;;) {

@@ -152,13 +152,14 @@ export class Runner {
   /** Resigns, and resolves when no call is left. */
   async drain(): Promise<void> {
     this.#isClosing = true;
+    this.#admission.flush();
     this.#wake?.();
     await this.#running;
   }
 
   /** Fails every call with `reason`, which must be definite. Calls that were sent fail as indefinite. */
   end(reason: Failure): void {
-    this.#admission.end(reason);
+    this.#admission.flush();
     for (const { state, finish } of this.#calls)
       finish({ ok: false, failure: state.sent ? { ...reason, outcome: "indefinite" } : reason });
   }

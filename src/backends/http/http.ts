@@ -90,6 +90,7 @@ class Http implements keyspace.Keyspace {
   readonly #link: Link;
   /** Limits the calls in flight, because `fetch` opens a connection for each. */
   readonly #limiter: Limiter;
+  readonly #urgentLimiter: Limiter;
   readonly #closing = new AbortController();
 
   constructor(
@@ -103,6 +104,7 @@ class Http implements keyspace.Keyspace {
     this.#admission = new Admission(options.clock, options.label);
     this.#link = link;
     this.#limiter = new Limiter(options.callsMax, options.clock);
+    this.#urgentLimiter = new Limiter(options.callsMax, options.clock);
     const sql = hasSql
       ? sqlOverHttp(this, options, (...args) => this.#callSql(...args))
       : undefined;
@@ -148,7 +150,8 @@ class Http implements keyspace.Keyspace {
         done({ ok: false, failure: { ...closedError(label).failure, outcome } });
       });
       const call = { request, isWrite, state, deadlineMs, signal: abandoned.signal };
-      void this.#send(call, !isUrgent(request, options)).then((reply) => {
+      const limiter = isUrgent(request, options) ? this.#urgentLimiter : this.#limiter;
+      void this.#send(call, limiter).then((reply) => {
         stopListening();
         if (reply !== undefined) done(reply);
       });
@@ -157,10 +160,11 @@ class Http implements keyspace.Keyspace {
   }
 
   /** Sends `call` until it has a reply. Returns undefined if it was abandoned. Never rejects. */
-  async #send(call: Call, needsSlot: boolean): Promise<Reply | undefined> {
+  async #send(call: Call, limiter: Limiter): Promise<Reply | undefined> {
     const { request, isWrite, state, signal } = call;
+    // A session's heartbeat must not wait behind a backlog of calls.
     const isHeartbeat = request.kind === "leaseKeepAlive";
-    if (needsSlot && !(await this.#limiter.acquire(call))) return undefined;
+    if (!isHeartbeat && !(await limiter.acquire(call))) return undefined;
     try {
       for (;;) {
         const reply = await this.#attempt(call);
@@ -174,7 +178,7 @@ class Http implements keyspace.Keyspace {
         if (hasNoEffect && !isHeartbeat) state.sent = false;
       }
     } finally {
-      if (needsSlot) this.#limiter.release();
+      if (!isHeartbeat) limiter.release();
     }
   }
 
@@ -226,7 +230,7 @@ class Http implements keyspace.Keyspace {
   }
 
   close(): Promise<void> {
-    this.#admission.end(closedError(this.label).failure);
+    this.#admission.flush();
     this.#closing.abort();
     this.#link.close();
     return Promise.resolve();

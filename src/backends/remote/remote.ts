@@ -301,7 +301,7 @@ class Remote implements Keyspace {
   }
 
   #failAll(reason: Failure): void {
-    this.#admission.end(reason);
+    this.#admission.flush();
     for (const waiting of this.#waiting.all()) {
       this.#remove(waiting);
       const { state, done, request } = waiting;

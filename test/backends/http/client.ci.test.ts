@@ -5,6 +5,7 @@ import { text as readText } from "node:stream/consumers";
 import { after, test, type TestContext } from "node:test";
 import { inspect } from "node:util";
 import { utf8 } from "../../../src/base/bytes.ts";
+import { asUrgent } from "../../../src/mechanisms/kit/object.ts";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
 import { failsWith } from "../../../src/conformance/keyspace/fixture.ts";
 import { until } from "../../support/until.ts";
@@ -211,6 +212,28 @@ test("[HTB-7] a backlog of calls uses 64 connections, and does not delay a heart
   assert.ok((await keyspace.call({ kind: "leaseKeepAlive", id })).ttlMs > 0);
   await failsWith(q.kv.put("queued", "", { timeoutMs: 20 }), "TIMEOUT");
   assert.equal(backlog.length, 64);
+  for (const release of backlog) release();
+  await Promise.all(calls);
+});
+
+test("[HTB-7] urgent calls have 64 connections of their own", async (t) => {
+  let held: (() => void)[] | undefined;
+  const gateway = await listen((...both) =>
+    held === undefined ? handle(...both) : void held.push(() => handle(...both)),
+  );
+  t.after(() => gateway.close());
+  await using q = await connect(gateway.url(SECRET));
+  const send = (timeoutMs: number): Promise<unknown> =>
+    q.commitment.keyspace.call({ kind: "status" }, asUrgent({ timeoutMs }));
+  const backlog: (() => void)[] = (held = []);
+  const calls = Array.from({ length: 64 }, () => send(60_000));
+  await until(
+    () => backlog.length === 64,
+    () => `${backlog.length} requests`,
+  );
+  held = undefined;
+  await q.kv.get("a");
+  await failsWith(send(300), "TIMEOUT");
   for (const release of backlog) release();
   await Promise.all(calls);
 });
