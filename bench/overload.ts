@@ -44,7 +44,7 @@ export async function overloadBench(options: BenchOptions, report: Report): Prom
     const [store, call] = what.split("-") as [keyof typeof STORES, Call];
     await STORES[store](async (url) => {
       const figures = await measure(url, call, options);
-      report({ what, unit: "steps/s", peerName: "at capacity", ...figures });
+      report({ what, unit: "steps/s", peerName: "best of the ramp", ...figures });
     });
   }
 }
@@ -66,8 +66,12 @@ async function measure(url: string, call: Call, options: BenchOptions) {
     progress(`${Math.round(rate)} calls/s: ${Math.round(perSecond)} steps/s`);
     return perSecond;
   };
-  const keepsUp = async (rate: number): Promise<boolean> =>
-    (await offer(rate, RAMP.seconds)) > 0.9 * rate * stepsPerCall;
+  let best = 0;
+  const keepsUp = async (rate: number): Promise<boolean> => {
+    const steps = await offer(rate, RAMP.seconds);
+    best = Math.max(best, steps);
+    return steps > 0.9 * rate * stepsPerCall;
+  };
 
   await offer(RAMP.firstRate, 2 * RAMP.seconds); // warms up
   let capacity = RAMP.firstRate / RAMP.factor;
@@ -81,5 +85,5 @@ async function measure(url: string, call: Call, options: BenchOptions) {
   const ours: number[] = [];
   while (ours.length < rounds) ours.push(await offer(2 * capacity, seconds));
   for (const each of all) each.stop();
-  return { ours, peer: ours.map(() => capacity * stepsPerCall) };
+  return { ours, peer: ours.map(() => best) };
 }

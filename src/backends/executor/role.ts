@@ -25,6 +25,11 @@ const SHORT_TERMS_MAX = 4;
 const CALM_MS = 10_000;
 /** An executor whose timers run this late is replaced by a client with a quarter of its lag. */
 const BUSY_LAG_MS = 25;
+/**
+ * A client that is short of CPU would be no better executor, so each step of lag counts as slowness.
+ * A larger lag comes from pauses, and does not count.
+ */
+const STARVED = { stepMs: 4, belowMs: 80, slownessMax: 4 };
 /** Each such wait for the commit lock counts as a contended commit. A starved client has few commits. */
 const WAIT_MS = 50;
 /** A client's load is steady unless it had no call for `IDLE_MS` within the last `STEADY_MS`. */
@@ -115,7 +120,7 @@ export class Role {
 
   /** The smaller slowness of this client and the executor. A fast client excuses no slow executor. */
   get sharedSlowness(): number {
-    return Math.min(this.#slowness, this.#term?.slowness ?? 1);
+    return Math.min(this.#shownSlowness, this.#term?.slowness ?? 1);
   }
 
   /** The claim with which the executor renews its term. */
@@ -211,6 +216,11 @@ export class Role {
     return Math.max(this.#lagMs, this.#backend.isNotified ? 0 : BUSY_LAG_MS);
   }
 
+  get #shownSlowness(): number {
+    const steps = this.#lagMs < STARVED.belowMs ? Math.floor(this.#lagMs / STARVED.stepMs) : 0;
+    return Math.max(this.#slowness, Math.min(steps, STARVED.slownessMax));
+  }
+
   get #slowness(): number {
     return Math.max(this.#measuredSlowness, this.#recentShortTerms + 1);
   }
@@ -243,7 +253,12 @@ export class Role {
   }
 
   #claim(replaces: string, ifSilentMs: number): Claim {
-    return { replaces, ifSilentMs, lagMs: Math.round(this.#shownLagMs), slowness: this.#slowness };
+    return {
+      replaces,
+      ifSilentMs,
+      lagMs: Math.round(this.#shownLagMs),
+      slowness: this.#shownSlowness,
+    };
   }
 
   #noteTakeOver(): void {

@@ -204,3 +204,23 @@ for (const [length, readsAhead] of [
     await scene.finish(runner.run(take, 1_023));
     assert.deepEqual(requests, readsAhead ? ["commit"] : ["sync", "commit"]);
   });
+
+for (const [lateMs, patienceMs] of [
+  [20, 1_600],
+  [400, 400],
+] as const)
+  test(`[EXE-32] a client whose timers run ${lateMs} ms late gives a slow executor ${patienceMs} ms`, async () => {
+    const scene = new Scene();
+    const client = scene.addClient();
+    const { clock } = client.machine;
+    const after: typeof clock.after = (ms, fire) => clock.after(ms + lateMs, fire);
+    const role = new Role(client, { ...clock, after }, ALWAYS);
+    const term = { holder: "other", silentMs: 0, lagMs: 20, slowness: 4 };
+    for (let news = 0; news < 10; news++) {
+      role.observe(term);
+      await scene.run(500);
+    }
+    assert.equal(role.patienceMs, patienceMs);
+    role.observe({ ...term, slowness: 1 });
+    assert.equal(role.patienceMs, 400);
+  });

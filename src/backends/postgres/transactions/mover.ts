@@ -41,6 +41,9 @@ const AFTER_ERROR = { minMs: IDLE_POLL_MS };
 /** The minimum interval between warnings about a persistent error. */
 const WARN_MS = 60_000;
 const ROWS_MAX = 96;
+/** After a slower commit, the next has half as many rows. This leaves time for the calls of workers. */
+const SLOW_MOVE_MS = 500;
+const COMMIT_ROWS_MIN = 16;
 /** A loser pauses for this many times as long as its attempt took. Losers could otherwise fill a slow executor. */
 const LOSER_PAUSE = { factor: 10, maxMs: 5_000 };
 /** No more rows are added to a page once it reaches this size. */
@@ -97,6 +100,7 @@ export class Mover {
   readonly #warnedAt = new Map<string, number>();
   #busyUntil = 0;
   #cleanupAt = 0;
+  #commitRows = ROWS_MAX;
   /** The last owner of a page that had no room for all owners. The next page begins after it. */
   readonly #after: { [By in Turns]?: string | undefined } = {};
   #turns: Turns = "object";
@@ -186,7 +190,7 @@ export class Mover {
       if (!heldUp.has(owner)) rows.push({ id, procedure, call, pending });
     }
     if (rows.length > 0) {
-      await this.#moveAll(rows.sort((a, b) => Number(a.id) - Number(b.id)));
+      await this.#moveInParts(rows.sort((a, b) => Number(a.id) - Number(b.id)));
       this.expectRows();
     }
     const bytes = page.reduce((sum, { call }) => sum + utf8(call).length, 0);
@@ -218,6 +222,17 @@ export class Mover {
       if (!isCancelled(error)) this.#warnThrottled("cleaning up after transactions failed", error);
       return read();
     });
+  }
+
+  async #moveInParts(rows: readonly StagedRow[]): Promise<void> {
+    for (const left = [...rows]; left.length > 0;) {
+      const beganAt = this.#clock.monotonicMs();
+      await this.#moveAll(left.splice(0, this.#commitRows)).finally(() => {
+        const isSlow = this.#clock.monotonicMs() - beganAt > SLOW_MOVE_MS;
+        const next = isSlow ? this.#commitRows >> 1 : this.#commitRows + COMMIT_ROWS_MIN;
+        this.#commitRows = Math.max(COMMIT_ROWS_MIN, Math.min(next, ROWS_MAX));
+      });
+    }
   }
 
   /**

@@ -32,3 +32,27 @@ for (const [attemptMs, pauseMs] of [
     await time.advance(2.5 * periodMs);
     assert.deepEqual(readsMs, [0, periodMs, 2 * periodMs]);
   });
+
+test("[UTX-26] slow commits get fewer rows, fast ones more, and the rows keep their order", async () => {
+  const { clock: time, machine } = new VirtualServers(0);
+  const { clock, random: entropy } = machine;
+  const all = Array.from({ length: 384 }, (_, at) => ({ id: `${at}`, procedure: "a", call: "{}" }));
+  const commits: { id: string }[][] = [];
+  const query = () => Promise.resolve(all.slice(commits.flat().length).slice(0, 96));
+  const run = async (_procedure: unknown, rows: unknown): Promise<never> => {
+    commits.push(rows as { id: string }[]);
+    return (await sleep(clock, commits.length <= 4 ? 600 : 10)) as never;
+  };
+  const options = { clock, entropy, procedures: procedureSet([]) };
+  const mover = new Mover({ label: "x", schema: "x", query, run }, options);
+  void mover.run(new AbortController().signal, () => {});
+  await time.advance(3_000);
+  assert.deepEqual(
+    commits.map(({ length }) => length),
+    [96, 48, 24, 16, 8, 32, 48, 16, 80, 16],
+  );
+  assert.deepEqual(
+    commits.flat().map(({ id }) => id),
+    all.map(({ id }) => id),
+  );
+});
