@@ -1,9 +1,10 @@
 /**
- * The way of a call to a backend in another process. A `Backlog` admits it, and a `SendWindow`
+ * Controls how calls reach a backend in another process. A `Backlog` admits a call, and a `SendWindow`
  * decides when it is sent. Heartbeats and other urgent calls skip both.
  *
- * Each primitive and each kind of request has its own pair, so that a flood holds up no other kind.
- * Plain writes share one pair, and so keep their order.
+ * Each kind of request has its own pair, so that a flood holds up no other kind.
+ * Plain writes share one pair, and so keep their order. So do procedures whose names match up to
+ * the last slash.
  */
 import type { QuorateError } from "../base/errors.ts";
 import type { Clock } from "../base/ports/clock.ts";

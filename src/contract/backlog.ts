@@ -31,9 +31,9 @@ export class Backlog {
   /** Replies per millisecond, in the last two windows. */
   #lastRate = Infinity;
   #earlierRate = Infinity;
-  /** Calls with a longer timeout than this are still admitted. */
+  /** The longest timeout that the overload affects, or 0 if there is no overload. */
   #overloadedMs = 0;
-  /** The rate when the overload began. A short backlog can lower the rate, which must not shorten it further. */
+  /** The rate when the overload began. Refusals can lower the rate, so the limit uses at least this one. */
   #fullRate = 0;
   #refusedAtMs = 0;
   #refusal: Promise<never> | undefined;
@@ -43,7 +43,7 @@ export class Backlog {
     this.#object = object;
   }
 
-  /** An overload ends when no call was refused for a whole timeout. */
+  /** Pass 0 to test for any overload. An overload ends after a whole timeout without a refusal. */
   isOverloadedFor(timeoutMs: number): boolean {
     if (this.#overloadedMs === 0) return false;
     if (this.#clock.monotonicMs() > this.#refusedAtMs + this.#overloadedMs) this.#overloadedMs = 0;

@@ -1,11 +1,11 @@
 /**
  * Limits how much a client has sent without a reply. A backlog then waits in the client, where a
- * heartbeat can pass it. In a socket's buffer, nothing could.
+ * heartbeat can pass it. It cannot pass calls that are in a socket's buffer.
  *
  * Invariants:
  * - I1 Calls are sent in their order. One call can always be in flight, however large it is.
  * - I2 A full window grows in each round trip, until replies take much longer than at its smallest
- *   size. Then it shrinks. A backend that is slow at every size does not keep it small.
+ *   size. Then it shrinks. It still grows if the backend is equally slow at every size.
  *
  * Source: Shalunov et al., LEDBAT (RFC 6817).
  */
@@ -14,11 +14,11 @@ import type { Clock } from "../base/ports/clock.ts";
 const BYTES_MIN = 64 << 10;
 /** A smaller call counts as this size. */
 const CALL_BYTES_MIN = 256;
-/** The window aims at this much more delay than it has at its smallest size. */
+/** The window shrinks if a reply takes this much longer than replies at its smallest size. */
 const DELAY = { factor: 1.1, plusMs: 150 };
 /** A window that was not needed for this long returns to its smallest size. */
-const UNUSED_MS = 30_000;
-/** A window more than doubles if, at the last reply's speed, the larger one would take at most this long. */
+const UNUSED_MS = 2_000;
+/** In a round trip, a full window grows by the factor `withinMs` / reply time, and at least doubles. */
 const GROWTH = { withinMs: 500, factorMax: 8 };
 
 export interface WindowCall {

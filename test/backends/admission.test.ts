@@ -203,3 +203,21 @@ test("[PROC-WINDOW] the procedures of one primitive keep their order, and hold u
   }
   assert.deepEqual(sent, ["a/lock/many@1", "a/queue/add@1"]);
 });
+
+test("[PROC-WINDOW] a later burst does not rely on the speed of an earlier one", async () => {
+  const { clock: time, machine } = new VirtualServers(0);
+  const window = new SendWindow(machine.clock, Infinity);
+  for (let burst = 0; burst < 2; burst++) {
+    let sent = 0;
+    for (let at = 0; at < 20; at++) {
+      const send = (): void => {
+        sent++;
+        machine.clock.after(10, () => window.remove(call, true));
+      };
+      const call: WindowCall = { bytes: 64 << 10, isWanted: () => true, send };
+      window.add(call, machine.clock.monotonicMs());
+    }
+    assert.equal(sent, 1);
+    await time.advance(5_000);
+  }
+});

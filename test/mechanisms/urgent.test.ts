@@ -108,6 +108,17 @@ test("[PROC-URGENT] locks are released, alone and in a batch", async () => {
   for (const name of names) assert.ok((await world.q.lock(name).tryAcquire()).ok);
 });
 
+test("[PROC-URGENT] a caller that already waits for a lock gets its lease", async () => {
+  await using world = await virtual();
+  const { on, overload } = refusing(world);
+  const held = await world.q.lock("a").acquire();
+  const waiting = lock(on, "a").lease({ ttlMs: 5_000, waitMs: 5_000 });
+  await world.clock.advance(100);
+  overload();
+  await held.release();
+  assert.ok((await world.clock.runUntil(waiting)).ok);
+});
+
 /** Returns a commit pump whose replies take 100 ms. */
 function slowPump(world: Virtual) {
   const { keyspace, clock, entropy } = world.q.commitment;

@@ -216,7 +216,7 @@ export class Ticket {
   check(created: number, whole: boolean, call: CallOptions): Promise<QueuePosition> {
     const { prefix, rule, etcdName } = this.on;
     const args = { ...this.#named, created, prefix, rule, held: this.#held, etcdName, whole };
-    return this.#run(check, args, call);
+    return this.#run(check, args, asUrgent(call));
   }
 
   /**
@@ -235,7 +235,7 @@ export class Ticket {
   }
 
   detach(created: number, ttlMs: number, call: CallOptions): Promise<Deadline> {
-    return this.#run(detach, { ...this.#named, created, ttlMs }, call);
+    return this.#run(detach, { ...this.#named, created, ttlMs }, asUrgent(call));
   }
 
   stamp(created: number, heldMs: number): Promise<null> {
