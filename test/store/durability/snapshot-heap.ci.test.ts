@@ -10,7 +10,11 @@ import { snapshotFrames, snapshotName } from "../../../src/store/driver/snapshot
 import { Base } from "../../../src/store/keyspace/base.ts";
 
 const CHILD = join(import.meta.dirname, "snapshot-heap-child.js");
-const HEAP = ["--max-old-space-size=60", "--max-semi-space-size=2"];
+/**
+ * One state takes at most 53 MB, and two take at least 80 MB. One must stay below 80 % of the heap.
+ * Above that, V8 aborts a process whose collections are slow, as they are on a busy machine.
+ */
+const HEAP = ["--max-old-space-size=70", "--max-semi-space-size=2"];
 /** The small keys fill 85 % of a quota of 24 MiB. The large values take as much heap. */
 const LOADS = [
   { name: "small keys", keys: 190_000, valueBytes: 10 },
