@@ -86,9 +86,9 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
     remedy: "None. The cancellation was intended.",
   },
   REVOKED: {
-    cause: "Another process called revoke() on a lock that was acquired as revocable.",
-    effect: "You still hold the lock.",
-    remedy: "Finish the current work and release the lock.",
+    cause: "A process called revoke() on your lock, or your partition or shard is moving.",
+    effect: "You still hold it.",
+    remedy: "Finish the current work. Then release the lock, or return from the callback.",
   },
   SHUTDOWN: {
     cause: "The server or this process is shutting down and accepts no new requests.",

@@ -355,7 +355,7 @@ export class Primitives implements OnCommitment {
   registry<In, Out = In>(
     name: Name,
     options: {
-      /** The schema of the members' metadata, from any library that implements Standard Schema. */
+      /** A Standard Schema for the members' metadata. To accept any JSON, pass no options. */
       readonly meta: StandardSchema<In, Out>;
     },
   ): RegistryHandle<In, Out>;

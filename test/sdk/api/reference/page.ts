@@ -196,7 +196,9 @@ export class Page {
     if (!results.some((each) => each.startsWith("{"))) return "";
     const notes = resultDocs.filter((note) => this.#describe(note, name) === undefined).map(prose);
     const isList = (note: string): boolean => /^- /m.test(note);
-    const forms = `**Result:** ${results.map(code).join(" or ")}.`;
+    // A mapped type only refines another form, and is too hard to read.
+    const plain = results.filter((each) => !each.includes(" in keyof "));
+    const forms = `**Result:** ${plain.map(code).join(" or ")}.`;
     return blocks(
       [forms, ...notes.filter((note) => !isList(note))].join(" "),
       ...notes.filter(isList),
