@@ -29,7 +29,7 @@ import { BENCH_DIRECTORY } from "./servers.ts";
 import { busyShare, detectSetup } from "./setup.ts";
 
 const RUN = join(import.meta.dirname, "run.js");
-const TIMEOUT_S = 360;
+const TIMEOUT_S = 1_200;
 /** `mesh` counts the bytes on the loopback interface, so it gets its own where that is allowed. */
 const OWN_NETWORK = ["-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"];
 

@@ -45,7 +45,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   failover: [
     "how long writes stop when the leader fails, beside etcd",
     failoverBench,
-    { rounds: 3, rows: ["kill", "stop"] },
+    { rows: ["kill", "stop"] },
   ],
   requests: ["rate limits and idempotency keys on a server, beside Redis", LOADS.requests],
   queue: ["jobs on a server, beside BullMQ", queueBench, { keys: 50_000 }],
@@ -74,7 +74,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   latency: [
     "single calls at an ordinary load, also while other processes block or freeze",
     latencyBench,
-    { processes: 6, rounds: 1, seconds: 1.5 },
+    { processes: 6, seconds: 1.5 },
   ],
   tx: ["jobs in the application's transactions, beside a plain insert", transactionsBench],
   saga: [

@@ -14,7 +14,7 @@ export interface BenchOptions {
 }
 
 export const DEFAULTS: BenchOptions = {
-  rounds: 2,
+  rounds: 3,
   seconds: 1,
   inFlight: [64],
   processes: 1,

@@ -1,43 +1,68 @@
 /**
  * Writes the stored results into the pages. A page has blocks that begin with `<!-- figures: … -->`
  * and end with `<!-- /figures -->`. The first comment names benchmarks, or says `setup`. Without a
- * name, the block is the short comparison of the README.
+ * name, the block is the short comparison of the README. `<!-- figures beside PEER -->` begins such
+ * a comparison with one peer.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Outcome, type Results, ROOT } from "./results.ts";
 import { formatNumber, isClose, median, noiseOf, ratioOf, type Row } from "./rows.ts";
 
-export const PAGES = ["docs/reference/performance.md", "docs/guide/growing.md", "README.md"];
+export const PAGES: readonly string[] = [
+  "docs/reference/performance.md",
+  "docs/guide/growing.md",
+  "README.md",
+  ...["bullmq", "pg-boss", "rate-limiter-flexible", "redlock", "temporal"].map(
+    (peer) => `docs/guide/from-${peer}.md`,
+  ),
+];
 
-const BLOCK = /(<!-- figures(?:: (.+?))? -->\n)[^]*?(<!-- \/figures -->)/g;
+const BLOCK = /(<!-- figures(?:: (.+?)| beside (.+?))? -->\n)[^]*?(?=<!-- \/figures -->)/g;
 /** With a larger share of the CPU in use before a benchmark, the machine was not idle. */
 const BUSY_MAX = 0.25;
 
-/** The rows of the README. `row` is the start of the row's label. */
-const COMPARISON = [
+/** `label` is the start of a row's label in the results of `benchmark`. */
+type Comparison = readonly [
+  workload: string,
+  backend: string,
+  benchmark: string,
+  label: string,
+  peer: string,
+];
+
+const FLEXIBLE = "rate-limiter-flexible";
+const timeOf = (what: string, call: string, backend: string, peer: string): Comparison => [
+  `median time ${what}, at 600/s`,
+  backend,
+  "latency",
+  `${call} on ${backend}: p50`,
+  peer,
+];
+
+const IN_README: readonly Comparison[] = [
   ["durable puts, 64 in flight", "a server", "put", "put, 64 ", "etcd"],
   ["jobs, added one by one", "Redis", "redis", "jobs, added one", "BullMQ"],
   ["jobs, added one by one", "PostgreSQL", "postgres", "jobs, added one", "pg-boss"],
   ["sagas of three steps", "PostgreSQL", "saga", "256 callers", "DBOS"],
   ["jobs, added in bulk", "PostgreSQL", "postgres", "jobs, added in bulk", "pg-boss"],
-  ["a rate limit for each user", "Redis", "redis", "a limit for each", "rate-limiter-flexible"],
+  ["a rate limit for each user", "Redis", "redis", "a limit for each", FLEXIBLE],
   ["a lock for each caller", "Redis", "redis", "a lock for each", "redlock"],
-  [
-    "median time of a rate limit, at 600/s",
-    "Redis",
-    "latency",
-    "`limit.allow` on Redis: p50",
-    "rate-limiter-flexible",
-  ],
-  [
-    "median time to add a job, at 600/s",
-    "PostgreSQL",
-    "latency",
-    "`queue.add` on PostgreSQL: p50",
-    "pg-boss",
-  ],
-] as const;
+  timeOf("of a rate limit", "`limit.allow`", "Redis", FLEXIBLE),
+  timeOf("to add a job", "`queue.add`", "PostgreSQL", "pg-boss"),
+];
+
+const BESIDE_PEERS: readonly Comparison[] = [
+  ...IN_README,
+  ["jobs, added in bulk", "Redis", "redis", "jobs, added in bulk", "BullMQ"],
+  ["jobs, from 8 processes", "Redis", "redis-8", "jobs, added one", "BullMQ"],
+  ["jobs, from 8 processes", "PostgreSQL", "postgres-8", "jobs, added one", "pg-boss"],
+  ["rate limits, from 8 processes", "Redis", "redis-8", "a limit for each", FLEXIBLE],
+  ["one hot lock", "Redis", "redis", "one hot lock", "redlock"],
+  ["time of a single saga", "PostgreSQL", "saga", "one run from start", "DBOS"],
+  timeOf("to add a job", "`queue.add`", "Redis", "BullMQ"),
+  timeOf("of a free lock", "a free lock", "Redis", "redlock"),
+];
 
 export function writePages(results: Results): void {
   for (const path of PAGES.map((page) => join(ROOT, page)))
@@ -46,14 +71,15 @@ export function writePages(results: Results): void {
 
 /** Returns `page` with new contents in all its blocks. */
 export function render(page: string, results: Results): string {
-  return page.replaceAll(BLOCK, (_, begin: string, names: string | undefined, end: string) => {
+  return page.replaceAll(BLOCK, (_, begin: string, names?: string, peer?: string) => {
+    const rows = peer === undefined ? IN_README : BESIDE_PEERS.filter((row) => row[4] === peer);
     const content =
       names === undefined
-        ? comparison(results)
+        ? comparison(rows, results)
         : names === "setup"
           ? setup(results)
           : figures(names.split(" "), results);
-    return `${begin}${content}\n${end}`;
+    return `${begin}${content}\n`;
   });
 }
 
@@ -108,8 +134,8 @@ function figures(names: readonly string[], results: Results): string {
   return [...tables, ...failures].join("\n\n");
 }
 
-function comparison(results: Results): string {
-  const lines = COMPARISON.map(([workload, backend, name, label, peerName]) => {
+function comparison(comparisons: readonly Comparison[], results: Results): string {
+  const lines = comparisons.map(([workload, backend, name, label, peerName]) => {
     const { rows, failure } = outcomeOf(name, results);
     const row = rows.find((each) => each.what.startsWith(label) && each.peerName === peerName);
     if (row?.peer === undefined) return [workload, backend, failure ?? "not measured", peerName];

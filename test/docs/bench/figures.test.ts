@@ -16,7 +16,7 @@ test("[BENCH-6] the pages show the stored results, and leave no benchmark out", 
   const blocks = PAGES.flatMap((page) => read(page).match(/(?<=<!-- figures: ).*(?= -->)/g) ?? []);
   const shown = blocks.flatMap((names) => names.split(" "));
   assert.deepEqual(shown.sort(), [...Object.keys(results.benchmarks), "setup"].sort());
-  assert.doesNotMatch(read("README.md"), /\| not measured \|/);
+  for (const page of PAGES) assert.doesNotMatch(read(page), /\| not measured \|/);
 });
 
 function pageOf(block: string, outcome: Partial<Outcome>): string {
