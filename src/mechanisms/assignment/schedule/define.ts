@@ -18,7 +18,14 @@ import * as is from "../../kit/schema.ts";
 import { Definitions, DEFINITIONS_MAX } from "../../kit/stored-policy.ts";
 import { requireRoom } from "../queue/layout.ts";
 import { idOfPlan, type Plan, planSchema, type ScheduleState } from "./state.ts";
-import { changeTimes, hasHadItsRun, intervalStart, oneShotTime, resumedSince } from "./times.ts";
+import {
+  changeTimes,
+  hasHadItsRun,
+  intervalStart,
+  oneShotTime,
+  resumedSince,
+  wasMoved,
+} from "./times.ts";
 
 export const defineFields = {
   plan: planSchema,
@@ -75,10 +82,11 @@ export function define(
   // `setPolicy` is the only explicit call without `by`.
   const inherits = how === "set" && by === undefined && (!current?.isSet || current.inherits);
   const spare = definitions.all.findIndex(({ isCall }) => isCall);
-  if (how !== "repeat" && rankOf(id) < 0 && spare >= 0 && definitions.all.length >= DEFINITIONS_MAX)
+  const isNew = how !== "repeat" && rankOf(id) < 0;
+  if (isNew && spare >= 0 && definitions.all.length >= DEFINITIONS_MAX)
     definitions.all.splice(spare, 1);
   if (isExplicit) definitions.set({ id, isCall: true });
-  else if (id !== inForce && (how === "repeat" || rankOf(id) >= 0)) {
+  else if (id !== inForce && !isNew) {
     if (hasHadItsRun(state, plan)) return { after: state, later: "set" };
     if (current?.inherits && hasOtherTarget()) current.isSet = undefined;
     const newest = definitions.newerThan(id).at(-1);
@@ -88,7 +96,6 @@ export function define(
   }
   const own = definitions.arrive({ id });
   own.inherits = inherits || undefined;
-  own.isOvertaken = undefined;
   if (!isExplicit) own.isCall = undefined;
   if (isExplicit || how === "unheld") own.isSet = true;
   if (id === inForce)
@@ -97,7 +104,9 @@ export function define(
         ? state
         : { ...state, definitions: definitions.all },
     };
-  if (current !== undefined) current.since = intervalStart(state.plan.times, state.since, tx.now);
+  const oldAt = oneShotTime(state.plan.times, state.since);
+  if (current !== undefined)
+    [current.since, current.at] = [intervalStart(state.plan.times, state.since, tx.now), oldAt];
   const since = isExplicit ? undefined : resumedSince(state, plan.times, own.since, tx.now);
   const hasNewJob = isExplicit && plan.target !== undefined && hasOtherTarget();
   if (hasNewJob && (plan.times.at ?? Infinity) <= (state.begun ?? -Infinity))
@@ -107,9 +116,12 @@ export function define(
       remedy: "Give a later time.",
     });
   // A single run that is over is planned again. Otherwise the new job would never be added.
-  const isOver = (oneShotTime(state.plan.times, state.since) ?? Infinity) <= state.last;
-  const after = withPlan(tx, plan, state, since, hasNewJob && isOver);
-  return { after: { ...after, installer, definitions: definitions.all } };
+  const restarts = hasNewJob && ((oldAt ?? Infinity) <= state.last || wasMoved(state));
+  const after = withPlan(tx, plan, state, since, restarts);
+  const newAt = oneShotTime(plan.times, after.since);
+  const isPlannedAgain = restarts || ((isExplicit || isNew) && newAt !== oldAt);
+  const movedFrom = state.movedFrom?.filter((at) => !isPlannedAgain || at !== newAt);
+  return { after: { ...after, installer, movedFrom, definitions: definitions.all } };
 }
 
 /** `explain` shows a delay as `at`. If that time replaced the delay, the next release would begin it again. */

@@ -27,7 +27,7 @@ export const scheduleDescriptor: Descriptor = {
   ],
   layout: [
     "schedule/<name>/state",
-    'value: JSON {"layout":1,"plan","definitions","installer","createdAt","since","former","last","begun","run","ended","done","failed","busy","skipped","paused","pauses","resumedAt","backfill","added","waitedAt","dueAt"}',
+    'value: JSON {"layout":1,"plan","definitions","movedFrom","installer","createdAt","since","former","last","begun","run","ended","done","failed","busy","skipped","paused","pauses","resumedAt","backfill","added","waitedAt","dueAt"}',
     "state.d<slot> and state.f<slot>: JSON; the last runs that have succeeded and failed",
     "state/<definition>/<session>: empty; a process holds it for a definition that has replaced another",
   ],

@@ -18,6 +18,7 @@ import {
   loadPlannedTimes,
   type NextTime,
   pausedUntil,
+  wasMoved,
 } from "./times.ts";
 
 /** The holder is the worker that has claimed the current run. */
@@ -42,7 +43,8 @@ export async function explainSchedule(
   const { plan, run, paused } = state;
   const nextTime = await loadPlannedTimes(plan.times, state.since);
   const next: { plannedAt: Date }[] = [];
-  for (let at = nextTime(now); !paused && at !== undefined && next.length < 5; at = nextTime(at))
+  const mayRun = !paused && !wasMoved(state);
+  for (let at = nextTime(now); mayRun && at !== undefined && next.length < 5; at = nextTime(at))
     next.push({ plannedAt: dateOf(at) });
   const { target } = plan;
   const details = { policy: policyOf(plan, state.since), queue: target?.queue, next, ...status };

@@ -108,7 +108,7 @@ export const scheduleState = record(
             since?: number | undefined;
             isCall?: boolean | undefined;
             inherits?: boolean | undefined;
-            isOvertaken?: boolean | undefined;
+            at?: number | undefined;
           }
         >({
           ...appearedFields,
@@ -117,12 +117,14 @@ export const scheduleState = record(
           isCall: is.optional(is.flag),
           /** Stored by `setPolicy`, with the queue and payload of a release. A rollback of that release ends it. */
           inherits: is.optional(is.flag),
-          /** Another definition replaced this one, and its single run has begun. */
-          isOvertaken: is.optional(is.flag),
+          /** The time of its single run when another definition replaced it. */
+          at: is.optional(is.number),
         }),
         DEFINITIONS_MAX,
       ),
     ),
+    /** The original times of a single run that was moved, and has begun. A rollback does not run them. */
+    movedFrom: is.optional(is.list(is.number, DEFINITIONS_MAX)),
     /** The connection whose `addTo` has stored the plan. */
     installer: is.optional(is.shortText),
     /** Tells this schedule from a deleted one of the same name. */

@@ -68,7 +68,7 @@ export async function loadOwedTimes(state: ScheduleState): Promise<OwedTimes> {
 /** The synchronous version of `loadOwedTimes`, for procedures, which cannot await an import. */
 export function owedTimes(state: ScheduleState, readCron: ReadCron | undefined): OwedTimes {
   const { plan, since, backfill, former = [] } = state;
-  const current = plannedTimes(plan.times, since, readCron);
+  const current = wasMoved(state) ? undefined : plannedTimes(plan.times, since, readCron);
   const nextOf = (
     old: { times: Plan["times"]; since: number },
     after: number,
@@ -81,7 +81,7 @@ export function owedTimes(state: ScheduleState, readCron: ReadCron | undefined):
     }
   };
   const regular: NextTime = (after) => {
-    const next = current(Math.max(after, startOf(plan.times, since)));
+    const next = current?.(Math.max(after, startOf(plan.times, since)));
     for (const old of former) {
       const at = after < old.to ? nextOf(old, Math.max(after, old.from)) : undefined;
       if (at !== undefined && at <= old.to) return Math.min(at, next ?? at);
@@ -168,25 +168,20 @@ export function resumedSince(
 }
 
 /** Returns true if `own` is a single run that has begun, at its own time or at one to which it was moved. */
-export function hasHadItsRun(
-  { plan, since, begun = -Infinity, definitions }: ScheduleState,
-  own: Plan,
-): boolean {
-  const isOver = begun >= (oneShotTime(plan.times, since) ?? Infinity);
-  if (!isOver || oneShotTime(own.times, 0) === undefined) return false;
+export function hasHadItsRun(state: ScheduleState, own: Plan): boolean {
+  const { plan, since, begun = -Infinity, definitions, movedFrom = [] } = state;
+  const hasBegun = (at = Infinity): boolean => at <= begun || movedFrom.includes(at);
+  if (!hasBegun(oneShotTime(plan.times, since)) || oneShotTime(own.times, 0) === undefined)
+    return false;
   const ownId = idOfPlan(own);
   const known = definitions?.find(({ id }) => id === ownId);
   // An unknown definition counts as the oldest.
-  if (known === undefined || known.isOvertaken === true) return true;
-  return (oneShotTime(own.times, known.since ?? Infinity) ?? Infinity) <= begun;
+  return known === undefined || hasBegun(known.at);
 }
 
-/** Marks the other definitions as overtaken when a single run begins. It may be theirs, moved to a new time. */
-function overtake(state: ScheduleState, at: number): ScheduleState["definitions"] {
-  const { plan, since, definitions } = state;
-  if (definitions === undefined || at !== oneShotTime(plan.times, since)) return definitions;
-  const inForce = idOfPlan(plan);
-  return definitions.map((each) => (each.id === inForce ? each : { ...each, isOvertaken: true }));
+/** Returns true if a rollback has restored a single run that has begun at another time. */
+export function wasMoved({ plan, since, movedFrom = [] }: ScheduleState): boolean {
+  return movedFrom.includes(oneShotTime(plan.times, since) ?? Infinity);
 }
 
 /** Returns the planned time of a one-shot schedule, or undefined if the schedule repeats. */
@@ -330,8 +325,11 @@ export function markStarted(state: ScheduleState, at: number, isBackfill: boolea
       backfill: countsAsExtra(each, at - state.last),
     }));
     const former = state.former?.some(({ to }) => at < to) ? state.former : undefined;
-    const definitions = overtake(state, at);
-    return { ...state, last: at, begun: at, former, definitions, busy: busy && joinPeriods(busy) };
+    const movedFrom =
+      at === oneShotTime(state.plan.times, state.since)
+        ? state.definitions?.flatMap((each) => each.at ?? []).filter((other) => other > at)
+        : state.movedFrom;
+    return { ...state, last: at, begun: at, former, movedFrom, busy: busy && joinPeriods(busy) };
   }
   const { backfill } = state;
   const isOver = backfill === undefined || at >= backfill.to;

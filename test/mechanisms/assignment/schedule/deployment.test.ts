@@ -177,6 +177,24 @@ for (const how of ["work", "addTo"] as const) {
     assert.deepEqual(ran, [100]);
   });
 
+  for (const first of [at(200), { delayMs: 200_000 }])
+    for (const further of [at(300), { everyMs: 900_000 }])
+      test(`[SCH-27] ${how}: a moved run with ${Object.keys(first)[0]} stays ended after a release with ${Object.keys(further)[0]} and a rollback`, async () => {
+        await using world = await virtual();
+        const { ran, start } = deploymentOf(world, how);
+        for (const times of [first, at(40), further, first]) {
+          const pod = await start(times);
+          await world.clock.advance(30_000);
+          await pod.close();
+        }
+        assert.deepEqual((await world.q.schedule("s").explain()).next, []);
+        await start({ ...first, misfire: "all" });
+        await world.clock.advance(200_000);
+        await start(at(400));
+        await world.clock.advance(100_000);
+        assert.deepEqual(ran, [40, 400]);
+      });
+
   for (const isSet of [false, true])
     test(`[SCH-27] ${how}: a rollback keeps a single run that ${isSet ? "setPolicy" : "a release"} has planned again`, async () => {
       await using world = await virtual();
