@@ -18,6 +18,7 @@ import { cronTimes } from "./cron.ts";
 import {
   FIRE,
   isWaitingForJob,
+  markJob,
   POLL_MS_MAX,
   queuePrefix,
   skipStranded,
@@ -26,7 +27,7 @@ import {
   type FireArgs,
 } from "./procedures.ts";
 import { type Added, type Plan, scheduleState, type ScheduleState, type Target } from "./state.ts";
-import { decide, jobId, markBusy, markStarted, owedTimes, type OwedTimes } from "./times.ts";
+import { decide, jobId, markStarted, owedTimes, type OwedTimes } from "./times.ts";
 import * as is from "../../kit/schema.ts";
 import { PAGE_BYTES, procedure } from "../../kit/procedure.ts";
 
@@ -83,11 +84,11 @@ function advance(
   }
   if (run !== undefined && plan.overlap !== "allow") return [before, run.until];
   const mayOverlap = plan.overlap === "allow" || added === undefined;
-  const isBusy = !mayOverlap && stateOfJob(tx, added, plan) === "open";
+  const previous = mayOverlap ? "ended" : stateOfJob(tx, added, plan);
+  const isBusy = !mayOverlap && (previous === "open" || previous === "queued");
   const wasBusy = !mayOverlap && isWaitingForJob(before, now);
   let state: ScheduleState = { ...before, waitedAt: undefined };
-  if (added !== undefined && (isBusy || wasBusy))
-    state = markBusy(state, { from: added.addedAt, to: now, backfill: added.backfill });
+  if (isBusy || wasBusy) state = markJob(state, now, previous === "queued");
   const decision = decide(times, state, now);
   if (decision.do === "wait") {
     const until = Math.min(decision.until ?? Infinity, run?.until ?? Infinity);

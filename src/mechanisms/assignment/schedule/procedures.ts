@@ -227,12 +227,13 @@ export const POLL_MS_MAX = 1_000;
  * A job that the caller may not read, or that is unreadable, counts as ended. A job is stranded if it
  * has waited for a minute in a former queue that has no workers, and `misfire` is not "all".
  * If the caller may not cancel such a job, it also counts as ended.
+ * The job of an extra run is "queued" instead of "open" while it waits for a worker.
  */
 export function stateOfJob(
   tx: Tx,
-  { queue, job, at, addedAt }: Added,
+  { queue, job, at, addedAt, backfill }: Added,
   { target, misfire }: Plan,
-): "ended" | "open" | "stranded" {
+): "ended" | "open" | "queued" | "stranded" {
   const get = (part: string): KeyValue | undefined => {
     const key = (queuePrefix(queue) + part) as Bytes;
     return tx.may("read", key) ? tx.get(key) : undefined;
@@ -240,14 +241,27 @@ export function stateOfJob(
   const kv = get(keys.job(job));
   const found = kv && jobRecord.read(kv);
   if (found?.plannedAt !== at || found.end !== undefined) return "ended";
-  if (target?.queue === queue || misfire === "all" || tx.now - addedAt < LATE_MS) return "open";
-  const workers = (queuePrefix(queue) + ranges.workers) as Bytes;
-  if (tx.may("read", workers) && tx.range(workers, prefixEnd(workers), { limit: 1 }).length > 0)
-    return "open";
+  const isAwaited = target?.queue === queue || misfire === "all" || tx.now - addedAt < LATE_MS;
+  if (isAwaited && !backfill) return "open";
   const { tenant = "", priority, key = "" } = found;
   const waiting = get(keys.ready(tenant, priority, job)) ?? get(keys.parked(key, job));
   if (waiting === undefined) return "open";
+  const workers = (queuePrefix(queue) + ranges.workers) as Bytes;
+  if (
+    isAwaited ||
+    (tx.may("read", workers) && tx.range(workers, prefixEnd(workers), { limit: 1 }).length > 0)
+  )
+    return backfill ? "queued" : "open";
   return tx.may("write", waiting.key) ? "stranded" : "ended";
+}
+
+/** Records that the latest job has lasted until `now`. The times that become due while it is queued are missed. */
+export function markJob(state: ScheduleState, now: number, isQueued = false): ScheduleState {
+  const { added } = state;
+  if (added === undefined) return state;
+  if (isQueued) return { ...state, added: { ...added, queuedUntil: now } };
+  const from = added.queuedUntil ?? added.addedAt;
+  return markBusy(state, { from, to: now, backfill: added.backfill });
 }
 
 /** Cancels a stranded job, so that a worker that returns cannot run it beside a later run. */
@@ -423,10 +437,7 @@ export function isWaitingForJob({ waitedAt = -Infinity }: ScheduleState, now: nu
 
 /** A pause stops the polling of the previous job, so record that the job was busy until now. */
 function endWait(state: ScheduleState, now: number): ScheduleState {
-  const { added } = state;
-  if (added === undefined || !isWaitingForJob(state, now)) return state;
-  const period = { from: added.addedAt, to: now, backfill: added.backfill };
-  return markBusy({ ...state, waitedAt: undefined }, period);
+  return isWaitingForJob(state, now) ? markJob({ ...state, waitedAt: undefined }, now) : state;
 }
 
 function claim(
@@ -441,8 +452,9 @@ function claim(
     const backfill = backfilled !== undefined;
     if (backfill && state.backfill?.last !== backfilled) return undefined;
     // A job from before the change to `work` is the previous run.
-    if (added !== undefined && stateOfJob(tx, added, plan) === "open")
-      return markBusy(state, { from: added.addedAt, to: now, backfill: added.backfill });
+    const previous = added && stateOfJob(tx, added, plan);
+    if (previous === "open" || previous === "queued")
+      return markJob(state, now, previous === "queued");
     const begun = {
       at,
       attempt: 1,

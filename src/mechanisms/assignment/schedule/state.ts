@@ -201,6 +201,8 @@ export const scheduleState = record(
         /** The job's name in the queue's keys. */
         job: is.text,
         addedAt: is.instantMs,
+        /** When the job of an extra run was last seen waiting for a worker. */
+        queuedUntil: is.optional(is.number),
         backfill: is.flag,
       }),
     ),

@@ -291,11 +291,11 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
         this.#events.flush();
       created = kv?.createRevision;
       const state = kv && scheduleState.read(kv);
-      const { run, busy: _, ...others } = state ?? {};
+      const { run, busy: _, added: __, ...others } = state ?? {};
       const defined = state?.definitions && JSON.stringify([state.plan, state.definitions]);
       if (defined !== definedBefore) this.#declaration.notice();
       definedBefore = defined;
-      // The renewal of a claim is no reason to take a turn.
+      // Neither the renewal of a claim nor a check of the latest job is a reason to take a turn.
       const signature = JSON.stringify([others, run?.claim, run?.attempt]);
       if (signature === before) continue;
       before = signature;

@@ -287,3 +287,19 @@ for (const how of ["work", "addTo"] as const)
     await world.clock.advance(220_000);
     assert.deepEqual(ran, [200, 300, 400]);
   });
+
+for (const [misfire, expected] of [
+  ["latest", [0, 300, 400, 500]],
+  ["skip", [0, 400, 500]],
+  ["all", [0, 100, 200, 300, 400, 500]],
+] as const)
+  test(`[SCH-21] misfire ${misfire} applies while the job of runNow waits, and not while it runs`, async () => {
+    await using world = await virtual();
+    const policy = { everyMs: 100_000, overlap: "skip", misfire } as const;
+    await world.q.schedule("s", policy).addTo("jobs", null);
+    await world.q.schedule("s").runNow();
+    await world.clock.advance(380_000);
+    const ran = await start(world, "addTo", policy, (second) => (second === 0 ? 190_000 : 0));
+    await world.clock.advance(200_000);
+    assert.deepEqual(ran, expected);
+  });
