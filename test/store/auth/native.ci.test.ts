@@ -118,6 +118,18 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
     assert.equal((await paused.explain()).queue, "anns");
   });
 
+  test("[SCH-23] a user who may not read the queue can neither store nor resume its schedule", async () => {
+    const permission = { access: "write", key: b("q/inbox/"), end: b("q/inbox0") } as const;
+    await runAuthCommand({ kind: "grantPermission", name: "r", permission });
+    const [root, q] = [await connectAs({ user: "root", password: "rp" }), await connectAs(ann)];
+    const times = { delayMs: 3_600_000 };
+    const blind = q.schedule("blind", times);
+    assert.equal(await code(blind.addTo("inbox", null)), "PERMISSION_DENIED definite");
+    await root.schedule("blind", times).addTo("inbox", null);
+    assert.equal(await code(blind.resume()), "PERMISSION_DENIED definite");
+    assert.equal((await blind.explain()).queue, "inbox");
+  });
+
   test("[SCH-20] after a change to addTo, a worker ends its run without permission on the queue", async () => {
     const [root, q] = [await connectAs({ user: "root", password: "rp" }), await connectAs(ann)];
     const [times, stop] = [{ at: new Date(0) }, new AbortController()];

@@ -199,9 +199,7 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
 
 /** Throws INVALID if the queue would refuse or drop the job. When the schedule fires, no caller could get that error. */
 function requireAddable(tx: Tx, target: Target, { plan, last }: ScheduleState): void {
-  const prefix = queuePrefix(target.queue);
-  if (!tx.may("read", prefix)) return;
-  const [jobs, { at }] = [jobsOf(tx, prefix), plan.times];
+  const [jobs, { at }] = [jobsOf(tx, queuePrefix(target.queue)), plan.times];
   jobs.requireParts(missingParts([target.job]));
   if (at === undefined || at <= last) return;
   // A deleted schedule may have left a job with the same id.
@@ -301,12 +299,14 @@ function store(tx: Tx, key: Bytes, state: ScheduleState, verb: ScheduleStep["do"
   const { target } = state.plan;
   if (target !== undefined && verb !== "pause") {
     const probe = `${queuePrefix(target.queue)}-${key}` as Bytes;
+    const mayAdd = tx.may("read", probe) && tx.may("write", probe);
     // A worker from before the change to `addTo` needs no permission on the queue. The deadline
     // then stays as it is, and fires at the latest when that worker's claim expires.
-    if (["claim", "extend", "end", "told"].includes(verb) && !tx.may("write", probe))
+    if (["claim", "extend", "end", "told"].includes(verb) && !mayAdd)
       return tx.put(key, scheduleState.encode(state));
-    // This no-op delete fails unless the caller may write to the queue. A paused schedule needs
-    // the check too, because it will add its jobs as the user who resumes it.
+    // These calls fail unless the caller may read and write the queue, as the deadline must. A paused
+    // schedule needs the check too, because it will add its jobs as the user who resumes it.
+    if (!mayAdd) tx.get(probe);
     tx.delete(probe);
   }
   const dueAt = state.paused === true ? undefined : tx.now;
