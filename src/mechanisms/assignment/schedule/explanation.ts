@@ -35,7 +35,7 @@ type Details = Omit<ScheduleExplanation, keyof Explanation>;
 
 export async function explainSchedule(
   on: PrimitiveObject,
-  { state, now }: ScheduleReply,
+  { state, now, lacks }: ScheduleReply,
 ): Promise<ScheduleExplanation> {
   const status = statusOf(state);
   if (state === undefined)
@@ -53,6 +53,8 @@ export async function explainSchedule(
   const hasLaterJob = (state.added?.addedAt ?? 0) > (state.ended?.endedAt ?? 0);
   const trouble = joinFacts(
     lateMs > LATE_MS && `overdue by ${formatDuration(lateMs)}: ${cause}`,
+    lacks !== undefined &&
+      `its jobs lack the ${lacks} that queue ${target?.queue} needs: call addTo with the queue's current definition`,
     formerJobTrouble(on.name, state),
     status.last?.ok === false && !hasLaterJob && `the last run failed: ${status.last.error}`,
   );

@@ -20,7 +20,7 @@ import { prefixEnd, prefixOf } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { QUEUE } from "../queue/definition.ts";
 import { jobRecord, keys, ranges } from "../queue/layout.ts";
-import { missingParts } from "../queue/policy.ts";
+import { type JobPart, missingParts } from "../queue/policy.ts";
 import { jobsOf, queueSteps } from "../queue/procedures.ts";
 import {
   type Failure,
@@ -136,6 +136,8 @@ export interface ScheduleReply {
   readonly later?: Later | undefined;
   /** The former times that this change dropped, because the record keeps only `FORMER_MAX`. */
   readonly dropped?: FormerTimes | undefined;
+  /** For `look`: what the policy of the queue needs, and the job lacks. */
+  readonly lacks?: JobPart | undefined;
   /** The fencing token of a claim is `tokenBase + revision`. */
   readonly revision: number;
   readonly tokenBase: number;
@@ -190,6 +192,7 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
         duplicate: "plan" in step ? after?.plan === before?.plan : after === before,
         later,
         dropped,
+        lacks: step.do === "look" && state ? findLackingPart(tx, state) : undefined,
         revision: 0,
         tokenBase: 0,
       };
@@ -212,6 +215,18 @@ function requireAddable(tx: Tx, target: Target, { plan, last }: ScheduleState): 
       what: `would never add this job, because job ${jobId(target, at)} has another payload and has not ended`,
       remedy: "Give a later time, or wait until that job has ended.",
     });
+}
+
+/** The queue may have gained `key` or `tenant` since `addTo`. Only a process can compute their values. */
+function findLackingPart(
+  tx: Tx,
+  { plan: { target }, dueAt, paused }: ScheduleState,
+): JobPart | undefined {
+  if (target === undefined || (dueAt ?? paused) === undefined) return undefined;
+  const prefix = queuePrefix(target.queue);
+  if (!tx.may("read", (prefix + keys.policy) as Bytes)) return undefined;
+  const { policy } = jobsOf(tx, prefix).stored;
+  return missingParts([{ ...target.job, policy: undefined }]).find((part) => policy?.[part]);
 }
 
 export function queuePrefix(queue: string): Bytes {

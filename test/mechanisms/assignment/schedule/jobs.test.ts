@@ -284,3 +284,15 @@ test("[SCH-18] addTo refuses a single run while an unfinished job with another p
   await clock.advance(11_000);
   assert.deepEqual(ran, ["öld", "new"]);
 });
+
+for (const part of ["key", "tenant"] as const)
+  test(`[SCH-26] a schedule reports trouble from when its queue gains ${part} until addTo supplies it`, async () => {
+    await using world = await virtual();
+    const schedule = world.q.schedule("s", { cron });
+    await schedule.addTo(define.queue("jobs", { concurrency: 5 }), "ann");
+    const Jobs = define.queue("jobs", { [part]: String });
+    await world.q.queue(Jobs).setPolicy();
+    assert.match((await schedule.explain()).trouble ?? "", new RegExp(`lack the ${part}`));
+    await schedule.addTo(Jobs, "ann");
+    assert.equal((await schedule.explain()).trouble, undefined);
+  });
