@@ -82,7 +82,7 @@ export interface ScheduleHandle {
    *
    * Cost per run: two flushes, and about five round trips per process.
    */
-  work(work: ScheduledWork, options?: WorkOptions<ScheduledRun>): Work;
+  work(work: ScheduledWork, options?: Omit<WorkOptions<ScheduledRun>, "concurrency">): Work;
   /**
    * Stores a schedule that adds one job to `queue` at each planned time, even after this process
    * has exited. The job's `plannedAt` holds the time.
@@ -196,7 +196,7 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
   };
   return {
     name: object.name,
-    work: (work, given = {}) => {
+    work: (work, given: WorkOptions<ScheduledRun> = {}) => {
       const remedy = "For concurrent runs, use addTo and a queue.";
       if ((given?.concurrency ?? 1) !== 1) throw object.invalid("runs one run at a time", remedy);
       if (plan?.overlap === "allow")
