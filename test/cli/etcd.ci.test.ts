@@ -78,6 +78,11 @@ describe("quorate etcd", () => {
     assert.equal(ctl(...clientFlags, "put", "a", "1").status, 0);
     assert.equal(String(ctl(...clientFlags, "get", "a", "--print-value-only").stdout), "1\n");
     assert.notEqual(ctl("--command-timeout=2s", "get", "a").status, 0, "without a certificate");
+    const from = `--from ${endpoint.replace("https", "etcds")} --cacert ${authority.cert}`;
+    const move = await shell.run(
+      `quorate migrate ${from} ${clientFlags.join(" ")} --to file:new --dry-run`,
+    );
+    assert.match(move.stderr, /is a Quorate server/, "a move must not take it for etcd");
     started.signal("SIGTERM");
     const { stderr } = await started.ended;
     assert.match(stderr, /"serving client traffic securely"/);

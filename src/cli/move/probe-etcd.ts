@@ -7,6 +7,7 @@ import { get, type IncomingMessage } from "node:http";
 import { get as getOverTls } from "node:https";
 import { text } from "node:stream/consumers";
 import { fail } from "../../base/errors.ts";
+import { loadTlsOptions } from "../../host/tls-network.ts";
 import { etcdEndpointsIn } from "../../sdk/address.ts";
 import type { Context } from "../context.ts";
 
@@ -33,11 +34,11 @@ async function versionOf(
   tls: Context["tls"],
   signal: AbortSignal,
 ): Promise<string> {
-  const options = { signal, agent: false };
+  const options = { signal, agent: false, ...(tls && (await loadTlsOptions(tls, ""))) };
   const request =
     tls === undefined
       ? get(`http://${endpoint}/version`, options)
-      : getOverTls(`https://${endpoint}/version`, { ...tls, ...options });
+      : getOverTls(`https://${endpoint}/version`, options);
   request.on("error", () => {});
   const [response] = (await once(request, "response")) as [IncomingMessage];
   return await text(response);
