@@ -125,11 +125,13 @@ export function define(
 }
 
 /** `explain` shows a delay as `at`. If that time replaced the delay, the next release would begin it again. */
-function keepDelay(given: Plan, { plan, since, last }: ScheduleState): Plan {
+function keepDelay(given: Plan, state: ScheduleState): Plan {
+  const { plan, since, last } = state;
   const { at } = given.times;
   if (at === undefined || at !== oneShotTime(plan.times, since)) return given;
+  const isOver = at <= last || wasMoved(state);
   // Another job would restart a delay that is over, but the caller has asked for a fixed time.
-  const restarts = at <= last && idOfPlan({ ...plan, target: given.target }) !== idOfPlan(plan);
+  const restarts = isOver && idOfPlan({ ...plan, target: given.target }) !== idOfPlan(plan);
   return restarts ? given : { ...given, times: plan.times };
 }
 

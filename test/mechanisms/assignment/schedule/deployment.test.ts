@@ -453,3 +453,16 @@ test("[SCH-28] a superseded addTo that is repeated on a schedule that was stored
   await world.clock.advance(40_000);
   await assertInForce(world.q, OLD);
 });
+
+test("[SCH-30] another job for the original time of a moved delay runs at that time", async () => {
+  await using world = await virtual();
+  const { ran, start } = deploymentOf(world, "addTo");
+  for (const times of [{ delayMs: 200_000 }, at(40), at(300), { delayMs: 200_000 }]) {
+    const pod = await start(times);
+    await world.clock.advance(30_000);
+    await pod.close();
+  }
+  await world.q.schedule("s", at(200)).addTo("jobs", "other", { replace: true });
+  await world.clock.advance(300_000);
+  assert.deepEqual(ran, [40, 200]);
+});
