@@ -240,7 +240,7 @@ export const POLL_MS_MAX = 1_000;
  * A job that the caller may not read, or that is unreadable, counts as ended. A job is stranded if it
  * has waited for a minute in a former queue that has no workers, and `misfire` is not "all".
  * If the caller may not cancel such a job, it also counts as ended.
- * The job of an extra run is "queued" instead of "open" while it waits for a worker.
+ * The job of an extra run is "queued" instead of "open" while it waits in a queue that has no workers.
  */
 export function stateOfJob(
   tx: Tx,
@@ -260,11 +260,9 @@ export function stateOfJob(
   const waiting = get(keys.ready(tenant, priority, job)) ?? get(keys.parked(key, job));
   if (waiting === undefined) return "open";
   const workers = (queuePrefix(queue) + ranges.workers) as Bytes;
-  if (
-    isAwaited ||
-    (tx.may("read", workers) && tx.range(workers, prefixEnd(workers), { limit: 1 }).length > 0)
-  )
-    return backfill ? "queued" : "open";
+  if (tx.may("read", workers) && tx.range(workers, prefixEnd(workers), { limit: 1 }).length > 0)
+    return "open";
+  if (isAwaited) return "queued";
   return tx.may("write", waiting.key) ? "stranded" : "ended";
 }
 

@@ -303,3 +303,22 @@ for (const [misfire, expected] of [
     await world.clock.advance(200_000);
     assert.deepEqual(ran, expected);
   });
+
+test("[SCH-21] a job of runNow that waits for a busy worker skips no time", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const [ran, zero] = [[] as number[], clock.now().getTime()];
+  await q.queue("jobs").add("slow");
+  q.queue("jobs").work(
+    async ({ plannedAt }) => {
+      if (plannedAt === undefined) await clock.sleep(180_000);
+      else ran.push((Number(plannedAt) - zero) / 1_000);
+    },
+    { concurrency: 1 },
+  );
+  await clock.advance(1_000);
+  await q.schedule("s", { everyMs: 100_000, overlap: "skip", misfire: "skip" }).addTo("jobs", null);
+  await q.schedule("s").runNow();
+  await clock.advance(220_000);
+  assert.deepEqual(ran, [1, 101, 201]);
+});
