@@ -58,7 +58,7 @@ const edit = {
 
 const job = {
   id: z.string(),
-  number: z.string().describe("such as '#17'; unlike an id, it is never reused"),
+  number: z.string().describe("such as '#17'; unlike an id, it is unique within its queue"),
   state,
   payload: is.userValue.optional(),
   addedAt: is.instant,
