@@ -4,9 +4,10 @@ import type { RunningJob } from "./running-job.ts";
 
 /**
  * Handles a batch of jobs. It may return an array with one result per job, in the order of `jobs`.
- * The results of `Promise.allSettled` are unwrapped. If a result is an Error or a rejection, only
- * that job's attempt fails. If the array has another length, or the handler has changed `jobs`, no
- * job gets a result, and an Error fails the attempts of all. Promises in the array are awaited.
+ * A result may be a promise, as in `jobs.map(send)`. If it is an Error or rejects, only that job's
+ * attempt fails. If the array has another length, or the handler has changed `jobs`, no job gets a
+ * result, and an Error fails the attempts of all. The results of `Promise.allSettled` are unwrapped,
+ * but each `reason` must be an Error.
  */
 export type BatchHandler<T, Result = unknown> = (
   jobs: readonly RunningJob<T>[],
@@ -14,7 +15,7 @@ export type BatchHandler<T, Result = unknown> = (
 
 /** A handler may return nothing only if that is a valid result. */
 export type BatchResults<Result> =
-  | readonly (Result | Error | PromiseSettledResult<Result>)[]
+  | readonly (Result | Error | PromiseLike<Result | Error> | PromiseSettledResult<Result>)[]
   | (Result & void);
 
 export interface BatchOptions<T = unknown> extends WorkOptions<RunningJob<T>> {

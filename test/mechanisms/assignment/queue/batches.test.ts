@@ -231,3 +231,21 @@ test("[QUE-25] a job does not wait for the promise of another job", async () => 
   assert.equal((await jobs.get("#2"))?.state, "done");
   await world.clock.advance(1_000);
 });
+
+for (const [what, handler, state] of [
+  ["is refused without a retry", (data) => [data, 2], "failed"],
+  ["is refused without a retry among too few results", (data) => [data], "failed"],
+  ["is a result inside a promise", (data) => [Promise.resolve(data), 2], "done"],
+] satisfies [string, (data: object) => unknown[], string][])
+  test(`[QUE-25] data that looks like a rejection ${what}`, async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue("j", { keepResultMs: 60_000 });
+    await jobs.addMany([{ payload: 1 }, { payload: 2 }]);
+    const data = { status: "rejected", reason: "fraud" };
+    jobs.workBatches(() => handler(data), { size: 2, onError: () => {} });
+    await world.clock.advance(10_000);
+    const job = await jobs.get("#1");
+    assert.deepEqual([job?.state, job?.attempts], [state, 1]);
+    if (state === "done") assert.deepEqual(job?.result, data);
+    else assert.match(job?.error ?? "", /Promise\.allSettled.*fraud/);
+  });

@@ -146,3 +146,18 @@ test("[CON-13] an event runs again if its result is a promise that rejects", asy
   await world.clock.advance(10_000);
   assert.equal(calls, 2);
 });
+
+test("[CON-13] a result that may be data or a rejection fails its event without another run", async () => {
+  await using world = await virtual();
+  const [orders, ran] = [world.q.topic(Orders), [] as unknown[]];
+  await publishNumbers(orders, 4);
+  const handle = (events: Batch): unknown[] =>
+    events.map(({ payload }) => {
+      ran.push(payload);
+      return payload === 2 && { status: "rejected", reason: "fraud" };
+    });
+  orders.workBatches(handle, options);
+  await world.clock.advance(200);
+  const { stopped, lag } = await lagOf(orders);
+  assert.deepEqual({ stopped, lag, ran }, { stopped: 1, lag: 2, ran: [0, 1, 2, 3] });
+});
