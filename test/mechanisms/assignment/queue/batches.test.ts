@@ -249,3 +249,40 @@ for (const [what, handler, state] of [
     if (state === "done") assert.deepEqual(job?.result, data);
     else assert.match(job?.error ?? "", /Promise\.allSettled.*fraud/);
   });
+
+for (const cause of ["timeout", "cancellation"])
+  for (const error of ["the reason", "its own error"])
+    test(`[QUE-25] a handler that throws ${error} after one job's ${cause} costs the others no attempt`, async () => {
+      await using world = await virtual();
+      const jobs = world.q.queue("j", { retry: { attempts: 1 }, keepResultMs: 60_000 });
+      for (const attemptTimeoutMs of [500, 5_000, undefined])
+        await jobs.add(1, { attemptTimeoutMs });
+      jobs.workBatches(
+        async (all) => {
+          await world.clock.sleep(1_000);
+          for (const { signal } of all)
+            if (signal.aborted) throw error === "the reason" ? signal.reason : new Error("closed");
+        },
+        { size: 3, onError: () => {} },
+      );
+      await world.clock.advance(100);
+      if (cause === "cancellation") await jobs.cancel("#1");
+      await world.clock.advance(3_000);
+      for (const id of ["#2", "#3"]) assert.equal((await jobs.get(id))?.state, "done");
+    });
+
+test("[QUE-25] jobs with the same timeout all lose their attempt", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("j", { retry: { attempts: 1 }, timeoutMs: 500 });
+  await jobs.addMany([{ payload: 1 }, { payload: 2 }]);
+  let calls = 0;
+  jobs.workBatches(
+    ([first]) => {
+      calls++;
+      return new Promise<void>((_, reject) => first?.signal.addEventListener("abort", reject));
+    },
+    { size: 2, onError: () => {} },
+  );
+  await world.clock.advance(3_000);
+  assert.deepEqual([calls, (await jobs.explain()).failed], [1, 2]);
+});
