@@ -7,20 +7,34 @@
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import * as is from "../../kit/schema.ts";
 import type { Jobs } from "./jobs.ts";
-import { type JobRequest, keys, partText, queueOf, WAITING_LETTERS } from "./layout.ts";
-import { policySchema } from "./policy.ts";
+import {
+  type JobRequest,
+  jsonBytes,
+  keys,
+  partText,
+  queueOf,
+  requireBytes,
+  WAITING_LETTERS,
+} from "./layout.ts";
+import { missingParts, policySchema } from "./policy.ts";
 
 /** On etcd, each key of a page is one of 128 conditions. */
 const PAGE = 32;
 /** These cursors sort before and after all state entries. */
 const [BEGUN, COUNTED] = ["!", "~"];
+/** More than the size of the fields that the backend adds to a child. */
+const ADDED_BYTES = 4_096;
 
-/** How many jobs a whole flow adds to one queue, and to its largest tenant there. */
+/** What a whole flow adds to one queue, or to one `tenant` there. */
 export const flowSizeSchema = is.shape({
   prefix: is.prefix,
-  count: is.count,
   tenant: is.optional(is.bytes),
-  tenantCount: is.count,
+  /** The number of jobs with the root, and without it. */
+  count: is.count,
+  children: is.count,
+  /** An upper bound for the record of any child of the flow, so that the first request checks it. */
+  bytes: is.optional(is.count),
+  missing: is.optional(is.list(is.oneOf("key", "tenant"), 2)),
   /** The policy that the flow stores if the queue has none. */
   policy: is.optional(policySchema),
 });
@@ -76,12 +90,26 @@ export class Backlog {
     if (maxWaiting && !replaced) this.#admit(this.#read()[0], maxWaiting);
   }
 
-  /** Throws INVALID if a flow alone exceeds a limit. */
-  requireFit({ count, tenant = "", tenantCount, policy }: FlowSize): void {
+  /** Throws INVALID or TOO_LARGE if even an empty queue would refuse a flow. */
+  requireFit({ count, tenant, bytes = 0, missing, policy }: FlowSize): void {
     this.#jobs.stored.offer(policy);
-    const { maxWaiting, tenantMaxWaiting: most } = this.#jobs.policy;
-    if (most && tenantCount > most) throw this.#noRoom("INVALID", most, partText(tenant));
-    if (maxWaiting && count > maxWaiting) throw this.#noRoom("INVALID", maxWaiting);
+    this.#jobs.requireParts(missing);
+    requireBytes(this.#jobs.tx, bytes);
+    const most = this.#limitOf(tenant);
+    if (most && count > most) throw this.#noRoom("INVALID", most, partText(tenant));
+  }
+
+  /** Throws OVERLOADED unless all children of a flow fit. Its root must have been added. */
+  admitChildren({ children, tenant }: FlowSize): void {
+    const most = this.#limitOf(tenant);
+    if (!most) return;
+    if (!tenant) this.countPage();
+    const waiting = tenant ? this.#jobs.tenants.get(tenant).waiting : this.#read()[0];
+    if (waiting + children > most) throw this.#noRoom("OVERLOADED", most, partText(tenant));
+  }
+
+  #limitOf(tenant: string | undefined): number | undefined {
+    return this.#jobs.policy[tenant ? "tenantMaxWaiting" : "maxWaiting"];
   }
 
   /** Throws INVALID instead if this step alone exceeds the limit, because no retry could succeed. */
@@ -120,18 +148,22 @@ export class Backlog {
   }
 }
 
-/** Counts the jobs of a flow. It leaves out a queue with one job, which fits any limit. */
+/** Returns a size for each queue and tenant that gets a child. The root is first in `flow`. */
 export function sizesOf(flow: readonly { prefix: string; job: JobRequest }[]): FlowSize[] {
-  const [sizes, byTenant] = [new Map<string, FlowSize>(), new Map<string, number>()];
-  for (const { prefix, job } of flow) {
-    const size = { prefix, count: 0, tenantCount: 0, ...sizes.get(prefix) };
-    sizes.set(prefix, size);
-    size.count++;
-    if (Object.keys(size.policy ?? {}).length === 0) size.policy = job.policy;
-    if (job.tenant === undefined) continue;
-    const count = (byTenant.get(prefix + job.tenant) ?? 0) + 1;
-    byTenant.set(prefix + job.tenant, count);
-    if (count > size.tenantCount) [size.tenant, size.tenantCount] = [job.tenant, count];
-  }
-  return [...sizes.values()].filter(({ count }) => count > 1);
+  const sizes = new Map<string, FlowSize>();
+  const largest = flow.slice(1).reduce((most, { job }) => Math.max(most, jsonBytes(job)), 0);
+  for (const [at, { prefix, job }] of flow.entries())
+    for (const tenant of new Set([undefined, job.tenant])) {
+      const key = JSON.stringify([prefix, tenant]);
+      const size = { prefix, tenant, count: 0, children: 0, ...sizes.get(key) };
+      sizes.set(key, size);
+      size.count++;
+      if (at > 0) size.children++;
+      if (tenant !== undefined) continue;
+      if (Object.keys(size.policy ?? {}).length === 0) size.policy = job.policy;
+      if (at === 0) continue;
+      size.bytes = largest + ADDED_BYTES;
+      size.missing = [...new Set(missingParts([job]).concat(size.missing ?? []))];
+    }
+  return [...sizes.values()].filter(({ children }) => children > 0);
 }

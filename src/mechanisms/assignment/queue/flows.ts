@@ -138,7 +138,9 @@ export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[])
       const { prefix, job, onFailure } = part;
       const index = family.added++;
       const below = root.other(prefix);
-      const name = below.create({ ...below.withPolicy(job), parent: { ...parent, index } }, part);
+      // The whole flow was admitted before its first child, which may have run by now.
+      const admitted = below.withPolicy({ ...job, mayRefuse: false });
+      const name = below.create({ ...admitted, parent: { ...parent, index } }, part);
       const entry: ChildEntry = { prefix, name, onFailure, state: "pending" };
       jobs.putJson(keys.child(parent.name, index), entry);
       jobs.putJson(keys.family(parent.name), { ...family, pending: family.pending + 1 });

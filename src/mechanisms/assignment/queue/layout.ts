@@ -254,8 +254,12 @@ export const LOG_BYTES_MAX: number = 256 << 10;
 /** Throws TOO_LARGE unless one transaction has room for `copies` of a job's record, and its end. */
 export function requireRoom(tx: Tx, stored: Bytes, copies = 1): void {
   requireParsable("queue", stored, JOB_STEPS_MAX / copies);
+  requireBytes(tx, stored.length, copies);
+}
+
+export function requireBytes(tx: Tx, bytes: number, copies = 1): void {
   const most = (tx.writeBytesMax - JOB_MARGIN_BYTES) / copies;
-  if (stored.length <= most) return;
+  if (bytes <= most) return;
   const what = `the limit is ${most / 2 ** 20} MiB for a job`;
   throw fail("TOO_LARGE", { object: "queue", what, remedy: "Store large data elsewhere." });
 }

@@ -366,7 +366,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
         return changePolicy(jobs, step);
       case "extend":
         requireFit(jobs, step.sizes);
-        return extend(jobs, [...step.open], step.parts);
+        return extend(jobs, [...step.open], step);
       case "claims":
         return claimsOf(jobs, step.worker, step.knows);
       case "cancel":
@@ -440,7 +440,7 @@ function requireFit(jobs: Jobs, sizes: readonly FlowSize[] = []): void {
 }
 
 function add(jobs: Jobs, step: Omit<AddStep, "do">): QueueReply {
-  const { job, atMs, delayMs, replace, parts, sizes } = step;
+  const { job, atMs, delayMs, replace, sizes } = step;
   let owner = ownerOf(jobs, job.id, replace === true ? "replace" : "add");
   // As a duplicate, the new job would be lost when the deletion reaches the old one.
   if (owner.action === "refuse" && isToBeDeleted(jobs, owner.name)) {
@@ -458,7 +458,7 @@ function add(jobs: Jobs, step: Omit<AddStep, "do">): QueueReply {
   const name = jobs.create(jobs.withPolicy(job, replaced), { atMs, delayMs }, owner.running);
   if (replace === true && job.id !== undefined) replaceFailed(jobs, name, job.id);
   if (job.isParent !== true) return { is: "added", name };
-  return extend(jobs, [{ prefix: jobs.prefix, name }], parts ?? []);
+  return extend(jobs, [{ prefix: jobs.prefix, name }], step);
 }
 
 /**
@@ -487,13 +487,14 @@ function requireComplete(jobs: Jobs, name: string): void {
   throw fail("CONTENTION", { object: "queue", what, remedy });
 }
 
-function extend(jobs: Jobs, open: JobRef[], parts: readonly FlowPart[]): QueueReply {
+function extend(jobs: Jobs, open: JobRef[], page: Pick<AddStep, "parts" | "sizes">): QueueReply {
   const name = open[0]?.name ?? "";
   if (familyOf(jobs, name)?.openUntil === undefined) {
     const what = "the flow was cancelled, or timed out, while it was being added";
     throw fail("CANCELLED", { object: "queue", what, remedy: "Add the flow again." });
   }
-  addParts(jobs, open, parts);
+  for (const size of page.sizes ?? []) jobs.other(size.prefix).backlog.admitChildren(size);
+  addParts(jobs, open, page.parts ?? []);
   return open.length === 0 ? { is: "added", name } : { is: "open", open };
 }
 

@@ -209,8 +209,8 @@ test("[QUE-123] a flow of several pages is INVALID only if it exceeds a limit by
     await jobs.add("earlier");
     const all = [...children, { queue: "other", tenant: "a/é" }];
     const adding = jobs.add("root", { tenant: "b", children: all });
-    await assert.rejects(adding, { code, outcome: code === "INVALID" ? "definite" : "indefinite" });
-    if (code === "INVALID") assert.equal((await jobs.add("next")).id, "#2");
+    await assert.rejects(adding, { code, outcome: "definite" });
+    assert.equal((await jobs.add("next")).id, "#2");
   }
 });
 
@@ -247,3 +247,34 @@ test("[QUE-72] neither add nor an edit gives a flow a job with too many items", 
   await jobs.add(0, { children: [{ delayMs: 1_000 }] });
   await assert.rejects(jobs.retry("#2", { payload }), refusal);
 });
+
+test("[QUE-123] a flow that was admitted is completed although other jobs take its room", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("flow", { maxWaiting: 141 });
+  await jobs.setPolicy();
+  let calls = 0;
+  const on = wrapped(world.q, (inner) => ({
+    run: async (...all) => {
+      if (++calls === 2) await jobs.add("between two pages");
+      return await inner.run(...all);
+    },
+  }));
+  await queue(on, "flow").add("root", { children });
+  assert.equal((await jobs.explain()).ready, 141);
+  await assert.rejects(jobs.add("later"), { code: "OVERLOADED" });
+  await checkQueue(world.q, "flow");
+});
+
+for (const [what, last, code] of [
+  ["has a full tenant", { tenant: "full" }, "OVERLOADED"],
+  ["lacks a tenant", {}, "INVALID"],
+  ["is too large", { tenant: "a", payload: "x".repeat(3_700_000) }, "TOO_LARGE"],
+] as const)
+  test(`[QUE-44] a flow adds nothing if its last child ${what}`, async () => {
+    await using world = await virtual();
+    await world.q.queue("other", { tenant: String, perTenant: { maxWaiting: 1 } }).add("full");
+    const jobs = world.q.queue("flow");
+    const adding = jobs.add("root", { children: [...children, { queue: "other", ...last }] });
+    await assert.rejects(adding, { code, outcome: "definite" });
+    assert.equal((await jobs.add("next")).id, "#1");
+  });
