@@ -1,8 +1,7 @@
 /** Replaces the payload of a failed or delayed job, in the transaction that retries it. */
-import { requireParsable } from "../../../contract/budget.ts";
 import type { FoundJob, Jobs } from "./jobs.ts";
 import { freeSlot } from "./key-slots.ts";
-import { FLOW_JOB_STEPS_MAX, jobRecord, type JobRequest, keys, requireRoom } from "./layout.ts";
+import { jobRecord, type JobRequest, keys, requireRoom } from "./layout.ts";
 import { keepNoticeThroughRetry } from "./notices.ts";
 
 /** A correction helps a full store to drain. A job that grows by more than this is new data. */
@@ -26,7 +25,6 @@ export function editJob(
   const job = { ...old, payload, editedAt, tenant, weight, ...ordering, end: undefined };
   const stored = jobRecord.encode(job);
   requireRoom(jobs.tx, stored);
-  if (job.parent ?? job.isParent) requireParsable("job of a flow", stored, FLOW_JOB_STEPS_MAX);
   const growth = stored.length - (jobs.get(keys.job(name))?.value.length ?? 0);
   if (growth <= CORRECTION_BYTES + STAMP_BYTES) jobs.tx.useReserve("work");
   keepNoticeThroughRetry(jobs, name, old, () => jobs.put(keys.job(name), stored));

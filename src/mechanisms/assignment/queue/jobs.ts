@@ -5,10 +5,16 @@
  * Invariants:
  * - I1 Each job has a record and exactly one state entry.
  * - I2 An unreadable record is never rewritten. Only a cancellation deletes it.
+ * - I3 The end of a job parses no large payload of another job.
  */
 import { after, type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import type { Procedure, ProcedureName, Tx } from "../../../contract/procedure.ts";
+import {
+  type Procedure,
+  type ProcedureName,
+  READ_BYTES_MAX,
+  type Tx,
+} from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { IdleWorkers } from "../../kit/idle-workers.ts";
 import { prefixEnd } from "../../kit/name.ts";
@@ -37,6 +43,7 @@ import {
   type Notes,
   queueOf,
   ranges,
+  readHeader,
   readJob,
   requireRoom,
   SET_ASIDE,
@@ -73,6 +80,8 @@ const LATE_SHARE = 1 / 64;
  * last job still fits.
  */
 const PAGE_KEYS = 44;
+/** A record below this size is parsed whole, because the step may need its payload later. */
+const SMALL_BYTES = 1_024;
 const SALT_LENGTH = 10;
 /** The parsed policy of a record. The steps of a batch share the record. */
 const APPLIED = new WeakMap<object, { readonly prefix: string; readonly policy: QueuePolicy }>();
@@ -293,6 +302,13 @@ export class Jobs {
     return kv && this.parse(name, kv);
   }
 
+  /** Returns a job that may lack its payload, and so must not be stored. */
+  header(name: string): Job | undefined {
+    const kv = this.get(keys.job(name));
+    const header = kv && kv.value.length >= SMALL_BYTES ? readHeader(kv.value) : undefined;
+    return header ?? (kv && this.parse(name, kv));
+  }
+
   /** Decodes a job's record, at most once in a step. A request can parse only three large ones. */
   parse(name: string, { value }: KeyValue): Job {
     const known = this.#parsed.get(name);
@@ -427,8 +443,8 @@ export class Jobs {
    * Finds a job and its state. For a running job, `tries` is left empty, because finding it would
    * require a search of all workers.
    */
-  find(name: string): FoundJob | undefined {
-    const job = this.job(name);
+  find(name: string, read: "job" | "header" = "job"): FoundJob | undefined {
+    const job = this[read](name);
     if (job === undefined) return undefined;
     const { end, tenant = "", priority, key } = job;
     const at = (state: JobState, entry: string, runAt?: number): FoundJob | undefined => {
@@ -532,7 +548,9 @@ export class Jobs {
     const [{ key }, { slot }] = [job, before];
     const tries = slot === true ? { ...before, slot: undefined } : before;
     const [, earlier] = this.holdersOf(job.id);
-    if (earlier !== undefined && this.find(earlier)?.state === "running")
+    // Only a damaged id names a job that has ended. A step without room for that job trusts the id.
+    const trustsId = this.used.bytes > READ_BYTES_MAX / 2;
+    if (earlier !== undefined && (trustsId || this.find(earlier, "header")?.state === "running"))
       return this.addEntry(keys.parkedForId(name), name, tries, job.tenant);
     if (key !== undefined && slot !== true && !takeSlot(this, name, key, job.slots))
       return this.addEntry(keys.parked(key, name), name, tries, job.tenant);
@@ -620,7 +638,7 @@ export class Jobs {
   #handOverId(name: string, { id }: Job): void {
     const [latest = "", earlier] = this.holdersOf(id);
     if (earlier !== name) return;
-    const [next, parked] = [this.job(latest), this.get(keys.parkedForId(latest))];
+    const [next, parked] = [this.header(latest), this.get(keys.parkedForId(latest))];
     this.giveId((next ?? endingOf(this, latest)) === undefined ? name : latest, id);
     if (next === undefined || parked === undefined) return;
     this.delete(keys.parkedForId(latest));

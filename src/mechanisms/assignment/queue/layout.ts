@@ -246,8 +246,6 @@ export const PRIORITY_MAX = 500;
 const JOB_MARGIN_BYTES: number = 512 << 10;
 /** What parsing a new job may cost. The rest of a record's budget is for its end. */
 export const JOB_STEPS_MAX: number = 0.9 * RECORD_STEPS_MAX;
-/** The end of a child parses its record, its result, its parent and the next job of its key. */
-export const FLOW_JOB_STEPS_MAX: number = JOB_STEPS_MAX / 2;
 export const PROGRESS_BYTES_MAX: number = 64 << 10;
 export const LOG_BYTES_MAX: number = 256 << 10;
 
@@ -312,10 +310,19 @@ const jobFields: is.FieldsOf<Omit<Job, "isUnreadable">> = {
   ),
 };
 
-export const jobRecord: StoredRecord<Job> = record(
-  "job",
-  is.struct<Omit<Job, "isUnreadable">>(jobFields),
-);
+const codec: StoredRecord<Job> = record("job", is.struct<Omit<Job, "isUnreadable">>(jobFields));
+
+/** Stores the payload last, for `readHeader`. */
+export const jobRecord: StoredRecord<Job> = {
+  ...codec,
+  encode: ({ payload, ...header }) => codec.encode(Object.assign(header, { payload })),
+};
+
+/** Decodes the fields before the payload. Returns undefined unless they are a valid job. */
+export function readHeader(value: Bytes): Job | undefined {
+  const end = value.indexOf(',"payload":');
+  return end < 0 ? undefined : codec.read({ value: `${value.slice(0, end)}}` as Bytes });
+}
 
 /**
  * Decodes a job. For an unreadable record, returns the fields that are still valid. They let the

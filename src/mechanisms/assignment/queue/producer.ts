@@ -33,7 +33,6 @@ import type { JobToAdd } from "./jobs.ts";
 import {
   CHILD_POLICIES,
   type ChildPolicy,
-  FLOW_JOB_STEPS_MAX,
   formatJobId,
   JOB_STEPS_MAX,
   type JobRef,
@@ -271,7 +270,7 @@ export async function addFlow(
     requireParsable(
       `${on.object}, job of a flow`,
       utf8(JSON.stringify(job)),
-      FLOW_JOB_STEPS_MAX - ADDED_STEPS,
+      JOB_STEPS_MAX - ADDED_STEPS,
     );
   const unchecked = sizesOf(flow);
   for (let [sent, pageSize, sizesMax] = [0, PARTS_MAX, Infinity]; ;) {

@@ -240,7 +240,7 @@ test("[QUE-123] a flow can have more queues than one request can check", async (
 
 test("[QUE-72] neither add nor an edit gives a flow a job with too many items", async () => {
   await using world = await virtual();
-  const [jobs, payload] = [world.q.queue("flow"), Array.from({ length: 110_000 }, () => [])];
+  const [jobs, payload] = [world.q.queue("flow"), Array.from({ length: 220_000 }, () => [])];
   const refusal = { code: "TOO_LARGE", outcome: "definite" };
   await assert.rejects(jobs.add(payload, { children }), refusal);
   await assert.rejects(jobs.add(0, { children: [...children, { payload }] }), refusal);

@@ -185,3 +185,26 @@ plainTest("[QUE-31] a dead worker's claims on jobs with many items expire", asyn
   await world.clock.advance(15_000);
   assert.equal((await jobs.get("second"))?.state, "ready");
 });
+
+for (const unit of ["items", "bytes"])
+  for (const how of ["work", "claim"])
+    plainTest(
+      `[QUE-72] neighbours with many ${unit} leave room for a child's result (${how})`,
+      async () => {
+        await using world = await virtual();
+        const [roots, jobs] = [world.q.queue("roots"), world.q.queue("jobs")];
+        const large = unit === "items" ? manyItems() : "x".repeat(3_600_000);
+        const payload = unit === "items" ? large.slice(0, 107_000) : large;
+        const result = unit === "items" ? upTo(500_000).map(() => []) : "ok";
+        await roots.add(large, { id: "it" });
+        await roots.claim();
+        await roots.cancel("it");
+        await roots.add(large, { id: "it", children: [{ queue: "jobs", payload, key: "k" }] });
+        await jobs.add(large, { key: "k" });
+        if (how === "work")
+          jobs.work((job) => (job.progress(1), job.progress(2), result), { onError: () => {} });
+        else await jobs.complete((await jobs.claim()).jobs[0]?.claimId ?? "", { result });
+        await world.clock.advance(1_000);
+        assert.equal((await roots.get("#2"))?.state, "parked");
+      },
+    );
