@@ -5,10 +5,9 @@
  * - I1 A position names an item only if there is one result per item, and the handler has not
  *   changed its array.
  * - I2 No returned error is ignored. One that names no item counts as a throw.
- * - I3 A result that may be either data or a rejection is refused. It fails without a retry.
  */
 import { errorText } from "./error-text.ts";
-import { failureOf, unstorableResult } from "./outcome.ts";
+import { failureOf } from "./outcome.ts";
 
 /**
  * Calls the handler. Returns a result or an Error for each item, or an empty array. An entry may be a
@@ -27,9 +26,8 @@ export async function callBatch<J>(
     return results;
   const cause = (await Promise.all(results)).find(isError);
   if (cause === undefined) return [];
-  const { final, hasSucceeded } = failureOf(cause);
-  if (items.length === 1 || final !== true || hasSucceeded === true) throw cause;
   // The final error of one item must not fail the others for good.
+  if (items.length === 1 || failureOf(cause).final !== true) throw cause;
   throw new Error(`the results do not match the batch, so all of it fails: ${cause.message}`, {
     cause,
   });
@@ -48,17 +46,13 @@ function settle(result: unknown): unknown {
   return isPromise ? Promise.resolve(result).catch(toError) : unwrapSettled(result);
 }
 
-/** Unwraps a result of `Promise.allSettled`. An Error is not JSON data, so it proves a rejection. */
+/** Unwraps a result of `Promise.allSettled`. A rejection becomes an Error. */
 function unwrapSettled(result: unknown): unknown {
   const { status, value, reason } = (result ?? {}) as Record<string, unknown>;
   const hasKeys = (names: string): boolean => Object.keys(result as object).join() === names;
   if (status === "fulfilled" && hasKeys("status,value")) return value;
   if (status !== "rejected" || !hasKeys("status,reason")) return result;
-  if (isError(reason)) return reason;
-  return unstorableResult(
-    '{ status: "rejected", reason } may be your data, or a failure from Promise.allSettled. ' +
-      `Return an array of promises instead. The reason is: ${errorText(reason)}`,
-  );
+  return toError(reason);
 }
 
 function toError(reason: unknown): Error {

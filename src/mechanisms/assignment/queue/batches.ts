@@ -6,8 +6,7 @@ import type { RunningJob } from "./running-job.ts";
  * Handles a batch of jobs. It may return an array with one result per job, in the order of `jobs`.
  * A result may be a promise, as in `jobs.map(send)`. If it is an Error or rejects, only that job's
  * attempt fails. If the array has another length, or the handler has changed `jobs`, no job gets a
- * result, and an Error fails the attempts of all. The results of `Promise.allSettled` are unwrapped,
- * but each `reason` must be an Error.
+ * result, and an Error fails the attempts of all. The results of `Promise.allSettled` are unwrapped.
  */
 export type BatchHandler<T, Result = unknown> = (
   jobs: readonly RunningJob<T>[],

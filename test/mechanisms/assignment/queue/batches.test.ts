@@ -232,22 +232,27 @@ test("[QUE-25] a job does not wait for the promise of another job", async () => 
   await world.clock.advance(1_000);
 });
 
-for (const [what, handler, state] of [
-  ["is refused without a retry", (data) => [data, 2], "failed"],
-  ["is refused without a retry among too few results", (data) => [data], "failed"],
-  ["is a result inside a promise", (data) => [Promise.resolve(data), 2], "done"],
-] satisfies [string, (data: object) => unknown[], string][])
-  test(`[QUE-25] data that looks like a rejection ${what}`, async () => {
+test("[QUE-25] data that looks like a rejection is a result inside a promise", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("j", { keepResultMs: 60_000 });
+  await jobs.add(1);
+  const data = { status: "rejected", reason: "fraud" };
+  jobs.workBatches(() => [Promise.resolve(data)], { size: 2 });
+  await world.clock.advance(10_000);
+  const job = await jobs.get("#1");
+  assert.deepEqual([job?.state, job?.attempts, job?.result], ["done", 1, data]);
+});
+
+for (const size of [1, 2])
+  test(`[QUE-25] a settled rejection that is not an Error is retried in a batch of ${size}`, async () => {
     await using world = await virtual();
     const jobs = world.q.queue("j", { keepResultMs: 60_000 });
     await jobs.addMany([{ payload: 1 }, { payload: 2 }]);
-    const data = { status: "rejected", reason: "fraud" };
-    jobs.workBatches(() => handler(data), { size: 2, onError: () => {} });
+    let calls = 0;
+    const rejected = { status: "rejected", reason: { code: 503 } };
+    jobs.workBatches(() => (++calls === 1 ? [rejected] : []), { size, onError: () => {} });
     await world.clock.advance(10_000);
-    const job = await jobs.get("#1");
-    assert.deepEqual([job?.state, job?.attempts], [state, 1]);
-    if (state === "done") assert.deepEqual(job?.result, data);
-    else assert.match(job?.error ?? "", /Promise\.allSettled.*fraud/);
+    for (const id of ["#1", "#2"]) assert.equal((await jobs.get(id))?.state, "done");
   });
 
 for (const cause of ["timeout", "cancellation"])

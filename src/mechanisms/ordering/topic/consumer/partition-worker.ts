@@ -5,7 +5,7 @@
  * - I1 One handler runs at a time, in the order of the events. A redriven letter comes in between.
  * - I2 The position passes an event only if it is done, stored as a dead letter, or skipped.
  * - I3 `run` ends only after every finished event is committed, or a later owner has taken over.
- * - I4 An event fails only in an attempt of its own, or if its result in a batch is refused.
+ * - I4 Only an attempt with a single event counts as a failure of that event.
  */
 import { must } from "../../../../base/assert.ts";
 import type { QuorateError } from "../../../../base/errors.ts";
@@ -271,13 +271,6 @@ export class PartitionWorker<T> {
     // The reply tells whether the handler has committed some events with `transact`.
     await this.#committer.commit();
     const next = events.find(({ position }) => position >= cursor.next);
-    const isAtFault = next !== undefined && next === events[this.#succeeded ?? -1];
-    if (isAtFault && outcome.is === "failed" && outcome.hasSucceeded === true) {
-      // Another run would repeat the effect, and return the same result.
-      const alone = this.#deliveryOf([next], 1, 1, false);
-      await this.#fail(alone, outcome, 0);
-      return void this.#report(alone, "in its batch", outcome.error ?? "");
-    }
     const step = next && pauseStep(this.#worker.subscription.on, delivery, outcome, next.position);
     if (step !== undefined) await cursor.step(step);
   }

@@ -147,17 +147,14 @@ test("[CON-13] an event runs again if its result is a promise that rejects", asy
   assert.equal(calls, 2);
 });
 
-test("[CON-13] a result that may be data or a rejection fails its event without another run", async () => {
+test("[CON-13] a settled rejection that is not an Error does not stop the partition", async () => {
   await using world = await virtual();
-  const [orders, ran] = [world.q.topic(Orders), [] as unknown[]];
+  const orders = world.q.topic(Orders);
   await publishNumbers(orders, 4);
-  const handle = (events: Batch): unknown[] =>
-    events.map(({ payload }) => {
-      ran.push(payload);
-      return payload === 2 && { status: "rejected", reason: "fraud" };
-    });
-  orders.workBatches(handle, options);
-  await world.clock.advance(200);
+  let calls = 0;
+  const rejected = { status: "rejected", reason: { code: 503 } };
+  orders.workBatches((events) => events.map(() => ++calls === 2 && rejected), options);
+  await world.clock.advance(10_000);
   const { stopped, lag } = await lagOf(orders);
-  assert.deepEqual({ stopped, lag, ran }, { stopped: 1, lag: 2, ran: [0, 1, 2, 3] });
+  assert.deepEqual({ stopped, lag }, { stopped: 0, lag: 0 });
 });
