@@ -84,6 +84,7 @@ q.queue(Emails).work(async (job) => {
   return { status: "sent", at };
 });
 q.queue(Sums).workBatches((jobs) => jobs.map(({ payload }) => payload.toFixed() || new Error()), { size: 2 });
+q.queue<string, { status: "rejected"; reason: string }>("v").workBatches((jobs) => jobs.map(async () => ({ status: "rejected" as const, reason: "fraud" })), { size: 2 });
 q.queue(Pings).workBatches(async () => {}, { size: 2 });
 await q.queue(Sums).complete("claim", { result: "1" });
 await q.queue(Pings).complete("claim");
@@ -114,6 +115,10 @@ export const MISTAKES: readonly (readonly [line: string, message: RegExp])[] = [
   [`q.queue(Emails).work(() => ({ status: "lost", at }))`, /'"lost"' is not assignable/],
   [`q.queue(Emails).work(async () => {})`, /'void' is not assignable/],
   [`q.queue(Sums).workBatches(() => [1], { size: 1 })`, /'number' is not assignable/],
+  [
+    `q.queue<string, { status: string; reason?: string }>("v").workBatches(() => [{ status: "rejected", reason: "fraud" }], { size: 1 })`,
+    /PromiseLike/,
+  ],
   [`q.queue(Emails).workBatches(() => {}, { size: 1 })`, /'void' is not assignable/],
   [`q.queue(Sums).complete("claim", { result: 1 })`, NOT_A_STRING],
   [`q.queue(Sums).complete("claim")`, /complete needs a result/],

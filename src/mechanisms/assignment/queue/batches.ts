@@ -12,9 +12,25 @@ export type BatchHandler<T, Result = unknown> = (
   jobs: readonly RunningJob<T>[],
 ) => BatchResults<Result> | Promise<BatchResults<Result>>;
 
-/** A handler may return nothing only if that is a valid result. */
+/** True for data that could be taken for a rejection from `Promise.allSettled`. */
+type LooksRejected<Result> = unknown extends Result
+  ? false
+  : Result extends { readonly status: infer Status }
+    ? ["rejected", "reason"] extends [Status, keyof Result]
+      ? true
+      : false
+    : false;
+
+/**
+ * A handler may return nothing only if that is a valid result. If `{ status: "rejected", reason }`
+ * is a valid result, each result must be in a promise.
+ */
 export type BatchResults<Result> =
-  | readonly (Result | Error | PromiseLike<Result | Error> | PromiseSettledResult<Result>)[]
+  | readonly (
+      | Error
+      | PromiseLike<Result | Error>
+      | (true extends LooksRejected<Result> ? never : Result | PromiseSettledResult<Result>)
+    )[]
   | (Result & void);
 
 export interface BatchOptions<T = unknown> extends WorkOptions<RunningJob<T>> {
