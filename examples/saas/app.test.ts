@@ -22,6 +22,8 @@ async function fakes() {
     addOrder: async () => void (books.order = "open"),
     findOrder: async (id) => ({ id, state: books.order }),
     endOrder: async (_id, state) => void (books.order = state),
+    openOrders: async () => (books.order === "open" ? [{ id: "acme/1", state: "open" }] : []),
+    failIfOpen: async () => void (books.order = "failed"),
     addSeat: async () => ++books.seats > 0,
     removeSeat: async () => void books.seats--,
   };
@@ -42,7 +44,7 @@ test("a webhook that arrives twice is invoiced and credited once", async ({ sign
   assert.equal(await deliver("wrong"), 401);
   assert.deepEqual([await deliver("right"), await deliver("right")], [202, 202]);
 
-  void work(q, once, "* * * * *", signal);
+  void work(q, transact, once, "* * * * *", signal);
   await clock.advance(150_000);
   assert.deepEqual([books.payments, books.invoices, books.cents, books.reports], [1, 1, 500, 2]);
 });
@@ -53,6 +55,17 @@ test("a tenant with a backlog gets only two handlers", async () => {
     await invoices.add({ id: "pay-1", tenant, cents: 500 });
   const { jobs } = await invoices.claim({ limit: 10 });
   assert.deepEqual(jobs.map(({ payload }) => payload.tenant).sort(), ["acme", "acme", "globex"]);
+});
+
+test("an order fails if its run is cancelled before the first step", async ({ signal }) => {
+  const { q, clock, books, transact, once } = await fakes();
+  const [id, saga] = ["acme/1", q.saga(BuySeats)];
+  await transact((db) => db.addOrder(id));
+  await saga.start({ id: "1", tenant: "acme", emails: ["ann@acme.com"] }, { id });
+  await saga.cancel(id);
+  void work(q, transact, once, "0 * * * *", signal);
+  await clock.advance(90_000);
+  assert.deepEqual([books.order, books.cents], ["failed", 0]);
 });
 
 test("whatever fails, an order gets all its seats or costs nothing", async () => {

@@ -13,7 +13,7 @@ const reports = pgTable("reports", {
   plannedAt: timestamp("planned_at", { withTimezone: true }),
   seats: integer(),
 });
-const orders = pgTable("orders", { id: text(), state: text() });
+const orders = pgTable("orders", { id: text().notNull(), state: text() });
 const seats = pgTable("seats", { tenant: text(), email: text() });
 
 const queriesIn = (tx: NodePgDatabase) => ({
@@ -37,6 +37,13 @@ const queriesIn = (tx: NodePgDatabase) => ({
   },
   async endOrder(id: string, state: "done" | "failed") {
     await tx.update(orders).set({ state }).where(eq(orders.id, id));
+  },
+  async openOrders() {
+    return await tx.select().from(orders).where(eq(orders.state, "open"));
+  },
+  async failIfOpen(id: string) {
+    const isOpen = and(eq(orders.id, id), eq(orders.state, "open"));
+    await tx.update(orders).set({ state: "failed" }).where(isOpen);
   },
   /** Returns false if the user already has a seat. */
   async addSeat(tenant: string, email: string) {

@@ -34,7 +34,8 @@ const q = await connect(postgres({ pool }), { service: "saas", logger: console }
 const transact = transactOn(pool);
 
 const shutdown = new AbortController();
-const working = work(q, exactlyOnce(q, transact, console.log), env.REPORT_CRON, shutdown.signal);
+const effects = exactlyOnce(q, transact, console.log);
+const working = work(q, transact, effects, env.REPORT_CRON, shutdown.signal);
 const server = createServer(getRequestListener(createApp(q, transact, env, shutdown.signal).fetch));
 server.listen(env.PORT, env.HOST, () => console.log("listening"));
 

@@ -6,4 +6,5 @@ create table ledger (tenant text not null, kind text not null, ref text not null
 create table reports (planned_at timestamptz not null, seats int not null);
 
 create table orders (id text primary key, state text not null);
+create index on orders (id) where state = 'open';
 create table seats (tenant text, email text, primary key (tenant, email));

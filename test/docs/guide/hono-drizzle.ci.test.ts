@@ -140,6 +140,13 @@ describe("the application", { skip: postgresMissing, timeout: 300_000 }, () => {
     assert.equal(await statusOf(request(port, "/orders/1", await loginOf("acme"))), 404);
   });
 
+  test("[FRW-1] an open order without a run fails", async () => {
+    await db.query("insert into orders values ('globex/3', 'open')");
+    assert.ok((await q.schedule("close-orders").runNow()).ok);
+    const states = () => rows("select state from orders order by id");
+    await until(async () => (await states()).join() === "done,failed,failed", app.output);
+  });
+
   test("[FRW-2] the webhook, the orders and the console refuse strangers", async () => {
     assert.equal(await statusOf(request(port, "/webhooks/payments", {}, {})), 401);
     assert.equal(await statusOf(deliver(port, {}, Date.now() - 600_000)), 401);
@@ -189,6 +196,6 @@ describe("the application", { skip: postgresMissing, timeout: 300_000 }, () => {
 
   test("[FRW-2] the application's own tests pass", async () => {
     const output = await recipe.run("app.test.js", { NODE_TEST_CONTEXT: "" }).waitForExit();
-    assert.match(output, /^(#|ℹ) pass 3$/m);
+    assert.match(output, /^(#|ℹ) pass 4$/m);
   });
 });
