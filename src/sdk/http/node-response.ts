@@ -3,9 +3,9 @@
  * until the idempotency record is stored.
  *
  * Invariants:
- * - I1 The record is completed however the response ends: by `end`, by `destroy`, by a piped
- *   stream that finishes or fails, or by an application that destroys the request's socket in
- *   the middle of the response.
+ * - I1 The record is completed however the response ends: by `end`, by `destroy`, by the loss of
+ *   both its client and its piped source, or by an application that destroys the request's socket
+ *   in the middle of the response.
  * - I2 Chunks written before the end are sent immediately.
  * - I3 A client disconnect does not stop the handler. The request, the response and their socket
  *   appear open until the handler ends the response, or has written `UNSENT_BYTES_MAX` more.
@@ -54,7 +54,7 @@ export interface NodeResponse {
 }
 
 /** The parts of Node's `Socket` that the middleware uses. */
-interface Socket {
+interface Socket extends Emitter {
   readonly destroyed: boolean;
   readonly writable: boolean | undefined;
   destroy(...args: unknown[]): unknown;
@@ -69,7 +69,10 @@ interface Http2Stream {
 /** The parts of Node's `EventEmitter` that the middleware uses. */
 interface Emitter {
   on(event: string, listener: Method): unknown;
+  off(event: string, listener: Method): unknown;
+  listeners(event: string): Method[];
   listenerCount(event: string): number;
+  setMaxListeners(count: number): unknown;
 }
 
 /** The methods of an `EventEmitter` that add or remove a listener. */
@@ -185,7 +188,7 @@ class ResponseRecorder {
     this.#original = { writeHead, write, end, destroy, emit };
     const isHttp2 = Reflect.get(request, "httpVersionMajor") === 2;
     this.#stream = isHttp2 ? (Reflect.get(res, "stream") as Http2Stream | undefined) : undefined;
-    if (res.destroyed || this.#stream?.destroyed === true) this.#onDisconnect();
+    if (res.destroyed || (this.#stream ?? this.#socket)?.destroyed === true) this.#onDisconnect();
     this.ended = new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
@@ -251,13 +254,13 @@ class ResponseRecorder {
 
   /**
    * A retry does not run the handler, so work that waits for "finish" must run even without a client.
-   * Node's own listener throws if the event comes twice, or if the response has no socket.
+   * Node's own listener throws if the event comes twice.
    */
   #finishBeforeClose(): void {
     let isOver = false;
     const emit = (event: string, ...args: unknown[]): unknown => {
       if (event === "finish" && isOver) return false;
-      if (event === "close" && Reflect.get(this.#res, "socket")) emit("finish");
+      if (event === "close" && !isOver && prepareFinish(this.#res)) emit("finish");
       isOver ||= event === "finish" || event === "close";
       return this.#call("emit", [event, ...args]);
     };
@@ -313,10 +316,24 @@ class ResponseRecorder {
       };
     };
     const open: object = new Proxy(socket, { get });
-    // The response to a pipelined request has no socket yet.
     for (const each of [request, res])
       if (Reflect.get(each, "socket") === socket) this.#override(each, "socket", () => open);
+    if (Reflect.get(res, "socket") === null) this.#watchPipelined(socket);
     this.#override(request, "aborted", (real) => real === true && !socket.destroyed);
+  }
+
+  /** A pipelined response waits for its socket. Until then, Node tells it of no disconnect. */
+  #watchPipelined(socket: Socket): void {
+    const res = this.#res;
+    const close = (): void => {
+      if (Reflect.get(res, "_closed") === true) return;
+      this.#setOpenFlags(false);
+      res.emit("close");
+    };
+    // Any number of responses can wait for one socket.
+    socket.setMaxListeners(0);
+    socket.on("close", close);
+    res.once("finish", () => socket.off("close", close));
   }
 
   /** Fastify gives up a streamed response if its HTTP/2 stream shows a reset. */
@@ -432,7 +449,7 @@ class ResponseRecorder {
     return this.#res;
   }
 
-  /** If a source fails before the response has begun, the application can still send another one. */
+  /** After a source fails, the application can complete the response for as long as the client waits. */
   #watchSource(source: Source): void {
     const piped = { hasFailed: false };
     this.#piped = piped;
@@ -442,8 +459,7 @@ class ResponseRecorder {
     source.once("close", () => {
       if (hasEnded) return;
       piped.hasFailed = true;
-      if (this.#res.headersSent || (this.#isDisconnected && this.#piped.hasFailed))
-        this.#onInterrupted();
+      if (this.#isDisconnected && this.#piped.hasFailed) this.#onInterrupted();
     });
   }
 
@@ -456,6 +472,15 @@ class ResponseRecorder {
     for (const listener of this.#movedDrainListeners.splice(0)) listener.call(this.#res);
     return this.#call("emit", ["drain"]);
   }
+}
+
+/** Returns true if `res` can emit "finish". Without a socket, Node's own listener would throw. */
+function prepareFinish(res: NodeResponse): boolean {
+  if (Reflect.get(res, "socket")) return true;
+  const emitter = res as NodeResponse & Emitter;
+  const own = emitter.listeners("finish").find(({ name }) => name === "bound resOnFinish");
+  if (own !== undefined) emitter.off("finish", own);
+  return own !== undefined;
 }
 
 function clearHeaders(res: NodeResponse): void {

@@ -94,7 +94,8 @@ test("[HTT-9] a request that is answered while it waits for its key does not run
   const other = await once.begin("ann/k", { payload: ["POST /payments"] });
   assert.ok(other.ok && !other.duplicate);
   let [runs, calls] = [0, 0];
-  const run = ((...all) => once.run(...all).finally(() => calls++)) as OnceHandle["run"];
+  const run = ((...all: Parameters<OnceHandle["run"]>) =>
+    once.run(...all).finally(() => calls++)) as OnceHandle["run"];
   const app = express().use((_req, res, next) => (next(), void res.sendStatus(504)));
   app.use(idempotent({ ...once, run }, ann), () => void runs++);
   await using server = await listen(createServer(app));
@@ -116,7 +117,7 @@ for (const moment of ["waits for its key", "runs", "is stored"] as const)
       const pauseIf = async (now: typeof moment): Promise<void> => {
         if (now === moment) await (timeout.open(), resumed.opened);
       };
-      const run = (async (...all) => {
+      const run = (async (...all: Parameters<OnceHandle["run"]>) => {
         await pauseIf("waits for its key");
         return await once.run(...all).finally(() => pauseIf("is stored"));
       }) as OnceHandle["run"];
@@ -237,7 +238,8 @@ test("[HTT-9] in Express, an error after the response does not keep it from the 
   await using q = await connect("memory:");
   const once = q.once("o", hold);
   const slowly = async <T>(result: T): Promise<T> => await turn(await turn(await turn(result)));
-  const run = ((...all) => once.run(...all).then(slowly)) as OnceHandle["run"];
+  const run = ((...all: Parameters<OnceHandle["run"]>) =>
+    once.run(...all).then(slowly)) as OnceHandle["run"];
   const handler = (res: express.Response): never => (res.status(201).json({}), assert.fail());
   await using server = await listen(onExpress({ ...once, run }, handler));
   const response = await post(server, { key: "k" });

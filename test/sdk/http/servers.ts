@@ -160,10 +160,10 @@ export const servers: Readonly<Record<string, Serve>> = {
         } = await handler(res.locals["once"] as OnceAttempt);
         res.status(status);
         for (const [field, value] of Object.entries(headers)) res.append(field, value);
-        // Ignore stream errors. After an error, `pipe` leaves the response open.
+        // After an error, `pipe` leaves the response open.
         if (isStream(body))
           Readable.from(body)
-            .on("error", () => {})
+            .on("error", () => res.destroy())
             .pipe(res);
         else if (isBytes(body)) res.end(body);
         else res.json(body ?? {});

@@ -116,8 +116,33 @@ test("[HTT-8] pipelined requests are stored after a disconnect", async () => {
   server.sendRaw(`${headOf("a")}\r\n${headOf("b")}\r\n`).resume();
   for (const key of ["a", "b"]) await server.reaches("done", key);
   await turn();
-  assert.equal(finishes, 1);
+  assert.equal(finishes, 2);
 });
+
+for (const [state, size] of [
+  ["done", 1],
+  ["running", 100_000],
+] as const)
+  test(`[HTT-8] a pipelined response finishes if its key is ${state} at the disconnect`, async () => {
+    const [all, seen] = [[] as Response[], [] as string[]];
+    await using server = await serve(async (_req, res) => {
+      if (all.push(res) === 1) return;
+      for (const name of ["finish", "close"]) res.on(name, () => seen.push(name));
+      const source = Readable.from([Buffer.alloc(size), "end"]);
+      seen.push(await pipeline(source, res).then(() => "piped", String));
+    });
+    const client = server.sendRaw(`${headOf("a")}\r\n${headOf("b")}\r\n`);
+    await server.reaches(state, "b");
+    client.destroy();
+    await until(
+      () => seen.length > 2,
+      () => "the response has not finished",
+    );
+    await server.reaches("done", "b");
+    all[0]?.end();
+    await server.reaches("done", "a");
+    assert.deepEqual(await turn(seen), ["finish", "close", "piped"]);
+  });
 
 test("[HTT-8] a disconnect resumes a source that waits behind compression", async () => {
   await using server = await serve(
@@ -157,6 +182,12 @@ const PIPING: Record<string, (res: Response) => unknown> = {
     failing()
       .on("error", () => void turn().then(() => res.end("ok")))
       .pipe(res),
+  "a source that resumes the body": (res) => {
+    res.write("o");
+    failing()
+      .on("error", () => void turn().then(() => Readable.from(["k"]).pipe(res)))
+      .pipe(res);
+  },
   "the handler of a legacy stream": async (res) => {
     const source = new Stream();
     source.pipe(res, { end: false });
