@@ -207,7 +207,10 @@ export class VirtualDatabase implements sql.SqlSupport {
         return result;
       },
       outside: (work) => work(own.ended.signal),
-      read,
+      read: async (keys) => {
+        requireOpen(object, own);
+        return await read(keys);
+      },
       lock: async (keys, waitMs, expected) => {
         const key = prefix + keys[0];
         const wasLocked = this.#locks.get(key) === own;

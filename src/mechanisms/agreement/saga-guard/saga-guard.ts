@@ -146,7 +146,7 @@ class SagaGuard implements SagaGuardHandle {
     if (fate.is === "barred") return { ok: true, duplicate: !isFirst };
     const result = fate.value;
     let hasRun = false;
-    const work = async ({ signal }: OnceAttempt): Promise<void> => {
+    const work = async ({ signal }: OnceAttempt<unknown>): Promise<void> => {
       hasRun = true;
       await undo({ signal, result });
     };
@@ -161,9 +161,9 @@ class SagaGuard implements SagaGuardHandle {
   async #decide(
     key: string,
     options: TxOptions,
-    first: (claim: OnceAttempt) => Fate | Promise<Fate>,
+    first: (claim: OnceAttempt<unknown>) => Fate | Promise<Fate>,
   ): Promise<Fate | undefined> {
-    const work = (claim: OnceAttempt): unknown =>
+    const work = (claim: OnceAttempt<unknown>): unknown =>
       claim.attempt === 1 ? first(claim) : ({ is: "unknown" } satisfies Fate);
     return (await this.#record(`step/${key}`, work, options)) as Fate | undefined;
   }
@@ -180,7 +180,7 @@ class SagaGuard implements SagaGuardHandle {
   /** Returns the result in a record. `work` makes it, if the record has none. */
   async #record(
     key: string,
-    work: (claim: OnceAttempt) => unknown,
+    work: (claim: OnceAttempt<unknown>) => unknown,
     options: TxOptions,
   ): Promise<unknown> {
     const result = await this.#records.run(key, work, options);

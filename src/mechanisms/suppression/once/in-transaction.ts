@@ -5,7 +5,7 @@
  * Invariants:
  * - I1 The record of a key and the writes of the work commit atomically.
  * - I2 If the work throws, the transaction cannot commit.
- * - I3 The call completes without another connection. Only `recordUse` writes outside the transaction.
+ * - I3 The call needs another connection only if the work awaits `effectKey`.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
@@ -18,19 +18,19 @@ import { keysOf, POLL_PAUSES, type Seen, seenIn } from "./beside-transactions.ts
 import * as layout from "./layout.ts";
 import type { OnceAttempt } from "./perform.ts";
 import { onceSteps } from "./procedures.ts";
-import { recordUse } from "./uses.ts";
+import { lazyKey, recordUse } from "./uses.ts";
 
 /** No record has this value. */
 const NO_MATCH = "" as Bytes;
 /** A staged write does not expire. `keepMs` counts from the time at which it is stored. */
 const UNTIL_STORED = Number.MAX_SAFE_INTEGER;
 
-/** Cost: three statements, or one for a duplicate. Reading `effectKey` adds a write in the background. */
+/** Cost: three statements, or one for a duplicate. Awaiting `effectKey` adds a write and a statement. */
 export async function runInTransaction(
   on: PrimitiveObject,
   joined: JoinedTransaction,
   wanted: Wanted,
-  work: (once: OnceAttempt) => unknown,
+  work: (once: OnceAttempt<PromiseLike<string>>) => unknown,
 ): Promise<Answered | { readonly ok: true; readonly value: unknown; readonly duplicate: false }> {
   const seen = await lockKey(on, joined, wanted);
   if ("ok" in seen) return seen;
@@ -44,7 +44,6 @@ export async function runInTransaction(
   }
   const { salt, counter } = seen.state ?? seen;
   const attempt = (seen.state?.attempt ?? 0) + 1;
-  const effectKey = layout.effectKeyOf(key, { salt, counter }, sha256);
   const unstorable = (problem: string, remedy: string): QuorateError => {
     const what = `the work for ${wanted.name} ran, but its ${problem}`;
     const about = { object: on.object, what, remedy: `Roll the transaction back. ${remedy}` };
@@ -52,19 +51,18 @@ export async function runInTransaction(
   };
   const beganAt = clock.monotonicMs();
   let isForgotten = false;
-  let isFirstUse: (() => Promise<boolean>) | undefined;
-  const given: OnceAttempt = {
-    get effectKey() {
-      isFirstUse ??= recordUse(on, joined, effectKey, {
-        do: "use",
-        beganAt: seen.now,
-        key,
-        claim,
-        counter: counter ?? 0,
-        keepMs,
-      });
-      return effectKey;
-    },
+  let isFirstUse = false;
+  let isRunning = true;
+  const given: OnceAttempt<PromiseLike<string>> = {
+    effectKey: lazyKey(on, async () => {
+      const use = { beganAt: seen.now, key, claim, counter: counter ?? 0, keepMs };
+      const isFirst = await recordUse(on, joined, { do: "use", ...use }, wanted.wait.call().signal);
+      if (!isRunning) throw on.invalid("the work has ended", "Await effectKey inside the work.");
+      // This throws if the transaction has ended. Another call may then have missed the use.
+      await joined.read([key], true);
+      isFirstUse = isFirst;
+      return layout.effectKeyOf(key, { salt, counter }, sha256);
+    }),
     attempt,
     signal,
     forget: () => void (isForgotten = true),
@@ -87,7 +85,7 @@ export async function runInTransaction(
         until: seen.now,
         rerun: true,
       });
-    else if ((await isFirstUse?.()) === true) write = raiseCounter(key, ended);
+    else if (isFirstUse) write = raiseCounter(key, ended);
     await joined.finish(key, write);
     return { ok: true, value: copy.value, duplicate: false };
   } catch (error) {
@@ -96,6 +94,8 @@ export async function runInTransaction(
     if (hasReturned && QuorateError.is(error, "TOO_LARGE"))
       throw unstorable("result is too large", "Return less data.");
     throw error;
+  } finally {
+    isRunning = false;
   }
 }
 

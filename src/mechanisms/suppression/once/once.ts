@@ -94,6 +94,12 @@ export interface OnceHandle extends OnceClaimMethods {
   run<T>(
     key: string,
     work: (once: OnceAttempt) => T | Promise<T>,
+    options?: BeginOptions & { readonly tx?: never },
+  ): Promise<OnceResult<JsonOf<T>>>;
+  /** With `tx`, the work must await `effectKey`. */
+  run<T>(
+    key: string,
+    work: (once: OnceAttempt<string | PromiseLike<string>>) => T | PromiseLike<T>,
     options?: OnceRunOptions,
   ): Promise<OnceResult<JsonOf<T>>>;
   /** Returns the record of `key`, or undefined if it has none. */
@@ -119,6 +125,8 @@ export interface OnceHandle extends OnceClaimMethods {
   watch(options?: CallOptions): AsyncGenerator<OnceExplanation, void>;
 }
 
+type Work = (once: OnceAttempt<string | PromiseLike<string>>) => unknown;
+
 const RUN_OPTIONS = { payload: true, waitMs: true, tx: true };
 const LATE_REPLIES_MAX = 10;
 
@@ -131,16 +139,12 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
   requireOptions(object, options);
   return {
     name: object.name,
-    run: async <T>(
-      key: string,
-      work: (once: OnceAttempt) => T | Promise<T>,
-      given?: OnceRunOptions,
-    ) => {
+    run: async <T>(key: string, work: (once: never) => unknown, given?: OnceRunOptions) => {
       const { layer } = object;
       if (layer.closing.aborted) throw layer.closing.reason;
       const ended = layer.trackCallback(object.object);
       try {
-        return await run<JsonOf<T>>(object, options, key, work, given);
+        return await run<JsonOf<T>>(object, options, key, work as Work, given);
       } finally {
         ended();
       }
@@ -173,7 +177,7 @@ async function run<T>(
   on: PrimitiveObject,
   policy: OnceOptions,
   name: string,
-  work: (once: OnceAttempt) => unknown,
+  work: Work,
   options: OnceRunOptions = {},
 ): Promise<OnceResult<T>> {
   requireCallOptions(on.object, options, RUN_OPTIONS);

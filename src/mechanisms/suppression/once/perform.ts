@@ -22,13 +22,16 @@ import { sendStep } from "./beside-transactions.ts";
 import type { OnceStep } from "./procedures.ts";
 
 /** The argument passed to the work function. */
-export interface OnceAttempt {
+export interface OnceAttempt<Key = string> {
   /**
    * Identical for all attempts, even if the backend loses the record. Pass it to the downstream
    * service as the idempotency key. Only `forget` changes it. Do not use it as a permanent id.
    * After `keepMs`, a new call with this key gets the key's first `effectKey` again.
+   *
+   * With `tx`, write `await effectKey`. That records the attempt outside the transaction, and throws
+   * UNAVAILABLE if Quorate gets no connection.
    */
-  readonly effectKey: string;
+  readonly effectKey: Key;
   /** The attempt number, starting at 1. It increases after an attempt with an unknown outcome. */
   readonly attempt: number;
   /**
@@ -216,20 +219,12 @@ async function finish(
 
 /** Releases a claim whose work never began. Retries in the background. */
 export function releaseClaim(on: PrimitiveObject, claimed: ClaimOf): void {
-  void sendInBackground(on, () => send(on, claimed, { do: "release" }));
-}
-
-/** Retries `attempt` through an outage. Never rejects. */
-export function sendInBackground(
-  on: PrimitiveObject,
-  attempt: () => Promise<unknown>,
-): Promise<unknown> {
+  const attempt = (): Promise<boolean> => send(on, claimed, { do: "release" });
   const { clock, entropy, closing: signal } = on.layer;
   const ports = { clock: idle(clock), entropy };
   const sent = retry(ports, attempt, { canRetry: isTransient, signal }).catch(() => {});
   // Closing the connection waits a little for it.
   void waitBounded(ports.clock, sent).finally(on.layer.trackCallback(on.object));
-  return sent;
 }
 
 /** Sends a step until the backend answers. Closing the connection waits for that. */

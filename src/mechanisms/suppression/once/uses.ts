@@ -1,44 +1,37 @@
 /**
- * Records that an attempt with `tx` has used its `effectKey`. A rollback leaves no trace in the
- * transaction, so this is written beside it. A later `forget` then keeps the key.
+ * Gives an attempt with `tx` its `effectKey`. A rollback leaves no trace in the transaction, so the
+ * use of the key is stored outside it. A later `forget` then keeps the key.
  *
- * Invariant: this write needs another connection. So only `forget` waits for it, and only briefly.
+ * Invariant: the work gets the key only if its use was stored while the transaction held the lock.
  */
 import type { JoinedTransaction } from "../../../contract/sql.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { waitBounded } from "../../kit/retry-release.ts";
-import * as layout from "./layout.ts";
-import { sendInBackground } from "./perform.ts";
 import { onceSteps, type StepOf } from "./procedures.ts";
 
-/**
- * The effect keys whose use is not stored yet, for each process. The map's key is the clock, because
- * each virtual process has its own.
- */
-const UNSTORED = new WeakMap<object, Set<string>>();
-
-/** Returns a function that reports whether no earlier attempt has used the key. */
-export function recordUse(
+/** Returns true if no earlier attempt has used the key. `signal` is that of the call. */
+export async function recordUse(
   on: PrimitiveObject,
   joined: JoinedTransaction,
-  effectKey: string,
   step: StepOf<"use">,
-): () => Promise<boolean> {
-  const { clock } = on.layer;
-  const unstored = UNSTORED.get(clock) ?? new Set();
-  if (unstored.has(effectKey)) return () => Promise.resolve(false);
-  let isFirst: boolean | undefined;
-  UNSTORED.set(clock, unstored.add(effectKey));
-  const storing = sendInBackground(on, async () => {
-    isFirst = (await on.unordered.step(onceSteps, step, undefined)).is === "applied";
-  }).then(() => unstored.delete(effectKey));
-  return async () => {
-    // The snapshot of the transaction may be older than the earlier use, so prefer the reply.
-    await waitBounded(clock, storing);
-    if (isFirst !== undefined) return isFirst;
-    const key = layout.useKeyOf(step.key);
-    const { values, now } = await joined.read([key], true);
-    const [value] = values;
-    return value === undefined || !layout.isUsedByOther({ key, value }, step, now);
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
+  // A staged `forget` that ran after this step could lower the counter again.
+  const through = step.counter > 0 ? on : on.unordered;
+  const reply = await joined.outside((starved) => {
+    const any = on.layer.anySignal([starved, signal]);
+    return through.step(onceSteps, step, { signal: any.signal }).finally(() => any.stop());
+  });
+  return reply.is === "applied";
+}
+
+/** Calls `get` at the first `await`. Unlike a promise, it cannot be sent as "[object Promise]". */
+export function lazyKey(on: PrimitiveObject, get: () => Promise<string>): PromiseLike<string> {
+  let got: Promise<string> | undefined;
+  const then: PromiseLike<string>["then"] = (...handlers) => (got ??= get()).then(...handlers);
+  const refuse = (): never => {
+    throw on.invalid("with tx, effectKey is not a string", "Write `await effectKey`.");
   };
+  // oxlint-disable-next-line unicorn/no-thenable -- the work awaits this object
+  const key = { then, toString: refuse, toJSON: refuse };
+  return key;
 }

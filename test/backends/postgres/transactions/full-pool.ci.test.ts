@@ -117,7 +117,7 @@ describe("transactions that fill the pool", { skip: postgresMissing, timeout: 40
     return withPooler(fixture.url, use, POOL_SIZE);
   });
 
-  test("[UTX-12] confirm fails with a remedy if a pooler has no connection left for it", () => {
+  test("[UTX-12] confirm and effectKey fail with a remedy if a pooler has no connection left", () => {
     const use = async (url: string): Promise<void> => {
       const stock = fixture.q.inventory("starved");
       await stock.stock(1);
@@ -134,6 +134,12 @@ describe("transactions that fill the pool", { skip: postgresMissing, timeout: 40
       ] as const;
       try {
         // The caller ignores the error and commits.
+        await inTransaction(pool, (tx) =>
+          assert.rejects(
+            open.once("starved", ONCE).run("k", (a) => a.effectKey, { tx }),
+            starved,
+          ),
+        );
         for (const [q, onExpired] of cases)
           await inTransaction(pool, (tx) =>
             assert.rejects(

@@ -13,6 +13,8 @@ import { postgresMissing } from "../postgres-process.ts";
 import { type Fixture, openFixture } from "./fixture.ts";
 import { withPg } from "./libraries.ts";
 
+type Attempt = OnceAttempt<string | PromiseLike<string>>;
+
 const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
 
 describe(
@@ -114,7 +116,7 @@ describe(
       const gateway = await listen(handling(fixture.q));
       t.after(() => gateway.close());
       await using remote = await connect(gateway.url("write.fresh"));
-      const keyOf = ({ effectKey }: OnceAttempt): string => effectKey;
+      const keyOf = ({ effectKey }: Attempt) => effectKey;
       await using tx = await fixture.begin();
       const first = await fixture.q.namespace("fresh").once("o", ONCE).run("k", keyOf, { tx });
       await tx.query("rollback");
@@ -136,8 +138,8 @@ describe(
     test("[ONC-20] effectKey follows one rule with and without tx, and differs between stores", async () => {
       await using other = await connect(`${fixture.url}?quorate_schema=other`);
       const [once, keys] = [fixture.q.once("keys", ONCE), [] as string[]];
-      const declined = ({ effectKey, forget }: OnceAttempt): void => (
-        keys.push(effectKey),
+      const declined = async ({ effectKey, forget }: Attempt) => (
+        keys.push(await effectKey),
         forget()
       );
       await once.run("k", declined);
@@ -158,8 +160,8 @@ describe(
       const once = fixture.q.once("undone", ONCE);
       for (const mode of ["", "isolation level repeatable read", "without tx"]) {
         const [key, keys] = [`k${mode}`, new Set<string>()];
-        const charge = ({ effectKey }: OnceAttempt): void => void keys.add(effectKey);
-        const giveUp = (attempt: OnceAttempt): void => (charge(attempt), attempt.forget());
+        const charge = async ({ effectKey }: Attempt) => void keys.add(await effectKey);
+        const giveUp = (attempt: Attempt) => charge(attempt).then(attempt.forget);
         {
           await using tx = await fixture.begin();
           await once.run(key, charge, { tx });
@@ -193,20 +195,16 @@ describe(
 
     test("[ONC-20] forget sees a rollback that is newer than its snapshot", async () => {
       const [once, keys] = [fixture.q.once("snapshot", ONCE), new Set<string>()];
-      const charge = ({ effectKey }: OnceAttempt): void => void keys.add(effectKey);
+      const charge = async ({ effectKey }: Attempt) => void keys.add(await effectKey);
       await once.run("salt", () => {});
       await using tx = await fixture.begin("isolation level repeatable read; select 1");
       await using undone = await fixture.begin();
       await once.run("k", charge, { tx: undone });
       await undone.query("rollback");
-      await once.run("after the write", () => {});
-      const beganAt = performance.now();
-      await once.run("k", (attempt) => (charge(attempt), attempt.forget()), { tx });
-      // "`forget()` waits up to 1 s for that write."
-      const hasGivenUp = performance.now() - beganAt >= 1_000;
+      await once.run("k", (attempt) => charge(attempt).then(attempt.forget), { tx });
       await tx.query("commit");
       await once.run("k", charge);
-      assert.ok(keys.size === 1 || hasGivenUp);
+      assert.equal(keys.size, 1);
     });
 
     test("[UTX-10] explain shows the newest of many refusals", async () => {
@@ -221,7 +219,7 @@ describe(
       const once = fixture.q.once("shown", ONCE);
       const value = "\0 \\ ü 😀 '";
       const run = await committed((tx) =>
-        once.run("ü\\", ({ effectKey }) => [effectKey, value], { tx }),
+        once.run("ü\\", async ({ effectKey }) => [await effectKey, value], { tx }),
       );
       const [record, listed] = [await once.get("ü\\"), [] as string[]];
       assert.deepEqual(run.ok && run.value, [record?.effectKey, value]);
@@ -248,7 +246,11 @@ describe(
       const begun = await once.begin("k");
       assert.ok(begun.ok && !begun.duplicate);
       await using tx = await fixture.begin();
-      const again = await once.run("k", ({ effectKey, attempt }) => [effectKey, attempt], { tx });
+      const again = await once.run(
+        "k",
+        async ({ effectKey, attempt }) => [await effectKey, attempt],
+        { tx },
+      );
       assert.deepEqual(again.ok && again.value, [begun.effectKey, 2]);
       assert.equal((await once.finish(begun.claimId, "late")).ok, false);
     });

@@ -115,16 +115,10 @@ export class KeyHistory {
     const undone = this.attempts.findLast(
       (each) => each.outcome === "undone" && each.effectKey === last.effectKey,
     );
-    // "Until that write commits, other calls may not know of the attempt". It can queue behind one request.
-    const mayBeUnrecorded = ({ call, workEndedAt = Infinity }: Attempt): boolean =>
-      call.faults.size > 0 ||
-      (call.by !== last.call.by && (last.workEndedAt ?? 0) <= workEndedAt + 2 * world.stallMs + 1);
     if (undone !== undefined)
       world.check(
         "effect-key-stays",
-        isSame ||
-          mayBeUnrecorded(undone) ||
-          world.now() + 1 >= (this.calls[0]?.beganAt ?? 0) + keepMs,
+        isSame || world.now() + 1 >= (this.calls[0]?.beganAt ?? 0) + keepMs,
         what,
       );
     else if (last.outcome === "forgot" && last.number === 1)

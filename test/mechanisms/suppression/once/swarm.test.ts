@@ -263,11 +263,12 @@ class Run {
       options.tx && this.#policy.onUnknown === "rerun" ? world.transaction : undefined;
     let [isOpen, isIntact] = [true, () => true];
     const work = async ({
-      effectKey,
+      effectKey: given,
       attempt: number,
       signal,
       forget,
-    }: OnceAttempt): Promise<unknown> => {
+    }: OnceAttempt<string | PromiseLike<string>>): Promise<unknown> => {
+      const effectKey = typeof given === "string" ? given : await given;
       isIntact = () => transaction !== undefined || !signal.aborted;
       // `claimMs` is "How long an unresponsive process keeps its claim." Its signal can abort only
       // once it runs again. A transaction keeps the key through a pause.

@@ -6,6 +6,8 @@ import type { OnceAttempt } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { wrapped } from "../../../support/wrapped.ts";
 
+type Attempt = OnceAttempt<string | PromiseLike<string>>;
+
 const OPTIONS = { keepMs: 600_000, onUnknown: "rerun", claimMs: 1_000 } as const;
 
 type End = (pay: OnceHandle, claimId: string) => Promise<{ readonly ok: boolean }>;
@@ -48,9 +50,9 @@ test("[ONC-9] a deleted key keeps no trace of its earlier attempts", async () =>
   await using world = await virtual();
   const pay = world.q.once("pay", OPTIONS);
   const used: string[] = [];
-  const use = ({ effectKey }: OnceAttempt): number => used.push(effectKey);
+  const use = async ({ effectKey }: Attempt) => used.push(await effectKey);
   for (const remove of [() => pay.delete("k"), () => pay.deleteAll(), () => pay.get("k")]) {
-    await pay.run("k", (attempt) => use(attempt) && attempt.forget());
+    await pay.run("k", (attempt) => use(attempt).then(attempt.forget));
     await world.clock.runUntil(world.transaction((tx) => pay.run("k", use, { tx })));
     await remove();
   }
@@ -84,7 +86,7 @@ test("[UTX-7] two concurrent calls in one transaction run the work once", async 
 test("[ONC-20] a retry after a rollback keeps an effectKey whose counter was about to expire", async () => {
   await using world = await virtual();
   const [pay, keys] = [world.q.once("pay", OPTIONS), new Set<string>()];
-  const charge = ({ effectKey }: OnceAttempt): void => void keys.add(effectKey);
+  const charge = async ({ effectKey }: Attempt) => void keys.add(await effectKey);
   await pay.run("k", ({ forget }) => forget());
   await world.clock.advance(OPTIONS.keepMs - 1_000);
   const undone = world.transaction(async (tx) => {
@@ -97,19 +99,39 @@ test("[ONC-20] a retry after a rollback keeps an effectKey whose counter was abo
   assert.equal(keys.size, 1);
 });
 
-test("[ONC-20] a process that hangs in one world does not affect forget in another", async () => {
-  await using first = await virtual();
-  const hung = wrapped(first.q, (inner) => ({
-    sql: async () => await inner.sql?.(),
-    run: async (...all) => await first.clock.sleep(100).then(() => inner.run(...all)),
-  }));
-  await first.transaction((tx) => once(hung, "pay", OPTIONS).run("k", (a) => a.effectKey, { tx }));
+for (const fault of ["is lost", "arrives after the transaction"])
+  for (const kind of ["with", "without"])
+    test(`[ONC-20] forget ${kind} tx repeats no effect if the record of a use ${fault}`, async () => {
+      await using world = await virtual();
+      const [{ clock }, pay, keys] = [world, world.q.once("pay", OPTIONS), new Set<string>()];
+      const charge = async ({ effectKey }: Attempt) => void keys.add(await effectKey);
+      const giveUp = async ({ effectKey, forget }: Attempt) => (await effectKey, forget());
+      const slow = wrapped((await world.another("slow")).q, (inner) => ({
+        sql: async () => await inner.sql?.(),
+        run: async (...all) => {
+          await clock.sleep(500);
+          return fault === "is lost" ? assert.fail() : await inner.run(...all);
+        },
+      }));
+      const undone = world.transaction(async (tx) => {
+        await Promise.race([once(slow, "pay", OPTIONS).run("k", charge, { tx }), clock.sleep(100)]);
+        throw new Error("undone");
+      });
+      await assert.rejects(clock.runUntil(undone), /undone/);
+      if (kind === "without") await pay.run("k", giveUp);
+      else await world.transaction((tx) => pay.run("k", giveUp, { tx }));
+      await clock.advance(1_000);
+      await pay.run("k", charge);
+      assert.equal(keys.size, 1);
+    });
+
+test("[ONC-20] with tx, an effectKey that is not awaited cannot be sent", async () => {
   await using world = await virtual();
-  const [pay, keys] = [world.q.once("pay", OPTIONS), new Set<string>()];
-  const decline = ({ effectKey, forget }: OnceAttempt): void => (keys.add(effectKey), forget());
-  for (const _ of [1, 2]) await world.transaction((tx) => pay.run("k", decline, { tx }));
-  await first.clock.advance(200);
-  assert.equal(keys.size, 2);
+  const pay = world.q.once("pay", OPTIONS);
+  for (const send of [String, (key: unknown) => JSON.stringify({ key })]) {
+    const running = world.transaction((tx) => pay.run("k", (a) => send(a.effectKey), { tx }));
+    await assert.rejects(running, /INVALID.*await effectKey/s);
+  }
 });
 
 test("[UTX-1] work that outlasts its fake transaction fails, as on PostgreSQL", async () => {
@@ -127,7 +149,7 @@ test("[UTX-1] work that outlasts its fake transaction fails, as on PostgreSQL", 
 test("[ONC-20] a rollback keeps the effectKey that its transaction has used after a forget", async () => {
   await using world = await virtual();
   const [pay, keys] = [world.q.once("pay", OPTIONS), new Set<string>()];
-  const charge = ({ effectKey }: OnceAttempt): void => void keys.add(effectKey);
+  const charge = async ({ effectKey }: Attempt) => void keys.add(await effectKey);
   const undone = world.transaction(async (tx) => {
     await pay.run("k", ({ effectKey, forget }) => (forget(), effectKey), { tx });
     await pay.run("k", charge, { tx });
@@ -150,8 +172,10 @@ test("[ONC-20] a use that arrives after keepMs does not bring back an expired co
     await once(slow, "pay", OPTIONS).run("k", ({ effectKey }) => effectKey, { tx });
     throw new Error("undone");
   });
-  await assert.rejects(undone, /undone/);
-  await world.clock.advance(OPTIONS.keepMs + 2_000);
+  await Promise.all([
+    assert.rejects(undone, /undone|TIMEOUT/),
+    world.clock.advance(OPTIONS.keepMs + 2_000),
+  ]);
   await pay.run("k", ({ effectKey }) => void keys.add(effectKey));
   assert.equal(keys.size, 1);
 });
@@ -161,7 +185,7 @@ test("[ONC-11] forget with tx keeps an unknown outcome for another keepMs", asyn
   const [pay, keys] = [world.q.once("pay", OPTIONS), new Set<string>()];
   await pay.run("k", ({ forget }) => forget());
   await assert.rejects(pay.run("k", ({ effectKey }) => (keys.add(effectKey), assert.fail())));
-  const slow = ({ forget }: OnceAttempt) => world.clock.sleep(OPTIONS.keepMs + 1).then(forget);
+  const slow = ({ forget }: Attempt) => world.clock.sleep(OPTIONS.keepMs + 1).then(forget);
   const running = world.transaction((tx) => pay.run("k", slow, { tx }));
   await world.clock.runUntil(running, { withinMs: 2 * OPTIONS.keepMs });
   const next = await pay.run("k", ({ effectKey, attempt }) => (keys.add(effectKey), attempt));
@@ -187,7 +211,7 @@ for (const [waiter, owner] of [
   test(`[ONC-5] a ${waiter} call that is aborted behind a ${owner} call does not run its work`, async () => {
     await using world = await virtual();
     const [{ clock }, pay] = [world, world.q.once("pay", OPTIONS)];
-    const call = (kind: string, work: (once: OnceAttempt) => unknown, signal?: AbortSignal) =>
+    const call = (kind: string, work: (once: Attempt) => unknown, signal?: AbortSignal) =>
       kind === "tx"
         ? world.transaction((tx) => pay.run("k", work, { tx, signal }))
         : pay.run("k", work, { signal });
