@@ -70,7 +70,6 @@ interface Http2Stream {
 interface Emitter {
   on(event: string, listener: Method): unknown;
   off(event: string, listener: Method): unknown;
-  listeners(event: string): Method[];
   listenerCount(event: string): number;
   setMaxListeners(count: number): unknown;
 }
@@ -254,13 +253,17 @@ class ResponseRecorder {
 
   /**
    * A retry does not run the handler, so work that waits for "finish" must run even without a client.
-   * Node's own listener throws if the event comes twice.
+   * Node's own listener throws if the event comes twice, or if the response has no socket.
    */
   #finishBeforeClose(): void {
     let isOver = false;
     const emit = (event: string, ...args: unknown[]): unknown => {
       if (event === "finish" && isOver) return false;
-      if (event === "close" && !isOver && prepareFinish(this.#res)) emit("finish");
+      if (event === "close" && !isOver) {
+        if (Reflect.get(this.#res, "socket")) emit("finish");
+        // This tells `pipeline` that the response is complete.
+        else this.#override(this.#res, "writableFinished", () => true);
+      }
       isOver ||= event === "finish" || event === "close";
       return this.#call("emit", [event, ...args]);
     };
@@ -472,15 +475,6 @@ class ResponseRecorder {
     for (const listener of this.#movedDrainListeners.splice(0)) listener.call(this.#res);
     return this.#call("emit", ["drain"]);
   }
-}
-
-/** Returns true if `res` can emit "finish". Without a socket, Node's own listener would throw. */
-function prepareFinish(res: NodeResponse): boolean {
-  if (Reflect.get(res, "socket")) return true;
-  const emitter = res as NodeResponse & Emitter;
-  const own = emitter.listeners("finish").find(({ name }) => name === "bound resOnFinish");
-  if (own !== undefined) emitter.off("finish", own);
-  return own !== undefined;
 }
 
 function clearHeaders(res: NodeResponse): void {

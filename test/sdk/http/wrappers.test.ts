@@ -123,7 +123,7 @@ for (const [state, size] of [
   ["done", 1],
   ["running", 100_000],
 ] as const)
-  test(`[HTT-8] a pipelined response finishes if its key is ${state} at the disconnect`, async () => {
+  test(`[HTT-8] a pipelined response closes if its key is ${state} at the disconnect`, async () => {
     const [all, seen] = [[] as Response[], [] as string[]];
     await using server = await serve(async (_req, res) => {
       if (all.push(res) === 1) return;
@@ -135,13 +135,13 @@ for (const [state, size] of [
     await server.reaches(state, "b");
     client.destroy();
     await until(
-      () => seen.length > 2,
-      () => "the response has not finished",
+      () => seen.length > 1,
+      () => "the response has not closed",
     );
     await server.reaches("done", "b");
     all[0]?.end();
     await server.reaches("done", "a");
-    assert.deepEqual(await turn(seen), ["finish", "close", "piped"]);
+    assert.deepEqual(await turn(seen), ["close", "piped"]);
   });
 
 test("[HTT-8] a disconnect resumes a source that waits behind compression", async () => {
