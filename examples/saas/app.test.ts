@@ -61,6 +61,12 @@ test("an order fails if its run is cancelled before the first step", async ({ si
   const { q, clock, books, transact, once } = await fakes();
   const [id, saga] = ["acme/1", q.saga(BuySeats)];
   await transact((db) => db.addOrder(id));
+  const stop = new AbortController();
+  const working = work(q, transact, once, "0 * * * *", stop.signal);
+  await clock.advance(90_000);
+  assert.equal(books.order, "open"); // its run may still start
+  stop.abort();
+  await clock.runUntil(working);
   await saga.start({ id: "1", tenant: "acme", emails: ["ann@acme.com"] }, { id });
   await saga.cancel(id);
   void work(q, transact, once, "0 * * * *", signal);

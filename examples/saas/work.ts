@@ -23,11 +23,11 @@ export async function work(
     ...patience,
   });
 
-  // No compensation runs for a run that is deleted, or cancelled before its first step.
+  // No compensation runs for a run that is cancelled before its first step.
   const closeOrders = async () => {
     for (const { id } of await transact((db) => db.openOrders())) {
       const run = await q.saga(BuySeats).get(id, { signal });
-      if (!run || run.state === "compensated") await transact((db) => db.failIfOpen(id));
+      if (run?.state === "compensated") await transact((db) => db.failIfOpen(id));
     }
   };
 

@@ -140,11 +140,12 @@ describe("the application", { skip: postgresMissing, timeout: 300_000 }, () => {
     assert.equal(await statusOf(request(port, "/orders/1", await loginOf("acme"))), 404);
   });
 
-  test("[FRW-1] an open order without a run fails", async () => {
-    await db.query("insert into orders values ('globex/3', 'open')");
+  test("[FRW-1] an open order fails if its run is compensated, but not if it has no run yet", async () => {
+    await db.query("insert into orders values ('globex/0', 'open')");
+    await db.query("update orders set state = 'open' where id = 'globex/2'");
     assert.ok((await q.schedule("close-orders").runNow()).ok);
     const states = () => rows("select state from orders order by id");
-    await until(async () => (await states()).join() === "done,failed,failed", app.output);
+    await until(async () => (await states()).join() === "open,done,failed", app.output);
   });
 
   test("[FRW-2] the webhook, the orders and the console refuse strangers", async () => {
