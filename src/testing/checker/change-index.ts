@@ -57,18 +57,6 @@ export class ChangeIndex {
     return changes[firstAt(changes, revision) - 1]?.kv;
   }
 
-  /** Counts the changes in `range` between the revisions `from` and `to`, inclusive. */
-  count(range: KeyRange, from: number, to: number, without: Without): number {
-    let count = 0;
-    this.#visit(range, (_, changes) => {
-      const first = firstAt(changes, from);
-      const last = firstAt(changes, to + 1);
-      if (without === undefined) count += last - first;
-      else for (let at = first; at < last; at++) count += kindOf(changes[at]) === without ? 0 : 1;
-    });
-    return count;
-  }
-
   /**
    * Returns the earliest undelivered change to a key in `range`, between the revisions `from` and
    * `to`. The callback `delivered` reports whether a change was delivered.

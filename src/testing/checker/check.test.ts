@@ -471,6 +471,19 @@ test("[HIST-SCOPE] an unrecorded write is allowed only outside the key ranges th
   );
 });
 
+test("[HIST-WATCH-RELIABLE] an event in a trailing fragment does not hide a missed event", () => {
+  const checkWith = (...events: object[]): Report =>
+    checkEvents({}, [
+      { ...WATCH, fragment: true },
+      ...completedCall(put("a", "1"), { revision: 2 }),
+      ...completedCall(put("b", "1"), { revision: 3 }),
+      batch(2, ...events),
+      { ...batch(3, putEvent(kv("b", "1", 3))), partial: true },
+    ]);
+  assert.equal(checkWith(putEvent(A2)).result, "valid");
+  assert.equal(checkWith().result, "invalid");
+});
+
 test("[HIST-SINCE] the checker accepts a history that begins at any revision", () => {
   const lines = completedCall(put("a", "1"), { revision: 42 });
   assert.equal(checkEvents({}, lines).result, "invalid");

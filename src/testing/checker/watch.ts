@@ -225,7 +225,6 @@ class WatchCheck {
     );
     const to = this.complete;
     if (to < from) return;
-    if (index.count(requested, from, to, requested.without) === this.#delivered.size) return;
     const wasDelivered = (key: Bytes, revision: number): boolean =>
       this.#delivered.has(`${revision} ${key}`);
     const missing = index.firstMissing(requested, from, to, requested.without, wasDelivered);
