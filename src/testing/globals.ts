@@ -27,6 +27,7 @@ interface Replacement {
 }
 
 const HostDate = Date;
+const hostFill = crypto.randomFillSync;
 let users = 0;
 let restore: (() => void) | undefined;
 
@@ -134,13 +135,34 @@ function randomness(): readonly Replacement[] {
         return undefined;
       },
     ),
-    simulatedOrReal(crypto, "randomFillSync", ({ random }, into: ArrayBufferView) =>
-      randomFill(random, into),
-    ),
-    simulatedOrReal(crypto, "randomInt", ({ random }, low: number, high?: number) =>
-      high === undefined ? random.below(low) : low + random.below(high - low),
-    ),
+    simulatedOrReal(crypto, "randomFillSync", randomFillSync),
+    simulatedOrReal(crypto, "randomInt", randomInt),
   ];
+}
+
+/** As in Node, `offset` and `size` count elements, and `into` may also be an `ArrayBuffer`. */
+function randomFillSync(
+  { random }: MachineIncarnation,
+  into: NodeJS.ArrayBufferView,
+  offset = 0,
+  size?: number,
+): unknown {
+  // Node validates the arguments. Seeded bytes then replace the bytes that it wrote.
+  hostFill(into, offset, size);
+  const view = ArrayBuffer.isView(into) ? into : new DataView(into);
+  const width = "BYTES_PER_ELEMENT" in view ? view.BYTES_PER_ELEMENT : 1;
+  const length = size === undefined ? view.byteLength - offset * width : size * width;
+  randomFill(random, new Uint8Array(view.buffer, view.byteOffset + offset * width, length));
+  return into;
+}
+
+function randomInt({ random }: MachineIncarnation, first: number, ...rest: unknown[]): unknown {
+  const [low, high] = typeof rest[0] === "number" ? [first, rest[0]] : [0, first];
+  const value = low + random.below(high - low);
+  const done = rest.at(-1);
+  if (typeof done !== "function") return value;
+  setImmediate(() => void Reflect.apply(done, undefined, [undefined, value]));
+  return undefined;
 }
 
 function highResolution(): readonly Replacement[] {

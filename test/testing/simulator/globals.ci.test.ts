@@ -1,7 +1,7 @@
 /** Tests that simulated code gets simulated globals while other code keeps the real ones. */
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
-import { createHash, randomBytes, randomInt, randomUUID } from "node:crypto";
+import { createHash, randomBytes, randomFillSync, randomInt, randomUUID } from "node:crypto";
 import { describe, test } from "node:test";
 import * as timers from "node:timers";
 import * as waits from "node:timers/promises";
@@ -75,6 +75,27 @@ describe("globals of simulated code", { timeout: 240_000 }, () => {
     assert.equal(await draw(5), await draw(5));
     assert.notEqual(await draw(5), await draw(6));
   });
+
+  test("[SIM-GLOB-3] randomFillSync fills only the requested elements", () =>
+    runSimulated(() => {
+      const filled = (words: Uint32Array): number[] => [...words].map(Math.sign);
+      assert.deepEqual(filled(randomFillSync(new Uint32Array(4), 1, 2)), [0, 1, 1, 0]);
+      assert.deepEqual(filled(randomFillSync(new Uint32Array(4).subarray(1), 1)), [0, 1, 1]);
+      const words = new Uint32Array(3);
+      randomFillSync(words.buffer as never, 4, 4);
+      assert.deepEqual(filled(words), [0, 1, 0]);
+      assert.throws(() => randomFillSync(words, 2, 2), { code: "ERR_OUT_OF_RANGE" });
+    }));
+
+  test("[SIM-GLOB-3] randomInt passes its result to a callback", () =>
+    runSimulated(async () => {
+      const drawn: number[] = [];
+      randomInt(1, (_, value) => drawn.push(value));
+      randomInt(7, 8, (_, value) => drawn.push(value));
+      assert.equal(drawn.length, 0);
+      await waits.setTimeout(5);
+      assert.deepEqual(drawn, [0, 7]);
+    }));
 
   test("[SIM-GLOB-4] code outside a simulation uses real time, and the globals are restored afterwards", async () => {
     const globals = (): readonly unknown[] => [
