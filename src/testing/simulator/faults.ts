@@ -184,8 +184,8 @@ export function partition(
 function slowNetwork(world: SimWorld, machine: Machine, forMs: number, byMs: number): void {
   world.recordFault(machine, `network delayed by up to ${formatMs(byMs)} for ${formatMs(forMs)}`);
   world.expectHealing(machine, forMs);
-  world.network.slow(machine, byMs);
-  world.control.in(forMs, () => world.network.slow(machine, 0));
+  const heal = world.network.slow(machine, byMs);
+  world.control.in(forMs, heal);
 }
 
 export function pause(world: SimWorld, machine: Machine, forMs: number): void {

@@ -40,8 +40,8 @@ export class SimNetwork implements Transport {
   #connections: Connection[] = [];
   /** The number of partitions that block each direction, keyed by `from>to`. */
   readonly #blocked = new Map<string, number>();
-  /** The maximum extra latency of messages to or from each machine, in ms. */
-  readonly #slow = new Map<Machine, number>();
+  /** The extra latencies of each machine's current faults, in ms, largest first. */
+  readonly #slow = new Map<Machine, number[]>();
   /** The names of the machines without power. Attempts to connect to them hang. */
   readonly #unpowered = new Set<string>();
   /** Connection attempts and messages to retry when a partition heals or a machine restarts. */
@@ -89,7 +89,7 @@ export class SimNetwork implements Transport {
   delayMs(from: Machine, to: Machine): number | undefined {
     if (this.#blocked.has(direction(from, to))) return undefined;
     const { minMs, maxMs } = this.#latency;
-    const slowMs = (this.#slow.get(from) ?? 0) + (this.#slow.get(to) ?? 0);
+    const slowMs = (this.#slow.get(from)?.[0] ?? 0) + (this.#slow.get(to)?.[0] ?? 0);
     if (maxMs + slowMs === 0) return 0;
     const share = this.#random.u32() / 0x1_0000_0000;
     return minMs + (maxMs - minMs + slowMs) * share;
@@ -122,10 +122,13 @@ export class SimNetwork implements Transport {
     else this.#blocked.delete(key);
     this.#retryWaiting();
   }
-  /** Delays messages to and from `machine` by up to `byMs`. */
-  slow(machine: Machine, byMs: number): void {
-    if (byMs === 0) this.#slow.delete(machine);
-    else this.#slow.set(machine, byMs);
+  /** Delays messages to and from `machine` by up to `byMs`. Returns a function that ends this. */
+  slow(machine: Machine, byMs: number): () => void {
+    const delays = this.#slow.get(machine) ?? [];
+    this.#slow.set(machine, delays);
+    delays.push(byMs);
+    delays.sort((a, b) => b - a);
+    return () => void delays.splice(delays.indexOf(byMs), 1);
   }
 
   /**

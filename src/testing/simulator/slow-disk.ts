@@ -4,8 +4,8 @@ import type { EventQueue } from "./event-queue.ts";
 
 export class DiskSpeed {
   readonly #queue: EventQueue;
-  #untilMs = 0;
-  #eachMs = 0;
+  /** The faults so far, slowest first. */
+  readonly #faults: { readonly untilMs: number; readonly eachMs: number }[] = [];
 
   constructor(queue: EventQueue) {
     this.#queue = queue;
@@ -13,8 +13,8 @@ export class DiskSpeed {
 
   /** Adds `eachMs` to every disk operation during the next `forMs`. */
   slow(forMs: number, eachMs: number): void {
-    this.#untilMs = this.#queue.nowMs + forMs;
-    this.#eachMs = eachMs;
+    this.#faults.push({ untilMs: this.#queue.nowMs + forMs, eachMs });
+    this.#faults.sort((a, b) => b.eachMs - a.eachMs);
   }
   /** Wraps `clock` so that its timers include the current disk delay. */
   of(clock: Clock): Clock {
@@ -22,7 +22,7 @@ export class DiskSpeed {
       ...clock,
       after: (delayMs, fire, options) =>
         clock.after(
-          delayMs + (this.#queue.nowMs < this.#untilMs ? this.#eachMs : 0),
+          delayMs + (this.#faults.find(({ untilMs }) => this.#queue.nowMs < untilMs)?.eachMs ?? 0),
           fire,
           options,
         ),
