@@ -57,6 +57,7 @@ describe("quorate auth", { timeout: 480_000 }, () => {
     const url = shell.environment["QUORATE_URL"] ?? "";
     shell.environment["QUORATE_URL"] = url.replace("//", "//root:hidden@");
     await assertOutput("quorate status", 0, /root@/);
+    await assertOutput("quorate top --updates 1", 0, /residentBytes=\d+/);
     await assertOutput("quorate --help", 0, /root@/);
     await assertOutput("quorate snapshot save all.snap", 0, /saved quorate:\/\/root@/);
     if (spawnSync("script", ["--version"]).status === 0)

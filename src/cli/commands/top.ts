@@ -11,8 +11,9 @@
 import type { StatusResponse } from "../../contract/requests.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { sleep } from "../../base/ports/clock.ts";
+import { urlOf } from "../../backends/remote/endpoints.ts";
 import { hostClock } from "../../host/clock.ts";
-import { redactUrl } from "../../sdk/address.ts";
+import { parseServerUrl, redactUrl } from "../../sdk/address.ts";
 import type { Primitives } from "../../sdk/quorate.ts";
 import { callOptions, type Context, withPrimitives } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
@@ -126,7 +127,10 @@ async function readQueues(context: Context, q: Primitives): Promise<Stats["queue
 async function fetchMetrics({ url, timeoutMs }: Context): Promise<ReadonlyMap<string, number>> {
   if (!url.startsWith("quorate://")) return new Map();
   try {
-    const page = `http://${url.slice("quorate://".length).split("/")[0] ?? ""}/metrics`;
+    const [server, ...others] = parseServerUrl(url).addresses.flatMap(urlOf);
+    // With several addresses, the metrics could describe another member than the status does.
+    if (server === undefined || others.length > 0) return new Map();
+    const page = `${server.replace("quorate", "http")}/metrics`;
     const response = await fetch(page, { signal: AbortSignal.timeout(timeoutMs) });
     const lines = (await response.text()).split("\n").filter((each) => /^\w/.test(each));
     return new Map(lines.map((each) => [each.split(" ")[0] ?? "", Number(each.split(" ")[1])]));
