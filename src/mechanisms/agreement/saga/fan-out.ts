@@ -22,9 +22,10 @@ import {
   runText,
   shortened,
   sizeProblem,
+  type Step,
   turnedBackText,
 } from "./layout.ts";
-import { type Effects, type FanOutStatus, isPastPivot, RULES } from "./machine.ts";
+import { type Effects, type FanOutStatus, isPassedPivot, isPastPivot, RULES } from "./machine.ts";
 
 /** What a fan-out does outside its own keys. */
 export interface FanOutEffects extends Pick<Effects, "cancelJob"> {
@@ -49,12 +50,14 @@ export function hasFailedAgain({ command, state, isSpent }: Item): boolean {
   );
 }
 
-/** A replacement for such a child would run the pivot again, with another key. */
-function hasKeptPivot(child: Run | undefined): boolean {
-  return (
-    child?.state === "compensated" &&
-    child.steps.some(({ kind, state }) => kind === "pivot" && state === "done")
-  );
+/**
+ * Reports whether a pivot of an ended child or of its descendants may have had an effect that
+ * remains. A replacement for the child would run that pivot again, with another key.
+ */
+function hasKeptPivot({ steps, endedAt }: Run): boolean {
+  const isKept = (step: Step): boolean =>
+    isPassedPivot(step) && !(step.hasCompensation && step.state === "compensated");
+  return endedAt !== undefined && steps.some((step) => isKept(step) || step.items?.hasKeptPivot);
 }
 
 export class FanOut {
@@ -135,7 +138,7 @@ export class FanOut {
     const { record } = this;
     record.corrections = (record.corrections ?? 0) + 1;
     return this.items.change(index, (item) => {
-      record.resultBytes = Math.max(0, record.resultBytes - jsonBytes(item.result));
+      record.resultBytes = Math.max(0, record.resultBytes - jsonBytes(item.result ?? undefined));
       [item.state, item.result] = ["skipped", undefined];
       return this.#setGiven(item, result);
     });
@@ -205,14 +208,16 @@ export class FanOut {
     };
     item.isSpent = run === undefined || run.state === "compensated" || undefined;
     item.error = undefined;
-    if (run === undefined) failed("is missing or unreadable");
+    if (run !== undefined && hasKeptPivot(run)) this.record.hasKeptPivot = true;
+    if (run === undefined)
+      failed("is missing or unreadable. Do or undo its work by hand, and skip it");
     else if (run.state === "needs-attention") {
       item.state = isUndoing ? "compensation-failed" : "needs-attention";
       item.error = shortened(`${name} needs attention: ${failuresOf(run)}`);
     } else if (!isUndoing) {
-      if (hasKeptPivot(run))
+      if (item.isSpent && hasKeptPivot(run))
         failed(
-          `has kept its pivot, so retry does not replace it. Finish its work by hand, and skip it. It ${turnedBackText(run)}`,
+          `has kept its pivot, which may have had an effect. So retry does not replace it. Finish its work by hand, and skip it. It ${turnedBackText(run)}`,
         );
       else if (run.state === "compensated") failed(turnedBackText(run));
       else if (this.record.cause !== undefined) this.#command(item, "undo");
@@ -312,8 +317,11 @@ export class FanOut {
   #retry(item: Item): void {
     if (!this.#canRepeat(item)) return;
     if (item.child !== undefined && item.state !== "failed") return this.#command(item, "retry");
-    if (item.isSpent && item.child && hasKeptPivot(this.#effects.readChild(item.child))) return;
-    if (item.isSpent) item.child = item.isSpent = item.command = item.commands = undefined;
+    if (item.isSpent) {
+      const child = item.child && this.#effects.readChild(item.child);
+      if (child === undefined || hasKeptPivot(child)) return;
+      item.child = item.isSpent = item.command = item.commands = undefined;
+    }
     item.error = item.stack = item.isLost = undefined;
     this.#start(item);
   }
@@ -358,8 +366,9 @@ export class FanOut {
 
   /** Stores an item's result, or returns why it does not fit. */
   #setResult(item: Item, result: unknown): string | undefined {
-    if (result === undefined || result === null) return undefined;
-    const [{ record }, bytes] = [this, jsonBytes(result)];
+    if (result === undefined) return undefined;
+    // `null` has no size, so that nobody has to read a list that has only this value.
+    const [{ record }, bytes] = [this, jsonBytes(result ?? undefined)];
     if (record.resultBytes + bytes > RESULTS_BYTES_MAX)
       return `the results of all items are limited to ${RESULTS_BYTES_MAX} bytes`;
     const problem = sizeProblem("the result", bytes);

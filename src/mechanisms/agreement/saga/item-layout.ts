@@ -65,7 +65,7 @@ export const itemRecord = record(
     error: is.optional(is.text),
     stack: is.optional(is.text),
     child: is.optional(runRefSchema),
-    /** Set if the child is compensated or gone, so that a retry needs a new one. */
+    /** Set if the child is compensated or gone. */
     isSpent: flag,
     /** The latest command for the child, and how many there have been. */
     command: is.optional(is.oneOf("undo", "retry", "skip")),

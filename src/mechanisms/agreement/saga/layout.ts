@@ -240,6 +240,8 @@ export const progressFields = {
   /** The number of items in each state. */
   counts: is.numbersByName,
   hasFailures: is.optional(is.flag),
+  /** Set if a pivot of a descendant may have had an effect that remains. */
+  hasKeptPivot: is.optional(is.flag),
   resultBytes: is.count,
   /** How often an operator has replaced a result after all items had ended. */
   corrections: is.optional(is.count),

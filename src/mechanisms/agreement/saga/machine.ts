@@ -471,7 +471,7 @@ export function isPivot({ kind, isFinal }: Step): boolean {
   return kind === "pivot" || isFinal === true;
 }
 
-function isPassedPivot(step: Step): boolean {
+export function isPassedPivot(step: Step): boolean {
   return isPivot(step) && (step.state === "skipped" || RULES.mayHaveRun(step));
 }
 

@@ -243,3 +243,33 @@ test("[SAG-59] retry does not replace a compensated child whose pivot is done", 
   await parent.runs.skip("1", "c");
   assert.equal(await parent.state(), "done");
 });
+
+for (const how of ["failed", "was skipped"])
+  test(`[SAG-59] retry does not replace a compensated child whose pivot ${how}`, async () => {
+    await using world = await family();
+    const { parent, child, log } = world;
+    const pay = child.steps.pivot("pay", { run: ({ key }) => (log.push(key), fails()) });
+    child.work(pay.step("mail", { run: fails }));
+    parent.work(parent.steps.pivot("p", NOTHING).child("c", child.asChild));
+    await parent.start();
+    const id = await child.id();
+    if (how === "was skipped") await child.runs.skip(id, "pay");
+    await parent.get();
+    await child.runs.compensate(id);
+    await parent.get();
+    await parent.runs.retry("1");
+    assert.deepEqual([await parent.state(), new Set(log).size], ["needs-attention", 1]);
+  });
+
+test("[SAG-59] retry does not replace a compensated child whose own child has run its pivot", async () => {
+  await using world = await family();
+  const [{ parent, child }, leaf] = [world, world.make("leaf")];
+  leaf.work(leaf.steps.pivot("pay", { run: world.note }).step("mail", { run: fails }));
+  child.work(child.steps.child("c", leaf.asChild));
+  parent.work(parent.steps.pivot("p", NOTHING).child("c", child.asChild));
+  await parent.start();
+  await leaf.runs.compensate(await leaf.id());
+  await parent.get();
+  await parent.runs.retry("1");
+  assert.deepEqual([await parent.state(), world.log], ["needs-attention", ["pay"]]);
+});

@@ -388,3 +388,16 @@ test("[SAG-14] a second skip ends a step whose list the workers refuse to check"
   const second = await world.clock.runUntil(saga.runs.skip("1", "i"));
   assert.deepEqual([second, await saga.state()], [{ ok: true, duplicate: false }, "done"]);
 });
+
+test("[SAG-52] the compensation of an item gets its result, also if that is null", async () => {
+  await using world = await virtualSagas();
+  const [saga, results] = [world.make("s"), new Set<unknown>()];
+  const each = saga.steps.each("i", {
+    items: () => [0, 1],
+    run: ({ item }) => (item === 0 ? null : undefined),
+    compensate: ({ result }) => void results.add(result),
+  });
+  saga.work(each.step("last", { run: () => assert.fail("no") }));
+  await saga.start();
+  assert.deepEqual(results, new Set([null, undefined]));
+});
