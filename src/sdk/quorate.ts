@@ -175,8 +175,8 @@ export class Primitives implements OnCommitment {
   }
   /**
    * Returns a handle that acquires several locks, all or nothing. Each name refers to the same lock
-   * as `lock(name)`. A waiting call blocks each of its names. So it can deadlock with code that
-   * nests those locks, even in the same order. Pass `within` in that code to get DEADLOCK instead.
+   * as `lock(name)`. A waiting call reserves its free locks. It lets other waiters use them once
+   * one holder has blocked it for about a second.
    */
   locks(names: readonly Name[], options?: LocksOptions): LocksHandle {
     return locks(this, names, options);

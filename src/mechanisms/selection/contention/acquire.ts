@@ -7,6 +7,8 @@
  * - I2 A call that stops waiting leaves the queue. That request is retried until the backend
  *   confirms it or the session ends.
  * - I3 A join with an unknown outcome is undone, even if the backend applies it late.
+ * - I4 A call holds only keys that one join has created. So a call that has yielded a lock joins all
+ *   queues again, and its token exceeds those of the calls that have passed it (MUL-7).
  *
  * Cost: one round trip and one flush to join, and the same to release. A waiter learns from
  * watch events that it holds the lock (see `line.ts`).
@@ -58,6 +60,17 @@ export interface Attempt {
   readonly mayWait: boolean;
   readonly time: CallTime;
   readonly signal: AbortSignal | undefined;
+  /** A `q.locks` call may yield when one holder has blocked it for this long. */
+  readonly patienceMs: number;
+  /** Set if the call has joined again while it yielded: the index of the lock for which it waits. */
+  readonly yieldsAt?: number | undefined;
+}
+
+const PATIENCE_MS = 1_000;
+
+/** The outcome of a wait after which the call must join again. */
+interface Rejoin extends Pick<Attempt, "claim" | "patienceMs" | "yieldsAt"> {
+  readonly state: "rejoins";
 }
 
 /**
@@ -178,9 +191,19 @@ export async function contend<H>(
   const mayWait = waitMs > 0;
   const attempt = (session: Session): Promise<H | NotHeld> => {
     const held = heldKeys(on, options.within);
-    const id = recipe.newId?.() ?? contenderKey("" as Bytes, session.lease, session.nextHold());
-    const [ticket, isNested] = [new Ticket(on, id, held), held !== undefined];
-    return joinAndWait(recipe, { ticket, session, claim, isNested, mayWait, time, signal });
+    const isNested = held !== undefined;
+    const ticket = new Ticket(on, newId(recipe, session), held);
+    const patienceMs = PATIENCE_MS;
+    return joinAndWait(recipe, {
+      ticket,
+      session,
+      claim,
+      isNested,
+      mayWait,
+      time,
+      signal,
+      patienceMs,
+    });
   };
   const done = on.layer.keepProcessAlive();
   try {
@@ -212,12 +235,20 @@ export function reportAcquire<R extends { readonly ok: boolean }>(
   return result;
 }
 
-async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H | NotHeld> {
+function newId(recipe: Contest<unknown>, session: Session): string {
+  return recipe.newId?.() ?? contenderKey("" as Bytes, session.lease, session.nextHold());
+}
+
+async function joinAndWait<H>(
+  recipe: Contest<H>,
+  attempt: Attempt,
+  rejoined?: QueuePosition,
+): Promise<H | NotHeld> {
   const { ticket, session, claim, time } = attempt;
   const { layer, object } = ticket.on;
 
   // 1. Join the queue.
-  const joined = await join(attempt);
+  const joined = rejoined ?? (await join(attempt));
   if (joined.state === "refused") return notHeld("held", ticket.whyBlocked(joined), joined.holder);
   const created = Number(joined.created);
   const joinedAt = layer.clock.monotonicMs();
@@ -230,6 +261,19 @@ async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H |
   try {
     // 2. Wait for the contenders ahead.
     const position = joined.state === "waits" ? await waitInQueue(attempt, joined) : joined;
+    if (position.state === "rejoins") {
+      const next = {
+        ...attempt,
+        ticket: ticket.withId(newId(recipe, session)),
+        claim: { ...position.claim, arrived: claim.arrived ?? created },
+        patienceMs: position.patienceMs,
+        yieldsAt: position.yieldsAt,
+      };
+      // Join before leaving, so that the next waiter sees the new key when its turn comes.
+      const moved = await join(next);
+      await retryRelease(layer, session, release);
+      return joinAndWait(recipe, next, moved);
+    }
     if (position.state === "waits") {
       const why = ticket.whyBlocked(position);
       // The call throws when `timeoutMs` elapses, but returns `ok: false` when `waitMs` elapses.
@@ -307,10 +351,14 @@ function join({ ticket, session, claim, mayWait, time, signal }: Attempt): Promi
  * Waits in the lock's queue, and returns the caller's final position. Its state is still `waits` if
  * the time ran out.
  */
-async function waitInQueue(attempt: Attempt, joined: QueuePosition): Promise<QueuePosition> {
-  const { ticket, session, time } = attempt;
+async function waitInQueue(
+  attempt: Attempt,
+  joined: QueuePosition,
+): Promise<QueuePosition | Rejoin> {
+  const { ticket, session, time, claim, patienceMs } = attempt;
   const { on } = ticket;
   throwIfStopped(attempt);
+  if (attempt.yieldsAt !== undefined) return await yieldLocks(attempt, joined, attempt.yieldsAt);
   const waiter = new Waiter(ticket, joined, attempt.isNested);
   // `anySignal` would add a listener for each waiter, and each addition searches all listeners.
   const stopping = new AbortController();
@@ -323,12 +371,20 @@ async function waitInQueue(attempt: Attempt, joined: QueuePosition): Promise<Que
     retryWhileWaiting(on, time, signal, () =>
       ticket.check(Number(joined.created), whole, { signal, timeoutMs: time.requestTimeoutMs }),
     );
+  let stalledAt: number | undefined;
   try {
     for (;;) {
       const news = await waiter.next(signal, time);
       throwIfStopped(attempt);
       if (news === "owns" && ticket.keys.length === 1) return { ...joined, state: "owns" };
       if (time.isOver) return waiter.position;
+      if (news === "defers") return { state: "rejoins", claim, patienceMs };
+      if (news === "review") {
+        const timeoutMs = Math.max(1, Math.ceil(Math.min(session.ttlMs, time.waitMs)));
+        stalledAt = await waiter.findStall(patienceMs, { signal, timeoutMs });
+        if (stalledAt !== undefined) break;
+        continue;
+      }
       if (news === undefined) return waiter.isCurrent ? waiter.position : await check(true);
       const position = await check(false);
       if (position.state !== "waits") return position;
@@ -345,6 +401,33 @@ async function waitInQueue(attempt: Attempt, joined: QueuePosition): Promise<Que
     waiter.leave();
     for (const stop of stops) stop();
   }
+  return await yieldLocks(attempt, waiter.position, stalledAt);
+}
+
+/** Leaves all queues but that of the lock `at`, and waits there for the call's turn (MUL-7). */
+async function yieldLocks(
+  attempt: Attempt,
+  joined: QueuePosition,
+  at: number,
+): Promise<QueuePosition | Rejoin> {
+  const { session, claim, patienceMs } = attempt;
+  const [ticket, others] = attempt.ticket.split(at);
+  const { layer, prefix } = ticket.on;
+  const yieldedAt = layer.clock.monotonicMs();
+  const leave = () => others.leave(Number(joined.created), { timeoutMs: session.ttlMs });
+  const [position] = await Promise.all([
+    waitInQueue({ ...attempt, ticket, yieldsAt: undefined }, { ...joined, queues: undefined }),
+    retryRelease(layer, session, leave),
+  ]);
+  if (position.state === "rejoins") return { ...position, yieldsAt: at };
+  if (position.state !== "owns") return { ...position, at };
+  // A long wait suggests a slow holder and no deadlock. More patience then prevents starvation.
+  const addedMs = Math.min(patienceMs, layer.clock.monotonicMs() - yieldedAt);
+  return {
+    state: "rejoins",
+    claim: { ...claim, turnAt: prefix },
+    patienceMs: patienceMs + addedMs,
+  };
 }
 
 /** Throws if the session is lost, the caller has aborted, or the connection is closing. */

@@ -14,10 +14,12 @@
  * - I3 Lowering `permits` can also cause a deadlock. Only the semaphore's waiters check again. So
  *   their check includes every waiter of another object that joined before the change.
  * - I4 The search reads first what is most likely to be in a cycle: the locks that the caller holds,
- *   then the latest waits of holders, and last the other locks of waiters.
+ *   and then the latest waits of holders.
+ * - I5 The search reads queues only if wait records lead to a lock that the caller holds. So locks
+ *   that are nested in one order cost no more in a longer queue.
  *
- * Limits: the search reads 28 objects, and 256 contenders per object. A deadlock that needs more is
- * not reported, and lasts until `waitMs` ends.
+ * Limits: the search reads 28 objects. A deadlock that needs more is not reported, and lasts until
+ * `waitMs` ends.
  *
  * Source: Holt, Some Deadlock Properties of Computer Systems (Computing Surveys 1972), reduction of
  * general resource graphs.
@@ -30,11 +32,10 @@ import { tokenBase } from "../../kit/token.ts";
 import { contenderOf, readQueue } from "./contenders.ts";
 import { decodeRecord, describe, objectName, prefixOfKey } from "./layout.ts";
 import { decodePermits, permitsKey } from "./permits.ts";
-import { type Contender, countHolders, findBlocker, type Rule } from "./rules.ts";
+import { type Contender, findBlocker, type Rule } from "./rules.ts";
 import { type Place, readWaits } from "./wait-records.ts";
 
 const OBJECTS_MAX = 28;
-export const CONTENDERS_MAX = 256;
 /**
  * The search gives up after it has examined this many contenders, and reports no deadlock. Without
  * a bound, its time would grow with the cube of the graph's size.
@@ -56,7 +57,7 @@ interface Node extends Contender {
   readonly kv: KeyValue;
   readonly prefix: string;
   /** The other locks that this contender must acquire before it releases this lock. */
-  readonly after: readonly (Place & { readonly rule: Rule })[];
+  readonly after: readonly Place[];
 }
 
 /** A queue that the search has not read yet. Queues with a lower `rank` are read first (I4). */
@@ -64,6 +65,11 @@ interface Lead {
   readonly prefix: string;
   readonly rule: Rule;
   readonly rank: number;
+}
+
+interface Reached extends Lead {
+  /** The waits of the object's holders, by the holder's key. The latest is first. */
+  readonly waits: ReadonlyMap<string, readonly Place[]>;
 }
 
 interface Visited {
@@ -74,12 +80,14 @@ interface Visited {
 
 /** Throws DEADLOCK (definite) if the caller is the youngest waiter in a cycle. */
 export function refuseDeadlock(tx: Tx, caller: Caller): void {
+  const reached = followWaits(tx, caller);
+  if (!caller.held.some((key) => reached.has(prefixOfKey(key)))) return;
   const { prefix: own = "" } = caller.places[0] ?? {};
   const permits = caller.rule.kind === "permits" ? tx.get(permitsKey(own)) : undefined;
   const isIgnored = ({ prefix, created }: Node): boolean =>
     created > caller.created && (prefix === own || created > (permits?.modRevision ?? 0));
-  const graph = new Graph(tx, isIgnored);
-  graph.visit(caller);
+  const graph = new Graph(isIgnored);
+  for (const each of reached.values()) graph.read(tx, each);
   graph.reduce();
   for (const place of caller.places) {
     const path = graph.findPath(place, (node) => caller.held.includes(node.key));
@@ -105,65 +113,53 @@ function deadlockError(tx: Tx, place: Place, path: readonly Node[]): Error {
   });
 }
 
-class Graph {
-  readonly #tx: Tx;
-  readonly #isIgnored: (node: Node) => boolean;
-  readonly #objects = new Map<string, Visited | undefined>();
-  readonly #released = new Set<string>();
-  #work = 0;
-
-  constructor(tx: Tx, isIgnored: (node: Node) => boolean) {
-    this.#tx = tx;
-    this.#isIgnored = isIgnored;
-  }
-
-  /**
-   * Reads the caller's queues, and then the queues for which their contenders wait, recursively.
-   * Reads the lead with the lowest rank first (I4).
-   */
-  visit({ places, rule, held }: Caller): void {
-    const open = new Map<string, Lead>(
-      places.map(({ prefix }) => [prefix, { prefix, rule, rank: -1 }]),
-    );
-    const holding = new Set(held.map(prefixOfKey));
-    while (open.size > 0 && this.#objects.size < OBJECTS_MAX) {
-      const lead = [...open.values()].reduce((best, each) => (each.rank < best.rank ? each : best));
-      const object = this.#read(lead);
-      open.delete(lead.prefix);
-      this.#objects.set(lead.prefix, object);
-      if (object === undefined) continue;
-      const holders = countHolders(object.rule, object.byAge);
-      for (const [at, node] of object.byAge.entries()) {
-        if (this.#isIgnored(node)) continue;
-        const first = lead.rank + 2 + (at < holders ? 0 : OBJECTS_MAX);
-        for (const [nth, { prefix, rule }] of node.after.entries()) {
-          const rank = holding.has(prefix as Bytes) ? 0 : first + nth;
-          if (!this.#objects.has(prefix) && rank < (open.get(prefix)?.rank ?? Infinity))
-            open.set(prefix, { prefix, rule, rank });
-        }
+/** Follows the wait records from the caller's queues (I4). Returns the objects by their prefix. */
+function followWaits(tx: Tx, { places, rule, held }: Caller): ReadonlyMap<string, Reached> {
+  const open = new Map<string, Lead>(
+    places.map(({ prefix }) => [prefix, { prefix, rule, rank: -1 }]),
+  );
+  const [holding, reached] = [new Set<string>(held.map(prefixOfKey)), new Map<string, Reached>()];
+  while (open.size > 0 && reached.size < OBJECTS_MAX) {
+    const lead = [...open.values()].reduce((best, each) => (each.rank < best.rank ? each : best));
+    const waits = new Map<string, Place[]>();
+    open.delete(lead.prefix);
+    reached.set(lead.prefix, { ...lead, waits });
+    for (const { held, places, rule } of readWaits(tx, lead.prefix as Bytes)) {
+      const after = waits.get(held) ?? [];
+      waits.set(held, after);
+      for (const { prefix, key } of places) {
+        const rank = holding.has(prefix) ? 0 : lead.rank + 2 + after.length;
+        after.push({ prefix, key });
+        if (!reached.has(prefix) && rank < (open.get(prefix)?.rank ?? Infinity))
+          open.set(prefix, { prefix, rule, rank });
       }
     }
   }
+  return reached;
+}
 
-  #read({ prefix, rule }: Lead): Visited | undefined {
-    // A semaphore has one more key, for its number of permits.
-    const { kvs, present, all } = readQueue(this.#tx, prefix, CONTENDERS_MAX + 1);
-    if (!all || present.length > CONTENDERS_MAX) return undefined;
-    const waits = readWaits(this.#tx, prefix as Bytes);
+class Graph {
+  readonly #isIgnored: (node: Node) => boolean;
+  readonly #objects = new Map<string, Visited>();
+  /** The contenders that are not known to get their lock, by key. */
+  readonly #blocked = new Map<string, Node>();
+  readonly #released = new Set<string>();
+  #work = 0;
+
+  constructor(isIgnored: (node: Node) => boolean) {
+    this.#isIgnored = isIgnored;
+  }
+
+  /** Reads an object's queue. If none of its holders waits, the object cannot be in a cycle. */
+  read(tx: Tx, { prefix, rule, waits }: Reached): void {
+    if (waits.size === 0) return;
+    const { kvs, present } = readQueue(tx, prefix);
     const byAge = present.map((kv): Node => {
-      const noted = waits.filter(({ held }) => held === kv.key);
-      const declared = noted.flatMap((wait) =>
-        wait.places.map((place) => ({ ...place, rule: wait.rule })),
-      );
-      return {
-        ...contenderOf(kv),
-        kv,
-        prefix,
-        after: [...declared, ...siblings(kv, prefix, rule)],
-      };
+      return Object.assign(contenderOf(kv), { kv, prefix, after: waits.get(kv.key) ?? [] });
     });
+    for (const node of byAge) if (!this.#isIgnored(node)) this.#blocked.set(node.key, node);
     const stored = kvs.find(({ key }) => rule.kind === "permits" && key === permitsKey(prefix));
-    return { rule: (stored && decodePermits(stored)) ?? rule, byAge };
+    this.#objects.set(prefix, { rule: (stored && decodePermits(stored)) ?? rule, byAge });
   }
 
   /**
@@ -171,43 +167,32 @@ class Graph {
    * deadlocked. Repeats until no more can be marked.
    */
   reduce(): void {
-    for (let before = -1; before < this.#released.size;) {
-      before = this.#released.size;
-      for (const object of this.#objects.values()) {
-        for (const node of object?.byAge ?? []) {
-          if (this.#work > WORK_MAX) return;
-          if (this.#released.has(node.key) || !this.#isServed(object, node)) continue;
-          if (node.after.every((place) => this.#waiting(place) === undefined))
-            this.#released.add(node.key);
-        }
-      }
+    for (let before = Infinity; this.#blocked.size < before && this.#work <= WORK_MAX;) {
+      before = this.#blocked.size;
+      for (const object of this.#objects.values()) this.#serve(object);
     }
   }
 
-  #isServed(object: Visited | undefined, node: Node): boolean {
-    if (object === undefined) return true;
-    this.#work += object.byAge.length;
-    const left = object.byAge.filter((each) => each === node || !this.#released.has(each.key));
-    return findBlocker(object.rule, left, left.indexOf(node)) === undefined;
-  }
-
-  /**
-   * Returns the waiter with this key if it is still blocked. Ignores waiters that were not read or
-   * that joined after the caller.
-   */
-  #waiting({ prefix, key }: Place): Node | undefined {
-    const object = this.#objects.get(prefix);
-    this.#work += 1 + (object?.byAge.length ?? 0);
-    if (this.#work > WORK_MAX) return undefined;
-    const node = object?.byAge.find((each) => each.key === key);
-    if (node === undefined || this.#isIgnored(node)) return undefined;
-    return this.#isServed(object, node) ? undefined : node;
+  /** Serves a queue in its order, up to the first contender that stays blocked. */
+  #serve({ rule, byAge }: Visited): void {
+    // To a waiter, all holders that cannot release are like one contender.
+    let stuck: Contender | undefined;
+    for (const node of byAge) {
+      this.#work += 1 + node.after.length;
+      if (this.#released.has(node.key)) continue;
+      if (stuck !== undefined && findBlocker(rule, [stuck, node], 1) !== undefined) return;
+      this.#blocked.delete(node.key);
+      if (node.after.some(({ key }) => this.#blocked.has(key)))
+        stuck = { ...node, weight: node.weight + (stuck?.weight ?? 0) };
+      else this.#released.add(node.key);
+    }
   }
 
   /** Returns the contenders that block `waiting` and can never release. */
   #blockers(waiting: Node): readonly Node[] {
     const { rule, byAge = [] } = this.#objects.get(waiting.prefix) ?? {};
     const older = byAge.slice(0, byAge.indexOf(waiting));
+    this.#work += older.length;
     const reads = rule?.kind === "phase" && waiting.shared;
     const last = reads ? older.findLastIndex((each) => !each.shared) : older.length - 1;
     return older.slice(0, last + 1).filter((each) => !this.#released.has(each.key));
@@ -215,18 +200,18 @@ class Graph {
 
   /** Returns the shortest chain of blockers from `place` to a contender that matches `isEnd`. */
   findPath(place: Place, isEnd: (node: Node) => boolean): readonly Node[] | undefined {
-    const first = this.#waiting(place);
+    const first = this.#blocked.get(place.key);
     if (first === undefined) return undefined;
     const seen = new Set<Node>([first]);
     const open: { readonly at: Node; readonly path: readonly Node[] }[] = [{ at: first, path: [] }];
     for (let step = open.shift(); step !== undefined; step = open.shift()) {
       for (const blocker of this.#blockers(step.at)) {
         const path = [...step.path, blocker];
-        this.#work += path.length;
+        this.#work += path.length + blocker.after.length;
         if (this.#work > WORK_MAX) return undefined;
         if (isEnd(blocker)) return path;
         for (const next of blocker.after) {
-          const at = this.#waiting(next);
+          const at = this.#blocked.get(next.key);
           if (at === undefined || seen.has(at)) continue;
           seen.add(at);
           open.push({ at, path });
@@ -235,16 +220,4 @@ class Graph {
     }
     return undefined;
   }
-}
-
-/**
- * Returns the other queue entries of the `q.locks` call that wrote `kv`. Such a call has one entry
- * per lock.
- */
-function siblings(kv: KeyValue, prefix: string, rule: Rule): Node["after"] {
-  const others = decodeRecord(kv).with ?? [];
-  const suffix = kv.key.slice(prefix.length);
-  return others
-    .filter((each) => each !== prefix)
-    .map((each) => ({ prefix: each, key: each + suffix, rule }));
 }

@@ -57,6 +57,10 @@ export interface ContenderRecord {
   readonly expiresAt?: number | undefined;
   /** For `q.locks`: the prefixes of all locks in the call. */
   readonly with?: readonly string[] | undefined;
+  /** For a `q.locks` call that has yielded: the prefix of the lock at which its turn has come. */
+  readonly turnAt?: string | undefined;
+  /** For a call that has joined again: the revision of its first join. */
+  readonly arrived?: number | undefined;
   /** True if the holder watches its key for a revocation. */
   readonly revocable?: boolean | undefined;
   /** Set when another process has called `revoke()`. */
@@ -94,6 +98,8 @@ export function decodeRecord(kv: Pick<KeyValue, "value">): SeenRecord {
     weight: positive(integerIn(given, "weight")),
     expiresAt: numberIn(given, "expiresAt"),
     with: prefixesIn(given, "with"),
+    turnAt: stringIn(given, "turnAt"),
+    arrived: integerIn(given, "arrived"),
     revocable: flagIn(given, "revocable"),
     revoked: revokedIn(given),
     value: stringIn(given, "value"),

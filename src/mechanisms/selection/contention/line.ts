@@ -15,7 +15,6 @@ import type { Keyspace, WatchEvent } from "../../../contract/keyspace.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { isTemporary } from "../../kit/retry-waiting.ts";
 import type { Stored } from "./contenders.ts";
-import { CONTENDERS_MAX } from "./deadlock.ts";
 import { DelayedJoins } from "./delayed-joins.ts";
 import { QueueCopy, type QueueName } from "./queue-copy.ts";
 import { isTooHeavy } from "./rules.ts";
@@ -36,8 +35,11 @@ export interface Seat {
   readonly created: number;
   /** True if the waiter holds other locks, so that it can be in a deadlock. */
   readonly isNested: boolean;
-  /** `seen`: the copy has the waiter's key. `owns` also removes the waiter from the line. */
-  notify(news: "seen" | "owns" | "check"): void;
+  /**
+   * `seen`: the copy has the waiter's key. `defers`: the waiter is first, but must let an older call
+   * pass. Both `owns` and `defers` remove the waiter from the line.
+   */
+  notify(news: "seen" | "owns" | "defers" | "check"): void;
 }
 
 const LINES = new WeakMap<Keyspace, Map<string, Line>>();
@@ -56,8 +58,8 @@ export class Line {
   #step = new AbortController();
   /** The only key that the line watches at the moment (I3). */
   #awaited: string | undefined;
-  /** The revision at which the queue last became short enough for the search for deadlocks. */
-  #shortAt = 0;
+  /** The oldest holder, and when the line first saw it. Only set once `stalledMs` was called. */
+  #front: { readonly key: string | undefined; readonly seenAt: number } | undefined;
 
   private constructor(name: QueueName) {
     this.#name = name;
@@ -85,6 +87,17 @@ export class Line {
 
   get isCrowded(): boolean {
     return this.#seats.size > CROWD;
+  }
+
+  /**
+   * Returns for how long the line has seen the same holder. The first call starts that measurement,
+   * and makes the line follow the whole queue.
+   */
+  stalledMs(): number {
+    const [[key], now] = [this.copy?.holders.keys() ?? [], this.#name.layer.clock.monotonicMs()];
+    if (key === undefined || this.#front?.key !== key) this.#front = { key, seenAt: now };
+    this.#reconsider();
+    return now - this.#front.seenAt;
   }
 
   /** Removes a waiter. Idempotent. The line ends with its last waiter. */
@@ -164,17 +177,14 @@ export class Line {
   }
 
   #apply(copy: QueueCopy, events: readonly WatchEvent[]): void {
-    const { rule, size } = copy;
+    const { rule } = copy;
     const changed = copy.apply(events);
-    // A lower number of permits can cause a deadlock, and a shorter queue can reveal one.
+    // A lower number of permits can cause a deadlock.
     const isResized = copy.rule !== rule;
-    const isShortAgain = size > CONTENDERS_MAX && copy.size <= CONTENDERS_MAX;
-    for (const key of isResized || isShortAgain ? this.#seats.keys() : changed) {
+    for (const key of isResized ? this.#seats.keys() : changed) {
       const seat = this.#seats.get(key);
-      if (seat === undefined || seat.created > copy.revision) continue;
-      this.#judge(copy, seat, isResized || (isShortAgain && seat.created > this.#shortAt));
+      if (seat !== undefined && seat.created <= copy.revision) this.#judge(copy, seat, isResized);
     }
-    if (isShortAgain) this.#shortAt = copy.revision;
   }
 
   #judge(copy: QueueCopy, seat: Seat, mayBeDeadlocked = false): void {
@@ -182,7 +192,7 @@ export class Line {
     if (own?.created !== seat.created) return seat.notify("check");
     if (copy.holders.has(seat.key)) {
       this.leave(seat.key, true);
-      return seat.notify("owns");
+      return seat.notify(copy.owesTurn(own) ? "defers" : "owns");
     }
     const isInDoubt = isTooHeavy(copy.rule, own) || (mayBeDeadlocked && seat.isNested);
     seat.notify(isInDoubt ? "check" : "seen");
@@ -196,6 +206,7 @@ export class Line {
   #findAwaited(): { readonly key: string; readonly isFar: boolean } | undefined {
     const { copy } = this;
     if (copy === undefined || copy.rule.kind === "permits" || this.isCrowded) return undefined;
+    if (this.#front !== undefined) return undefined;
     if (![...this.#seats.keys()].some((key) => copy.waiters.has(key))) return undefined;
     const ahead = [...copy.holders.values()];
     for (const each of copy.waiters.values()) {

@@ -7,7 +7,7 @@ import type { CallOptions, WatchEvent } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { contenderUnder, oldestFirst, type Stored } from "./contenders.ts";
-import { isContender } from "./layout.ts";
+import { decodeRecord, isContender } from "./layout.ts";
 import { decodePermits, permitsKey } from "./permits.ts";
 import { type Contender, findBlocker, type Rule } from "./rules.ts";
 
@@ -31,6 +31,8 @@ export class QueueCopy {
   readonly #name: QueueName;
   /** The total weight of the holders. */
   #taken = 0;
+  /** The contenders with `turnAt` for this queue, and the revisions of their first joins. */
+  readonly #turns = new Map<string, number>();
 
   /** `kvs` are all keys of the queue at `revision`, without the namespace. */
   constructor(name: QueueName, kvs: readonly Stored[], revision: number) {
@@ -49,8 +51,11 @@ export class QueueCopy {
     return new QueueCopy(name, kvs, revision ?? reply.revision);
   }
 
-  get size(): number {
-    return this.holders.size + this.waiters.size;
+  /** Reports whether an older call has had its turn, and now waits behind `holder` (MUL-9). */
+  owesTurn(holder: Entry): boolean {
+    if (this.#turns.size === 0) return false;
+    const own = decodeRecord(holder.kv).arrived ?? holder.created;
+    return [...this.#turns.values()].some((arrived) => arrived < own);
   }
 
   get(key: string): Entry | undefined {
@@ -77,12 +82,17 @@ export class QueueCopy {
     const known = this.get(kv.key);
     if (known !== undefined) known.kv = kv;
     else this.waiters.set(kv.key, { ...contenderUnder(this.rule, kv), kv });
+    // The search for the text saves parsing each record.
+    if (this.rule.kind !== "first" || !kv.value.includes('"turnAt"')) return;
+    const { turnAt, arrived = Infinity } = decodeRecord(kv);
+    if (turnAt === prefix) this.#turns.set(kv.key, arrived);
   }
 
   #delete(key: string): void {
     this.#taken -= this.holders.get(key)?.weight ?? 0;
     this.holders.delete(key);
     this.waiters.delete(key);
+    this.#turns.delete(key);
   }
 
   #admit(): readonly string[] {

@@ -24,6 +24,8 @@ export const newContender: is.Schema<Omit<ContenderRecord, "since">> = is.struct
   mode: is.optional(is.oneOf("read", "write")),
   weight: is.optional(is.positive),
   with: is.optional(keysSchema),
+  turnAt: is.optional(is.key),
+  arrived: is.optional(is.count),
   revocable: is.optional(is.flag),
   value: is.optional(is.text),
 });

@@ -36,7 +36,7 @@ import { waitsKey } from "./wait-records.ts";
 /** The fields of a contender's record that the caller chooses. */
 export interface Claim extends Pick<
   ContenderRecord,
-  "label" | "slowMs" | "mode" | "weight" | "value" | "revocable"
+  "label" | "slowMs" | "mode" | "weight" | "value" | "revocable" | "turnAt" | "arrived"
 > {
   /**
    * A plain value that etcd programs can read. It is stored at the caller's key instead of the
@@ -87,24 +87,39 @@ export class Ticket {
     return this.on.prefixes ?? [this.on.prefix];
   }
 
+  withId(id: string): Ticket {
+    return new Ticket(this.on, id, this.#held);
+  }
+
+  /** Splits a ticket for several locks into one for the lock `at`, and one for the others. */
+  split(at: number): readonly [Ticket, Ticket] {
+    const part = (has: (name: string, index: number) => boolean): Queues => {
+      const [names, prefixes] = [this.on.names?.filter(has) ?? [], this.prefixes.filter(has)];
+      return { ...this.on, names, prefixes, prefix: prefixes[0] as Queues["prefix"] };
+    };
+    const [one, others] = [part((_, each) => each === at), part((_, each) => each !== at)];
+    return [new Ticket(one, this.id, this.#held), new Ticket(others, this.id)];
+  }
+
   /**
    * `call` returns the options of each request. `waitMs` is the time for which the caller may still
    * wait. If that is long, the join may be held back (see `delayed-joins.ts`).
    */
   join(claim: Claim, how: How, call: () => CallOptions, waitMs = 0): Promise<QueuePosition> {
     const lines = this.#lines;
-    const isPlain = lines.length === 1 && this.#held === undefined;
+    const isPlain = lines.length === 1 && this.#held === undefined && !claim.arrived;
     if (isPlain && waitMs >= DELAYABLE_WAIT_MS_MIN && lines[0]?.joins.hasRoom === true) {
       const { signal } = call();
       if (signal?.aborted !== true)
         return lines[0].joins.add(() => this.#join(claim, how, call, waitMs), signal);
     }
-    for (const line of lines) line?.joins.sendAll();
+    // A call that joins again is older than those that are held back.
+    if (!claim.arrived) for (const line of lines) line?.joins.sendAll();
     return this.#join(claim, how, call, waitMs);
   }
 
   #join(
-    { raw, label, slowMs, mode, weight, value, revocable }: Claim,
+    { raw, label, slowMs, mode, weight, value, revocable, turnAt, arrived }: Claim,
     { lease, queue, ttlMs }: How,
     call: () => CallOptions,
     waitMs: number,
@@ -123,6 +138,8 @@ export class Ticket {
       value,
       revocable,
       with: prefixes,
+      turnAt,
+      arrived,
     };
     const [{ key, others }, held] = [this.#named, this.#held];
     const hasCopies = this.#lines.every((line) => line !== undefined) || undefined;

@@ -1,9 +1,19 @@
 /** A waiting call. It joins one `Line` for each of its locks, and receives their notifications. */
 import { onAbort } from "../../../base/ports/on-abort.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { CallTime } from "../../kit/call-time.ts";
 import { type Blocked, holderOf, type QueuePosition } from "./contenders.ts";
+import { decodeRecord } from "./layout.ts";
 import { Line, type Seat } from "./line.ts";
+import { QueueCopy } from "./queue-copy.ts";
 import type { Ticket } from "./ticket.ts";
+
+/** A `q.locks` call reviews its wait after an eighth of its length, within these bounds. */
+const REVIEW_MS_MIN = 250;
+const REVIEW_MS_MAX = 10_000;
+
+/** `review`: a `q.locks` call should run `findStall`. */
+type News = "owns" | "defers" | "check" | "review";
 
 export class Waiter {
   readonly #ticket: Ticket;
@@ -13,6 +23,7 @@ export class Waiter {
   /** The call's keys that still wait. */
   readonly #waiting: Set<string>;
   #mustCheck: boolean;
+  #defers = false;
   #wake: (() => void) | undefined;
 
   /** A waiter that holds other locks begins with a `check`, which detects deadlocks. */
@@ -26,6 +37,7 @@ export class Waiter {
       const key = prefix + ticket.id;
       const notify: Seat["notify"] = (news) => {
         if (news === "owns") this.#waiting.delete(key);
+        this.#defers ||= news === "defers";
         this.#mustCheck ||= news === "check";
         this.#wake?.();
       };
@@ -38,17 +50,52 @@ export class Waiter {
   }
 
   /** Returns the next news, or undefined when the time is up or `signal` aborts. */
-  async next(signal: AbortSignal, time: CallTime): Promise<"owns" | "check" | undefined> {
-    const hasNews = (): boolean => this.#waiting.size === 0 || this.#mustCheck;
+  async next(signal: AbortSignal, time: CallTime): Promise<News | undefined> {
+    const hasNews = (): boolean => this.#waiting.size === 0 || this.#mustCheck || this.#defers;
+    if (this.#lines.length > 1) {
+      const waitedMs = this.#ticket.on.layer.clock.monotonicMs() - this.#joinedAt;
+      const pauseMs = Math.min(Math.max(REVIEW_MS_MIN, Math.ceil(waitedMs / 8)), REVIEW_MS_MAX);
+      const { size } = this.#waiting;
+      // Calls that block a lock one after the other must not each add a pause.
+      const hasMoved = (): boolean => this.#waiting.size < size && waitedMs >= REVIEW_MS_MIN;
+      if (pauseMs < time.waitMs) {
+        await this.#until(() => hasNews() || hasMoved(), signal, pauseMs);
+        if (!hasNews()) return "review";
+      }
+    }
     await this.#until(hasNews, signal, time.waitMs);
     // With many local waiters, wait for the shared copy of the queue instead of reading it. The
     // request timeout limits this wait.
     const catchUpMs = time.hasTimedOut ? 0 : time.requestTimeoutMs;
     await this.#until(() => hasNews() || !this.#isBehind, signal, catchUpMs);
     if (this.#waiting.size === 0) return "owns";
+    if (this.#defers) return "defers";
     if (!this.#mustCheck) return undefined;
     this.#mustCheck = false;
     return "check";
+  }
+
+  /**
+   * Returns the index of a lock whose holder has blocked the call for `patienceMs`, if the call in
+   * turn blocks a waiter that does not need that lock. The holder may be waiting for that waiter.
+   */
+  async findStall(patienceMs: number, call: CallOptions): Promise<number | undefined> {
+    const { on, id, prefixes } = this.#ticket;
+    const waitsAt = (prefix: string): boolean => this.#waiting.has(prefix + id);
+    const stalled = prefixes.filter(
+      (prefix, at) => waitsAt(prefix) && (this.#lines[at]?.stalledMs() ?? 0) >= patienceMs,
+    );
+    if (stalled.length === 0) return undefined;
+    for (const prefix of prefixes.filter((each) => !waitsAt(each))) {
+      // If the read fails, the next review repeats it.
+      const copy = await QueueCopy.read({ ...on, prefix }, call).catch(() => undefined);
+      for (const { kv } of copy?.waiters.values() ?? []) {
+        const needed = decodeRecord(kv).with ?? [];
+        const found = stalled.find((each) => waitsAt(each) && !needed.includes(each));
+        if (found !== undefined) return prefixes.indexOf(found);
+      }
+    }
+    return undefined;
   }
 
   /** Returns the latest position that is known without a request. */

@@ -20,7 +20,7 @@ export const locksDescriptor: Descriptor = {
     "at most one holder of each name, all names or none, one token; claims on several names cannot deadlock each other",
   failureModes: [
     "a call that waits for one name keeps its place in the other queues, and blocks younger contenders there",
-    "it can deadlock with code that nests the same locks, even in the same order: pass `within` in that code",
+    "it can delay code that nests the same locks by a second or more, until it yields to that code",
   ],
   layout: [
     "lock/<name>/<lease in hex>[-<n>], for each name, with the same create revision",

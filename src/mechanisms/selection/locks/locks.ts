@@ -2,8 +2,7 @@
  * Acquires several locks at once: all or none, with one token.
  *
  * A call joins all queues in one transaction, so any two calls have the same order in every queue
- * and cannot deadlock each other. To detect deadlocks with locks that are acquired separately, use
- * `within`.
+ * and cannot deadlock each other. A call that may be blocking nested code yields (see `acquire.ts`).
  *
  * Cost: one round trip and one flush for any number of names, and one key per name.
  */

@@ -148,21 +148,19 @@ test("[SEL-26] a call that waits briefly gets a free permit behind many holders"
   assert.equal((await world.clock.runUntil(asked)).ok, true);
 });
 
-test("[DLK-4] a deadlock is found once its queue has become short enough", async () => {
-  await using world = await virtual();
-  const { q, clock } = world;
-  const [a, b] = [await q.lock("a").acquire(), await q.lock("b").acquire()];
-  const older = q.lock("b").acquire({ within: a });
-  const stop = new AbortController();
-  for (let i = 0; i < 257; i++) q.lock("a").acquire({ signal: stop.signal }).catch(nothing);
-  await clock.advance(10);
-  const refused = assert.rejects(q.lock("a").acquire({ within: b }), { code: "DEADLOCK" });
-  await clock.advance(10);
-  stop.abort();
-  await clock.runUntil(refused, { withinMs: 1_000 });
-  await b.release();
-  await older;
-});
+for (const crowded of ["a", "b"])
+  test(`[DLK-4] a deadlock is found although 257 writers wait for ${crowded}`, async () => {
+    await using world = await virtual();
+    const { q, clock } = world;
+    // Only the waiting writers block the second reader.
+    const ask = (name: string, within?: Held) =>
+      q.rwlock(name).acquire({ mode: name === crowded ? "read" : "write", within });
+    const [a, b] = [await ask("a"), await ask("b")];
+    for (let i = 0; i < 257; i++) q.rwlock(crowded).acquire().catch(nothing);
+    ask("b", a).catch(nothing);
+    await clock.advance(10);
+    await assert.rejects(clock.runUntil(ask("a", b), { withinMs: 1_000 }), { code: "DEADLOCK" });
+  });
 
 /** Each function makes lock `a`, which `held` holds, lead to many locks that are in no deadlock. */
 const BYSTANDERS: Record<string, (world: World, held: Held) => Promise<void>> = {
@@ -210,17 +208,17 @@ test("[DLK-4] a deadlock is found although a holder has waited for many locks be
   await assert.rejects(clock.runUntil(last, { withinMs: 1_000 }), { code: "DEADLOCK" });
 });
 
-test("[DLK-4] a deadlock through one of many waiters for several locks is found", async () => {
+test("[MUL-7] a cycle through one of many waiters for several locks ends without an error", async () => {
   await using world = await virtual();
   const { q, clock } = world;
-  const [, b] = [await q.lock("a").acquire(), await q.lock("b").acquire()];
+  const [a, b] = [await q.lock("a").acquire(), await q.lock("b").acquire()];
   for (let i = 0; i < 61; i++)
     q.locks(["a", i === 30 ? "b" : `user${i}`])
-      .acquire()
+      .run(nothing)
       .catch(nothing);
   await clock.advance(10);
   const last = q.lock("a").acquire({ within: b });
-  await assert.rejects(clock.runUntil(last, { withinMs: 1_000 }), { code: "DEADLOCK" });
+  await clock.runUntil(Promise.all([last, a.release()]), { withinMs: 3_000 });
 });
 
 test("[DLK-2] if a lower number of permits closes a cycle, the semaphore's waiter gets DEADLOCK", async () => {

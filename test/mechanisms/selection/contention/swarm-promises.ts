@@ -126,7 +126,7 @@ function waitsForItself(calls: readonly Call[], { objects, parent }: Call): bool
   const reached = new Set(objects);
   for (const object of reached)
     for (const each of calls)
-      if ((each.parent?.objects.includes(object) ?? false) || each.objects.includes(object))
+      if (each.parent?.objects.includes(object) === true)
         for (const next of each.objects) reached.add(next);
   return parent?.objects.some((object) => reached.has(object)) ?? false;
 }
@@ -171,7 +171,14 @@ export function disagreement(
     const has = (each: ObjectName): boolean =>
       each === object ? isHolder : views.get(each)?.holders[0]?.label === call.label;
     if (call.objects.every(has)) return `${call.label} is a holder, but waits`;
-    if (at < 0 && listed.length === holding + waiting) return `${call.label} waits, unlisted`;
+    // MUL-7: a call that has yielded waits in only one of its queues.
+    const lacksCall = (each: ObjectName): boolean => {
+      const view = views.get(each);
+      if (each === object) return at < 0 && listed.length === holding + waiting;
+      if (view === undefined || world.now() < call.askedAt + 1_000) return true;
+      return view.waiting <= 100 && !view.waiters.some(({ label }) => label === call.label);
+    };
+    if (call.objects.every(lacksCall)) return `${call.label} waits, unlisted`;
     const limitMs = Math.min(call.waitMs ?? Infinity, call.timeoutMs ?? Infinity);
     if (world.now() > call.askedAt + limitMs + 100 + world.slackMs) return `${call.label} is late`;
   }

@@ -22,8 +22,7 @@ import {
 } from "./swarm-promises.ts";
 import { checkFound, checkWait, NAMES, SLOW_MS } from "./swarm-views.ts";
 
-/** `within` finds a deadlock among objects "with at most 256 holders and waiters". */
-const CALLS_MAX = 250;
+const CALLS_MAX = 300;
 const DRAIN_MS = 400_000;
 
 class Run {

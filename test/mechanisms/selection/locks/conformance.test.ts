@@ -204,20 +204,14 @@ for (const variant of variants) {
       await (await waiting).release();
     });
 
-    test("[MUL-7] the remedy of DEADLOCK ends a deadlock with q.locks, and does not recommend q.locks", async ({
-      a,
-      b,
-    }) => {
+    test("[MUL-7] a waiting q.locks call lets a nested call pass", async ({ a, b }) => {
       const outer = await a.lock("nested/x").acquire();
-      const both = b.locks(["nested/x", "nested/y"]).run(() => {});
+      const both = b.locks(["nested/x", "nested/y"]).run(({ token }) => token);
       await untilWaiting(a.lock("nested/x"), 1);
-      const inner = a.lock("nested/y");
-      const error = await inner.acquire({ within: outer }).catch((thrown: unknown) => thrown);
+      const later = a.lock("nested/x").run(({ token }) => token);
+      const inner = await a.lock("nested/y").run(({ token }) => token);
       await outer.release();
-      await a.lock("nested/x").run((within) => inner.run(() => {}, { within }));
-      await both;
-      assert.ok(QuorateError.is(error, "DEADLOCK"));
-      assert.doesNotMatch(error.message, /q\.locks/);
+      assert.ok(inner < (await both) && (await both) < (await later));
     });
 
     test("[MUL-8] explain, a refusal and revoke name the other locks of a q.locks call", async ({
