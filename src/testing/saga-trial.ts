@@ -38,7 +38,7 @@ export interface Family {
 interface Call extends Site {
   readonly runs: SagaHandle;
   readonly id: string;
-  /** True if its failure does not turn the run back. */
+  /** True if its failure does not make the run compensate. */
   readonly collects: boolean | undefined;
 }
 

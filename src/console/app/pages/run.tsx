@@ -133,7 +133,7 @@ function Details({ subject, run }: { readonly subject: Subject; readonly run: Ru
             Started by {parent.index !== undefined && `item ${parent.index} of `}step {parent.step}{" "}
             in <LinkToRun {...parent} />.{" "}
             {run.isProvisional &&
-              "Its success is provisional: it is compensated if the parent turns back."}
+              "Its success is provisional: it is compensated if the parent compensates."}
           </p>
         </Notice>
       )}

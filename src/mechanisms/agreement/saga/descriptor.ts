@@ -21,7 +21,7 @@ export const sagaDescriptor: Descriptor = {
     speed: "one round trip and flush per step, shared by all runs of a worker",
   },
   guarantee:
-    "a run ends done or compensated, or it needs attention; if it turns back, each step that may have begun is compensated",
+    "a run ends done or compensated, or it needs attention; its compensation covers each step that may have begun",
   failureModes: [
     "a step or compensation can run twice, with the same key: the receiver must deduplicate",
     "a step that timed out can reach its receiver after its compensation: the receiver needs a guard",
@@ -29,7 +29,7 @@ export const sagaDescriptor: Descriptor = {
     "a run that needs attention keeps its locks, and stays until an operator resolves it",
     "a step that no worker has waits for an hour, and then fails",
     "the input, results and signals of a run are limited to 256 KiB together",
-    "a child that is done is compensated if its parent turns back",
+    "a child that is done is compensated if its parent compensates",
   ],
   layout: [
     "saga/<name>/R<id>: JSON record of a run",

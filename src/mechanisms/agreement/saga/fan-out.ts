@@ -23,7 +23,7 @@ import {
   shortened,
   sizeProblem,
   type Step,
-  turnedBackText,
+  compensatedText,
 } from "./layout.ts";
 import { type Effects, type FanOutStatus, isPassedPivot, isPastPivot, RULES } from "./machine.ts";
 
@@ -157,7 +157,7 @@ export class FanOut {
     });
   }
 
-  /** Records a claim. `cause` is set if an ancestor has turned back. */
+  /** Records a claim. `cause` is set if an ancestor has begun to compensate. */
   claimed(item: Item, cause: string | undefined): void {
     const { record } = this;
     if (cause !== undefined) this.undo(cause);
@@ -217,9 +217,9 @@ export class FanOut {
     } else if (!isUndoing) {
       if (item.isSpent && hasKeptPivot(run))
         failed(
-          `has kept its pivot, which may have had an effect. So retry does not replace it. Finish its work by hand, and skip it. It ${turnedBackText(run)}`,
+          `has kept its pivot, which may have had an effect. So retry does not replace it. Finish its work by hand, and skip it. It ${compensatedText(run)}`,
         );
-      else if (run.state === "compensated") failed(turnedBackText(run));
+      else if (run.state === "compensated") failed(compensatedText(run));
       else if (this.record.cause !== undefined) this.#command(item, "undo");
       else if (run.state === "done") this.#start(item);
       else item.state = "waiting";

@@ -468,11 +468,11 @@ export function runText(run: RunRef): string {
 
 /** Returns the cause of a run that follows its parent. */
 export function parentText(parent: ItemRef, cause: string): string {
-  return shortened(`its parent, ${runText(parent)}, has turned back: ${cause}`);
+  return shortened(`its parent, ${runText(parent)}, has begun to compensate: ${cause}`);
 }
 
-export function turnedBackText({ cause }: Run): string {
-  return `turned back${cause?.step === undefined ? "" : ` at ${cause.step}`}: ${cause?.error}`;
+export function compensatedText({ cause }: Run): string {
+  return `was compensated${cause?.step === undefined ? "" : ` at ${cause.step}`}: ${cause?.error}`;
 }
 
 /** Returns what the step's job does. */

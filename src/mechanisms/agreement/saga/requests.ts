@@ -260,7 +260,7 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
         isInCheck(runs, [...run.steps, openItem(fanOut, index)]),
     };
   // Fail the refused steps now, instead of after an hour. `skip` fails only the named step, because
-  // the failure of a parallel one would turn the run back.
+  // the failure of a parallel one would make the run compensate.
   for (const { step, job, found } of refused) {
     if (request.do === "skip" && request.step !== step.name) continue;
     runs.cancelJob(job, "");

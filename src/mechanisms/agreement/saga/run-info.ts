@@ -23,7 +23,7 @@ import {
   stuckSteps,
   type RunRef,
   runText,
-  turnedBackText,
+  compensatedText,
 } from "./layout.ts";
 import type { NamedSchemas } from "./definition.ts";
 import { type Item, itemActionOf, type ItemState } from "./item-layout.ts";
@@ -109,9 +109,9 @@ export interface RunInfo<T = unknown> {
   readonly parent?:
     | (RunLink & { readonly step: string; readonly index?: number | undefined })
     | undefined;
-  /** True if this child is done, but is compensated if an ancestor turns back. */
+  /** True if this child is done, but is compensated if an ancestor compensates. */
   readonly isProvisional?: boolean | undefined;
-  /** Why the run has turned back. `step` is absent if no worker had begun the run. */
+  /** Why the run has begun to compensate. `step` is absent if no worker had begun the run. */
   readonly cause?: { readonly step?: string | undefined; readonly error: string } | undefined;
   /** Empty until a worker has begun the run. */
   readonly steps: readonly StepInfo[];
@@ -243,8 +243,8 @@ function whyOf(found: FoundRun): string {
   const { run, jobs } = found;
   const { state, steps } = run;
   if (state === "done")
-    return `all steps are done${isProvisional(found) ? ", but its parent can still turn back" : ""}`;
-  if (state === "compensated") return turnedBackText(run);
+    return `all steps are done${isProvisional(found) ? ", but its parent can still compensate" : ""}`;
+  if (state === "compensated") return compensatedText(run);
   if (state === "needs-attention") return failuresOf(run);
   const doing = steps.flatMap((step) => {
     const round = step.kind === "repeat" ? (step.rounds ?? 0) + 1 : undefined;

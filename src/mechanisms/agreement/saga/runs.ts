@@ -6,7 +6,7 @@
  * - I1 A run has a record and exactly one index entry.
  * - I2 The end of a job and the jobs that follow from it commit together.
  * - I3 An unreadable record is never rewritten. Only `delete` removes it.
- * - I4 A worker that claims forward work after an ancestor has turned back gets it as cancelled.
+ * - I4 A worker that claims forward work after an ancestor has begun to compensate gets it as cancelled.
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { Jobs, retentionDeadlineAt, type End, type JobOwner } from "../../assignment/queue/jobs.ts";
@@ -145,7 +145,7 @@ export class Runs implements JobOwner {
     const [news, { isOverdue, state, endedAt }] = [run.parent && newsOf(run), run];
     const result = change(machine);
     machine.advance();
-    // A child that is done opens again when its parent turns back.
+    // A child that is done opens again when its parent compensates.
     if (run.state !== state && endedAt !== undefined) this.jobs.history.count("added");
     if (run.state !== state && run.endedAt !== undefined) this.jobs.history.count(endOf(run));
     if (run.isOverdue && !isOverdue) this.jobs.put(OVERDUE + id, "");
@@ -466,7 +466,7 @@ export class Runs implements JobOwner {
  */
 function dropHistory(run: Run): void {
   run.history = undefined;
-  if (run.cause?.error.startsWith("its parent,")) run.cause = { error: "its parent turned back" };
+  if (run.cause?.error.startsWith("its parent,")) run.cause = { error: "its parent compensates" };
   for (const step of run.steps)
     step.startedAt =
       step.endedAt =

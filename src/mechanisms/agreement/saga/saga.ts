@@ -2,7 +2,7 @@
  * Saga: a list of steps in other systems that either all happen, or are all undone.
  *
  * Guarantee: a started run ends done or compensated, or it needs attention. Each step that may have
- * begun is compensated if the run turns back. Steps and compensations run at least once, so their
+ * begun is compensated if the run compensates. Steps and compensations run at least once, so their
  * receivers must deduplicate by `key`. Other runs can see a run's effects before it has finished,
  * unless they take the same semantic lock.
  */
@@ -121,7 +121,7 @@ export interface StartedRun<Results = Readonly<Record<string, unknown>>> extends
  * for it. "no-step": none of the run's steps takes it.
  */
 export type Signalled = Accepted | Refused<"not-found" | "conflict" | "late" | "no-step">;
-/** "pivot": the pivot may have happened. `duplicate` is true if the run had turned back before. */
+/** "pivot": the pivot may have happened. `duplicate` is true if the run had begun to compensate before. */
 export type RunCancelled = Accepted | Refused<"not-found" | "done" | "pivot">;
 export type RunResolved = Accepted | Refused<"not-found" | "not-stuck">;
 
@@ -378,7 +378,7 @@ class Saga extends PolicyCalls implements SagaHandle {
     const results = await readResults(this.#on.unordered, ended.run, call);
     const found = ended.run.parent === undefined ? ended : await this.#look(id, call);
     if (results === undefined || found === undefined) return notFound(`run ${id}`);
-    // Its parent has turned back meanwhile.
+    // Its parent has begun to compensate meanwhile.
     if (found.run.state !== "done") return await this.#result(id, options, started);
     const { signals = {}, results: declared = {} } = this.#definition;
     for (const [name, schema] of Object.entries({ ...signals, ...declared })) {

@@ -26,7 +26,7 @@ export interface SagaDeadlines extends Deadlines {
 export interface Ancestry {
   /** True while an ancestor is open. The child is kept for that long. */
   readonly isOpen: boolean;
-  /** True if an ancestor can still turn back and reach the child, without an operator. */
+  /** True if an ancestor can still compensate and reach the child, without an operator. */
   readonly mayUndo: boolean;
 }
 
@@ -97,7 +97,7 @@ export class Sagas {
   }
 
   /**
-   * Returns why an ancestor has turned back, if that will reach the child of the item `parent`. Each
+   * Returns why an ancestor has begun to compensate, if that will reach the child of the item `parent`. Each
    * claim calls this, because a cancellation takes many transactions to reach all descendants.
    */
   causeAbove(parent: ItemRef | undefined): string | undefined {

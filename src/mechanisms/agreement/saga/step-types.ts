@@ -31,7 +31,7 @@ export interface StepContext<I = unknown, R = Readonly<Record<string, unknown>>>
   /** A fencing token. It grows with each attempt, and from a step to its compensation. */
   readonly token: FencingToken;
   /**
-   * Aborts if the run turns back (CANCELLED), the attempt times out (TIMEOUT), its claim is lost
+   * Aborts if the run compensates (CANCELLED), the attempt times out (TIMEOUT), its claim is lost
    * (LOST) or the worker shuts down (SHUTDOWN). Cancelling a run never aborts a compensation.
    */
   readonly signal: AbortSignal;
@@ -243,7 +243,7 @@ export interface Steps<
     name: N,
     options: PivotOptions<I, R, T>,
   ): Steps<I, With<R, N, JsonOf<T> | undefined>, S, Results>;
-  /** Adds up to 8 steps that run side by side. If one makes the run turn back, the others abort. */
+  /** Adds up to 8 steps that run side by side. If one makes the run compensate, the others abort. */
   parallel<T>(
     steps: Stage<I, R, T, Always> & Declared<I, R, Results>,
   ): Steps<I, R & { [N in keyof T]: JsonOf<T[N]> }, S, Results>;
@@ -286,7 +286,7 @@ export interface Steps<
   /**
    * Starts a run of another saga exactly once, and waits for it without holding a worker. The step's
    * result has the child's results by name. If the child is compensated, the step fails. If this run
-   * turns back, the child does too, even if it is done.
+   * compensates, the child does too, even if it is done.
    */
   child<N extends string, In, Its extends NamedSchemas>(
     name: N,

@@ -75,7 +75,7 @@ test("[SAG-9] a step that was done by hand is compensated, although no worker ha
   assert.deepEqual(undone, ["by hand"]);
 });
 
-test("[SAG-8] an open run cannot turn back after a step that a newer worker has run as its pivot", async () => {
+test("[SAG-8] an open run cannot compensate after a step that a newer worker has run as its pivot", async () => {
   await using world = await virtual();
   const [{ clock }, orders, stop] = [world, world.q.saga(Order), new AbortController()];
   const first = steps(Order).signal("paid");
@@ -190,7 +190,7 @@ for (const [result, state] of [
   ["by hand", "done"],
   [7, "needs-attention"],
 ])
-  test(`[SAG-9] a pivot that was skipped with the result ${result} never lets the run turn back`, async () => {
+  test(`[SAG-9] a pivot that was skipped with the result ${result} never lets the run compensate`, async () => {
     await using world = await withRefusedStep("pivot");
     const { saga, unchecked } = world;
     await unchecked.skip("1", "pay", { result });
@@ -204,7 +204,7 @@ for (const [result, undone] of [
   ["by hand", "undo by hand"],
   [7, "undo undefined"],
 ])
-  test(`[SAG-9] a step is compensated if the run turns back before a worker checks its result ${result}`, async () => {
+  test(`[SAG-9] a step is compensated if the run compensates before a worker checks its result ${result}`, async () => {
     await using world = await withRefusedStep("step");
     await world.unchecked.skip("1", "pay", { result });
     await world.unchecked.cancel("1");

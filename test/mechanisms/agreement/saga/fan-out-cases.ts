@@ -119,7 +119,7 @@ export function itemCases(test: SagaTest): void {
     assert.equal(keys.size, 6);
   });
 
-  test("[SAG-61] a run turns back at its time limit", async (make) => {
+  test("[SAG-61] a run compensates at its time limit", async (make) => {
     const saga = make({ runTimeoutMs: 200 });
     saga.work(saga.steps.signal("never"));
     assert.equal(await saga.run("1"), "compensated");
@@ -151,7 +151,7 @@ export function childCases(test: SagaTest): void {
     assert.equal((await take(child.runs.list())).length, 1);
   });
 
-  test("[SAG-55] a compensated child turns its parent back, with the open and the finished children", async (make) => {
+  test("[SAG-55] a compensated child makes its parent compensate, with the open and the finished children", async (make) => {
     const [parent, child] = [make(), make()];
     parent.work(
       parent.steps.each("c", {

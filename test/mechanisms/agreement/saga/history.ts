@@ -132,7 +132,8 @@ function checkDone({ id, steps }: RunInfo, calls: readonly Call[]): void {
 
 function checkCompensated({ id }: RunInfo, calls: readonly Call[]): void {
   for (const { step, input } of calls) {
-    if (step === "ship") assert.equal(input.rejectedAt, step, `${id} turned back after its pivot`);
+    if (step === "ship")
+      assert.equal(input.rejectedAt, step, `${id} began to compensate after its pivot`);
     else
       assert.ok(
         calls.some((each) => each.step === step && each.action !== "run" && each.hasReturned),

@@ -84,7 +84,7 @@ for (const end of ["kill", "stop"] as const)
       assert.match(callsOf(id) ?? "", /^reserve 2, check 2, charge \d, ship \d$/);
   });
 
-test("[SAG-13] after steps are reordered, an open run goes on and turns back in its own order", async (t) => {
+test("[SAG-13] after steps are reordered, an open run goes on and compensates in its own order", async (t) => {
   const { clock, runs, logged, deploy, startAll, results, callsOf } = await open(t);
   const [one, two] = [logged(1), logged(2)];
   const old = await deploy(none.step("a", one).step("b", one).signal("go").step("c", one));

@@ -214,7 +214,7 @@ for (const kind of ["repeat", "each"])
       await clock.advance(20_000);
     });
 
-test("[SAG-61] a time limit turns a run back before its pivot, and is trouble after it", async () => {
+test("[SAG-61] a time limit makes a run compensate before its pivot, and is trouble after it", async () => {
   await using world = await virtualSagas();
   const [{ log, logged, errors, clock }, saga] = [world, world.make("s", { runTimeoutMs: 10_000 })];
   saga.work(

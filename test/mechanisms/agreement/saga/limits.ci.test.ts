@@ -110,7 +110,7 @@ for (const [state, outcome] of Object.entries(SIBLINGS)) {
     assert.equal(store.runOf("holder")?.state, "compensating");
   });
 
-  test(`[SAG-25] a report or a cancellation turns back a stage with steps that are ${state}`, () => {
+  test(`[SAG-25] a report or a cancellation compensates a stage with steps that are ${state}`, () => {
     for (const isCancelled of [false, true]) {
       const [store, first, leaveOthers] = setUp();
       addIdleWorkers(store);
@@ -448,7 +448,7 @@ test("[SAG-25] a run of level 8 with many failed items and a full stage is shown
 });
 
 for (const meets of ["deadline", "claim"])
-  test(`[SAG-25] a ${meets} turns back a run of level 8, which cancels its stage and passes on its locks`, () => {
+  test(`[SAG-25] a ${meets} compensates a run of level 8, which cancels its stage and passes on its locks`, () => {
     const [store, level] = [new SagaStore([]), DEPTH_MAX - 1];
     const last = stage("a").map((step) => ({ ...step, hasCondition: true as const }));
     store.start("run");

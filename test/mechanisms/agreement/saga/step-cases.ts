@@ -51,7 +51,7 @@ export function stepCases(test: SagaTest): void {
         .step("d", saga.logged()),
     );
     const result = await (await saga.runs.start(undefined)).result();
-    const why = "turned back at c: Error: no";
+    const why = "was compensated at c: Error: no";
     assert.deepEqual(result, {
       ok: false,
       reason: "compensated",
@@ -268,7 +268,7 @@ export function cancelCases(test: SagaTest): void {
     assert.equal(reasonOf(await run.result()), "compensated");
     assert.deepEqual(saga.log, ["a", "b", "undo b", "undo a"]);
     assert.deepEqual(await saga.runs.cancel("1"), { ok: true, duplicate: true });
-    assert.equal((await saga.get("1")).why, "turned back at b: cancelled: oops");
+    assert.equal((await saga.get("1")).why, "was compensated at b: cancelled: oops");
   });
 
   test("[SAG-8] a second cancel does not abort a compensation", async (make) => {

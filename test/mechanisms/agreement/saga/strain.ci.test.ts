@@ -104,7 +104,7 @@ test("[SAG-57] children wait for a lock as long as it changes hands, also to be 
     .step("last", { run: rejects });
   q.saga(Parent).work(list, quiet);
   const end = await clock.runUntil((await q.saga(Parent).start(null)).result());
-  assert.match(end.ok ? "" : end.why, /^turned back at last/);
+  assert.match(end.ok ? "" : end.why, /^was compensated at last/);
 });
 
 for (const [when, atMs] of [

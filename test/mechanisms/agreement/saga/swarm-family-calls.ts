@@ -113,7 +113,7 @@ function checkOrder(workers: Workers, call: Call): void {
   const undoing = calls.filter(({ action }) => action === "compensate");
   const running = calls.filter((each) => workers.hasClaim(each));
   const check = (other: Call | undefined): void => forbid(workers, "order", call, other);
-  // A parent may go on after a child that has turned back by itself.
+  // A parent may go on after a child that has begun to compensate by itself.
   check(undoing.find((each) => isLater(call, each) && call.path.some(({ id }) => id === each.id)));
   check(running.find((each) => isLater(each, call) || isLater(call, each)));
   if (call.action !== "compensate") {

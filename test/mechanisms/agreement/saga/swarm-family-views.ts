@@ -212,7 +212,7 @@ export class Views {
       if (above?.endedAt && !endedAt) yield `run ${id} outlives its parent`;
       if (cause || mayBePastPivot) continue;
       if (above?.state === "compensated" || (above?.cause && !endedAt))
-        yield `run ${id} has not turned back with its parent`;
+        yield `run ${id} has not begun to compensate with its parent`;
       if (Number(run.dueAt) < this.#workers.world.now()) yield `run ${id} is past its time limit`;
     }
   }

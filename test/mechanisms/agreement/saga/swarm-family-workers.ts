@@ -74,7 +74,7 @@ export class Workers {
   readonly families: Family[] = [];
   /** The workers that a step has killed, until they are restarted. */
   readonly crashed: Worker[] = [];
-  /** The runs that the test knows to have turned back, and since when. */
+  /** The runs that the test knows to have begun to compensate, and since when. */
   readonly turnedBack = new Map<string, number>();
   /** The lock for which each run has asked, and the step that did. */
   readonly locks = new Map<string, { readonly name: string; readonly step: string }>();

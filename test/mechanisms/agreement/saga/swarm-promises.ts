@@ -108,7 +108,7 @@ function checkCalls(view: View, step: StepInfo): void {
     const [code, isDisturbed] = [abortOf(call), call.worker.disturbedAt < Infinity];
     // "It aborts when the run is cancelled, or when the attempt times out."
     const causes: Record<string, boolean> = {
-      // The view may be older than the abort. A run that has turned back never ends as done.
+      // The view may be older than the abort. A run that has begun to compensate never ends as done.
       CANCELLED: call.context.action === "run" && info.state !== "done",
       TIMEOUT: hasUsedItsTime(view, call),
       // "If the outage outlasts claimMs, the signals of running handlers abort with LOST."
@@ -123,7 +123,7 @@ function checkCalls(view: View, step: StepInfo): void {
   // "The run keeps the first 16 and the latest 16."
   if (info.endedAt === undefined || info.history.length >= 32) return;
   const recorded = info.history.filter((each) => each.step === step.name && each.error).length;
-  // "An attempt that is running when the run turns back is left out of history."
+  // "An attempt that is running when the run compensates is left out of history."
   const mayBeLeftOut = (call: Call): boolean =>
     info.cause !== undefined &&
     call.context.action === "run" &&

@@ -50,7 +50,7 @@ export interface Run {
   /** The steps that have failed for good, and those for which `onError` got a final failure. */
   readonly mustReport: Set<string>;
   readonly reported: Set<string>;
-  /** When the test first saw that the run has turned back. */
+  /** When the test first saw that the run has begun to compensate. */
   turnedBackAt: number;
   /** When a worker last computed the names of its locks. The run cannot queue before that. */
   namedLocksAt?: number;
