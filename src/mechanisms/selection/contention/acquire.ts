@@ -251,7 +251,8 @@ async function joinAndWait<H>(
   const joined = rejoined ?? (await join(attempt));
   if (joined.state === "refused") return notHeld("held", ticket.whyBlocked(joined), joined.holder);
   const created = Number(joined.created);
-  const joinedAt = layer.clock.monotonicMs();
+  const { since = joined.now, arrived = created } = claim;
+  const joinedAt = layer.clock.monotonicMs() - (joined.now - since);
   let cancelStamp: Cancel | undefined;
   const release = (): Promise<unknown> => {
     cancelStamp?.();
@@ -265,7 +266,7 @@ async function joinAndWait<H>(
       const next = {
         ...attempt,
         ticket: ticket.withId(newId(recipe, session)),
-        claim: { ...position.claim, arrived: claim.arrived ?? created },
+        claim: { ...position.claim, arrived, since: Math.floor(since) },
         patienceMs: position.patienceMs,
         yieldsAt: position.yieldsAt,
       };

@@ -103,6 +103,8 @@ const enterArgs = is.shape({
   queue: is.flag,
   /** For `lease`: the time until the deadline. */
   ttlMs: is.optional(is.durationMs),
+  /** For a call that joins again: the time of its first join. */
+  since: is.optional(is.instantMs),
   /** The keys that the caller holds while it waits. */
   held: is.optional(keysSchema),
   /** If true, the stored number of permits applies even if `rule` has a different number. */
@@ -186,11 +188,11 @@ function storeContender(
   args: EnterArgs,
   places: readonly Place[],
 ): { readonly value: Bytes; readonly expiresAt: number | undefined } {
-  const { ttlMs } = args;
+  const { ttlMs, since = tx.now } = args;
   const lease = BigInt(args.lease);
   // Round up, because deadlines are stored in whole milliseconds and must not fire early.
   const expiresAt = ttlMs === undefined ? undefined : Math.ceil(tx.now + ttlMs);
-  const record = Object.assign({}, args.record, { since: tx.now, expiresAt });
+  const record = Object.assign({}, args.record, { since, expiresAt });
   const value = (args.raw as Bytes) ?? encodeRecord(record);
   for (const { key } of places) {
     tx.put(key as Bytes, value, { lease });

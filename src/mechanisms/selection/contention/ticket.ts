@@ -43,6 +43,8 @@ export interface Claim extends Pick<
    * usual JSON record.
    */
   readonly raw?: string | undefined;
+  /** For a call that joins again: the time of its first join, on the backend's clock. */
+  readonly since?: number | undefined;
 }
 
 /** The outcome of a successful attempt. */
@@ -119,7 +121,7 @@ export class Ticket {
   }
 
   #join(
-    { raw, label, slowMs, mode, weight, value, revocable, turnAt, arrived }: Claim,
+    { raw, label, slowMs, mode, weight, value, revocable, turnAt, arrived, since }: Claim,
     { lease, queue, ttlMs }: How,
     call: () => CallOptions,
     waitMs: number,
@@ -157,6 +159,7 @@ export class Ticket {
       record,
       rule,
       raw,
+      since,
       held,
       etcdName,
       hasCopies,

@@ -101,3 +101,15 @@ for (const end of ["grant", "timeout", "abort"])
     await outer.release();
     assert.deepEqual(await keysOf(q, "lock/"), []);
   });
+
+test("[MUL-9] [SEL-45] a call that joins again keeps the length of its wait", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const held = await q.lock("a").acquire();
+  for (const each of [q.locks(["a", "b"]), q.lock("a")]) each.acquire().catch(() => {});
+  await Promise.all([q.lock("b").run(() => {}), clock.advance(5_000)]);
+  await held.release();
+  await clock.advance(200);
+  const { holders, waiters } = await q.lock("a").explain();
+  assert.deepEqual([holders[0]?.sinceMs, waiters[0]?.sinceMs], [200, 5_200]);
+});
