@@ -62,14 +62,12 @@ export interface Attempt {
   readonly signal: AbortSignal | undefined;
   /** A `q.locks` call may yield when one holder has blocked it for this long. */
   readonly patienceMs: number;
-  /** Set if the call has joined again while it yielded: the index of the lock for which it waits. */
-  readonly yieldsAt?: number | undefined;
 }
 
 const PATIENCE_MS = 1_000;
 
 /** The outcome of a wait after which the call must join again. */
-interface Rejoin extends Pick<Attempt, "claim" | "patienceMs" | "yieldsAt"> {
+interface Rejoin extends Pick<Attempt, "claim" | "patienceMs"> {
   readonly state: "rejoins";
 }
 
@@ -268,7 +266,6 @@ async function joinAndWait<H>(
         ticket: ticket.withId(newId(recipe, session)),
         claim: { ...position.claim, arrived, since: Math.floor(since) },
         patienceMs: position.patienceMs,
-        yieldsAt: position.yieldsAt,
       };
       // Join before leaving, so that the next waiter sees the new key when its turn comes.
       const moved = await join(next);
@@ -359,7 +356,6 @@ async function waitInQueue(
   const { ticket, session, time, claim, patienceMs } = attempt;
   const { on } = ticket;
   throwIfStopped(attempt);
-  if (attempt.yieldsAt !== undefined) return await yieldLocks(attempt, joined, attempt.yieldsAt);
   const waiter = new Waiter(ticket, joined, attempt.isNested);
   // `anySignal` would add a listener for each waiter, and each addition searches all listeners.
   const stopping = new AbortController();
@@ -417,10 +413,10 @@ async function yieldLocks(
   const yieldedAt = layer.clock.monotonicMs();
   const leave = () => others.leave(Number(joined.created), { timeoutMs: session.ttlMs });
   const [position] = await Promise.all([
-    waitInQueue({ ...attempt, ticket, yieldsAt: undefined }, { ...joined, queues: undefined }),
+    waitInQueue({ ...attempt, ticket }, { ...joined, queues: undefined }),
     retryRelease(layer, session, leave),
   ]);
-  if (position.state === "rejoins") return { ...position, yieldsAt: at };
+  if (position.state === "rejoins") return position;
   if (position.state !== "owns") return { ...position, at };
   // A long wait suggests a slow holder and no deadlock. More patience then prevents starvation.
   const addedMs = Math.min(patienceMs, layer.clock.monotonicMs() - yieldedAt);

@@ -236,7 +236,11 @@ export class Ticket {
   check(created: number, whole: boolean, call: CallOptions): Promise<QueuePosition> {
     const { prefix, rule, etcdName } = this.on;
     const args = { ...this.#named, created, prefix, rule, held: this.#held, etcdName, whole };
-    return this.#run(check, args, asUrgent(call));
+    return this.#run(check, args, asUrgent(call)).catch((error: unknown) => {
+      if (args.held === undefined || !QuorateError.is(error, "TOO_LARGE")) throw error;
+      // The call may be healthy, so it waits without the deadlock search (DLK-4).
+      return this.#run(check, { ...args, held: undefined }, asUrgent(call));
+    });
   }
 
   /**

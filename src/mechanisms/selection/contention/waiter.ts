@@ -3,7 +3,6 @@ import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { CallTime } from "../../kit/call-time.ts";
 import { type Blocked, holderOf, type QueuePosition } from "./contenders.ts";
-import { decodeRecord } from "./layout.ts";
 import { Line, type Seat } from "./line.ts";
 import { QueueCopy } from "./queue-copy.ts";
 import type { Ticket } from "./ticket.ts";
@@ -77,7 +76,7 @@ export class Waiter {
 
   /**
    * Returns the index of a lock whose holder has blocked the call for `patienceMs`, if the call in
-   * turn blocks a waiter that does not need that lock. The holder may be waiting for that waiter.
+   * turn blocks a waiter that is not in that lock's queue. The holder may be waiting for that waiter.
    */
   async findStall(patienceMs: number, call: CallOptions): Promise<number | undefined> {
     const { on, id, prefixes } = this.#ticket;
@@ -89,9 +88,11 @@ export class Waiter {
     for (const prefix of prefixes.filter((each) => !waitsAt(each))) {
       // If the read fails, the next review repeats it.
       const copy = await QueueCopy.read({ ...on, prefix }, call).catch(() => undefined);
-      for (const { kv } of copy?.waiters.values() ?? []) {
-        const needed = decodeRecord(kv).with ?? [];
-        const found = stalled.find((each) => waitsAt(each) && !needed.includes(each));
+      for (const key of copy?.waiters.keys() ?? []) {
+        const isIn = (queue: string): boolean =>
+          this.#lines[prefixes.indexOf(queue)]?.copy?.get(queue + key.slice(prefix.length)) !==
+          undefined;
+        const found = stalled.find((each) => waitsAt(each) && !isIn(each));
         if (found !== undefined) return prefixes.indexOf(found);
       }
     }

@@ -261,3 +261,14 @@ test("[SEL-41] waiters whose time is up do not each read the queue while their w
   await world.clock.runUntil(Promise.all(calls));
   assert.ok(checks <= CROWD, `${checks} waiters read the queue`);
 });
+
+test("[DLK-4] a nested call waits if its queue is too large for the deadlock search", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const [outer, other] = [await gate(q).acquire(), await gate(q).acquire({ weight: 3 })];
+  const large = q.semaphore("x", { permits: 4, label: "x".repeat(50_000) });
+  for (let i = 0; i < 340; i++) large.run(nothing).catch(nothing);
+  await clock.advance(10);
+  const nested = gate(q).run(nothing, { within: outer });
+  await clock.runUntil(Promise.all([nested, clock.sleep(10).then(() => other.release())]));
+});

@@ -113,3 +113,30 @@ test("[MUL-9] [SEL-45] a call that joins again keeps the length of its wait", as
   const { holders, waiters } = await q.lock("a").explain();
   assert.deepEqual([holders[0]?.sinceMs, waiters[0]?.sinceMs], [200, 5_200]);
 });
+
+test("[MUL-9] calls that have yielded together join again only once", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const held = await q.lock("a").acquire();
+  const calls = upTo(30).map(() => q.locks(["a", "b"]).run(() => {}));
+  await clock.advance(10);
+  await clock.runUntil(q.lock("b").run(() => {}));
+  await clock.runUntil(Promise.all([held.release(), ...calls]));
+  const writes = (await q.lock("a").acquire()).token - held.token;
+  assert.ok(writes < 6 * calls.length, `${writes} writes`);
+});
+
+test("[MUL-7] [DLK-1] a deadlock is found although one of its calls has yielded", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const hold = (name: string) => q.lock(name).acquire();
+  const [a, slow, c] = [await hold("a"), await hold("slow"), await hold("c")];
+  const bystander = q.locks(["slow", "a"]).run(() => {});
+  const yielding = q.locks(["slow", "a", "d"]).acquire({ within: c });
+  await clock.advance(10);
+  await clock.runUntil(hold("d"));
+  const nested = q.lock("c").run(() => {}, { within: a });
+  await slow.release();
+  await assert.rejects(clock.runUntil(yielding, { withinMs: 5_000 }), { code: "DEADLOCK" });
+  await clock.runUntil(Promise.all([c.release(), nested.then(() => a.release()), bystander]));
+});
