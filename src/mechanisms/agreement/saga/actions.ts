@@ -2,7 +2,7 @@
  * Finds the code and the data for the actions that a worker has claimed.
  *
  * Invariants:
- * - I1 A worker refuses an action for which it has no code or no data. The action then waits for another.
+ * - I1 A worker refuses an action for which it has no code, no data or a conflict. The action then waits.
  * - I2 A compensation that a run has recorded is never replaced by doing nothing.
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
@@ -18,6 +18,7 @@ import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { JobError, unstorableResult } from "../../kit/outcome.ts";
 import { type StandardSchema, validateWithSchema } from "../../kit/standard-schema.ts";
 import { storedResult, tryValidate } from "../../kit/typed-values.ts";
+import { conflictOf, conflictText } from "./conflicts.ts";
 import { SAGA, type SagaDefinition, schemaOf, stepSchemaOf } from "./definition.ts";
 import {
   type Earlier,
@@ -47,6 +48,8 @@ export type WorkerSteps = Pick<StepList, "list" | "definition">;
 
 export interface Action {
   readonly code: (context: never) => unknown;
+  /** Throws a `Refusal` if the data is left to another worker. */
+  readonly accept?: (data: Data) => Promise<unknown>;
   /** Returns what is reported for the result of `code`. */
   readonly dataOf?: ((result: unknown) => Promise<JobData>) | undefined;
 }
@@ -90,10 +93,12 @@ export class Actions {
       // A step without a compensation needs no data, so a schema cannot hold it up.
       if (needsCode && assignment.action === "compensate" && action === NOTHING)
         return { ...action, context: contextOf(assignment, NO_DATA) };
+      if (assignment.conflict !== undefined) return { problem: assignment.conflict };
       const data = await this.#dataOf(assignment, signal).catch((error: unknown) =>
         // An operator may have skipped the step because of this data. The check does not read it.
         needsCode && assignment.action === "skip" ? NO_DATA : Promise.reject(error),
       );
+      await action.accept?.(data);
       return { ...action, context: contextOf(assignment, data) };
     } catch (error) {
       if (error instanceof Refusal) return { problem: error.message };
@@ -103,7 +108,7 @@ export class Actions {
     }
   }
 
-  #actionOf({ action, step, item }: Assignment): Action | Promise<Action> {
+  #actionOf({ action, step, item, earlier }: Assignment): Action | Promise<Action> {
     const { name, kind, hasCompensation } = step;
     const own = this.steps.get(name);
     const code = own && isSameKind(own, step, item) ? own : undefined;
@@ -117,13 +122,23 @@ export class Actions {
     }
     // `#validate` checks the signal.
     if (kind === "signal" && action === "run") return NOTHING;
-    if (isFanOut(step) && action === "run" && item === undefined)
-      return { code: ({ results }: Data) => check(`results.${name}`, schema, results[name]) };
+    if (isFanOut(step) && action === "run" && item === undefined) {
+      // An operator who has skipped an item must learn at once that the schema refuses the list.
+      if (earlier.at(-1)?.items?.counts["skipped"])
+        return { code: ({ results }: Data) => check(`results.${name}`, schema, results[name]) };
+      // Other workers may have run the items, with a wider schema.
+      return {
+        ...NOTHING,
+        accept: ({ results }) => accepted(`results.${name}`, schema, results[name]),
+      };
+    }
     if (code === undefined)
       throw new Refusal(
         `${LACKS_CODE} ${isFanOut(step) || kind === "repeat" ? `${kind} step` : (kind ?? "step")} ${name}`,
       );
     const { prepare, run = () => {}, pauseAfter, child } = code;
+    if (item?.child && child && item.child.prefix !== this.#sagaNamed(child.saga.name).prefix)
+      throw new Refusal(conflictText(name, "has another saga"));
     if (item && child)
       return item.child ? this.#fetching(item.child, child.saga) : this.#starting(child);
     if (action === "prepare") return { code: prepare, dataOf: AS_IS };
@@ -181,11 +196,11 @@ export class Actions {
   }
 
   async #dataOf(assignment: Assignment, signal: AbortSignal): Promise<Data> {
-    const { id, nonce, step, item } = assignment;
+    const { id, nonce, step, item, rank } = assignment;
     if (item === undefined) return await this.#validate(assignment, step.kind === "repeat");
-    const load = () => this.#storedBefore(id, nonce, step.name);
+    const load = () => this.#storedBefore(id, nonce, step.name, rank);
     if (step.kind === "child") {
-      const stored = await this.#shared.get(`before ${nonce} ${step.name}`, load, signal);
+      const stored = await this.#shared.get(`before ${nonce} ${step.name} ${rank}`, load, signal);
       return await this.#validate(stored, false);
     }
     // The list often comes from the input, so a validation for each item would take quadratic time.
@@ -195,12 +210,21 @@ export class Actions {
       freezeUnshared(data, await this.#validate(stored, true));
       return [data, bytes];
     };
-    return await this.#shared.get(`for ${nonce} ${step.name}`, loadFrozen, signal);
+    return await this.#shared.get(`for ${nonce} ${step.name} ${rank}`, loadFrozen, signal);
   }
 
-  async #storedBefore(id: string, nonce: string, step: string): Promise<[Stored, number]> {
+  /** The data for a listener has no `rank`, and cannot conflict. */
+  async #storedBefore(
+    id: string,
+    nonce: string,
+    step: string,
+    rank?: number,
+  ): Promise<[Stored, number]> {
     const run = await readRun(this.#on, id);
     if (run?.nonce !== nonce) throw new Refusal("its run is missing");
+    const plan = [...this.steps.values()].map(({ planned }) => planned);
+    const conflict = rank === undefined ? undefined : conflictOf(run, step, { plan, rank });
+    if (conflict !== undefined) throw new Refusal(conflict);
     const earlier = earlierOf(
       run.steps.slice(
         0,
@@ -239,10 +263,20 @@ export class Actions {
     return this.#shared.get(`of ${nonce} ${step.name} ${step.items?.corrections}`, async () => {
       const found = await readStepResult(this.#on, nonce, step);
       if (found === undefined) throw new Refusal(`items of step ${step.name} are missing`);
-      for (const each of objectsIn([found.value])) Object.freeze(each);
-      return [found.value, itemBytesOf(step)];
+      const value = inOwnForm(found.value, step, this.steps.get(step.name));
+      for (const each of objectsIn([value])) Object.freeze(each);
+      return [value, itemBytesOf(step)];
     });
   }
+}
+
+/** Converts the results of an `each` step to the form that the worker's `onFailure` gives them. */
+function inOwnForm(value: unknown, { kind, items }: Earlier, own: StepCode | undefined): unknown {
+  if (kind !== "each" || own === undefined || own.planned.collects === items?.collects)
+    return value;
+  return (value as readonly { readonly result?: unknown }[]).map((each) =>
+    own.planned.collects ? { ok: true, result: each } : each.result,
+  );
 }
 
 /** Returns a copy of JSON data if it is frozen, and otherwise the data itself. */

@@ -68,7 +68,8 @@ export interface SagaSchemas<
   readonly signals?: S | undefined;
   /**
    * The schemas of the results that clients read, by the names of their steps. A result that its
-   * schema refuses fails the step without a retry.
+   * schema refuses fails the step without a retry. That of an `each` or `child` step first waits an
+   * hour for a worker that accepts it.
    */
   readonly results?: Results | undefined;
 }

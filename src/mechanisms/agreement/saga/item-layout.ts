@@ -23,7 +23,6 @@ import {
   ITEMS_MAX,
   type Mutable,
   progressFields,
-  rankField,
   runRefSchema,
   STEP_STATES,
 } from "./layout.ts";
@@ -84,7 +83,6 @@ export const fanOutRecord = record(
     ...progressFields,
     ...tenantFields,
     ...familyFields,
-    rank: rankField,
     traceparent: traceparentField,
     tracedAt: is.optional(is.instantMs),
     concurrency: is.integerBetween(1, CONCURRENCY_MAX),

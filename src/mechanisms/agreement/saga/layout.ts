@@ -15,12 +15,7 @@
  */
 import { type Bytes, text as textOf, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import {
-  encodeInstant,
-  PRIORITY_MAX,
-  queueOf,
-  tenantFields,
-} from "../../assignment/queue/layout.ts";
+import { encodeInstant, queueOf, tenantFields } from "../../assignment/queue/layout.ts";
 import { policySchema } from "../../assignment/queue/policy.ts";
 import { attemptFields } from "../../kit/attempt-history.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
@@ -96,6 +91,8 @@ export interface Step extends PlannedStep {
   /** The job that is working on the step. */
   job?: string | undefined;
   isPrepared?: true | undefined;
+  /** Set if the step's condition has skipped it. */
+  isExcluded?: true | undefined;
   /** How often a worker was given the step to run. Above 0, the step may have had an effect. */
   claims?: number | undefined;
   result?: unknown;
@@ -188,10 +185,6 @@ export const runId: is.Schema<string> = is.where(
 const lockName = is.where(runId, "1 to 512 bytes without /", (name) => !name.includes("/"));
 const isSet = is.optional(is.oneOf(true));
 
-/** Each rank needs a priority above that of new runs. */
-export const RANK_MAX: number = PRIORITY_MAX - 1;
-export const rankField = is.optional(is.integerBetween(0, RANK_MAX));
-
 export const runRefFields = { prefix: is.prefix, id: runId };
 const fanOutRefFields = { ...runRefFields, nonce: is.shortText, step: stepName };
 const itemRefFields = { ...fanOutRefFields, index: is.count };
@@ -233,7 +226,9 @@ const parentSchema = is.shape({
   commands: is.optional(is.count),
 });
 
-const listFields = { collects: is.optional(is.flag), hasChildren: is.optional(is.flag) };
+/** A hash of the name of the children's saga. */
+const childSaga = is.optional(is.shortText);
+const listFields = { childSaga, collects: is.optional(is.flag), hasChildren: is.optional(is.flag) };
 export const progressFields = {
   ...listFields,
   count: is.integerBetween(0, ITEMS_MAX),
@@ -283,6 +278,7 @@ const plannedFields = {
   hasSchema: isSet,
   /** Set for `onFailure: "collect"`, which changes the form of the result. */
   collects: isSet,
+  childSaga,
   /** Set if the step runs beside the one before it. */
   isParallel: isSet,
   /** Only in the list of a worker. New runs leave the step out. */
@@ -335,6 +331,7 @@ const stepSchema = is.struct<Step>({
   isFinal: isSet,
   isDoneByHand: isSet,
   isPrepared: isSet,
+  isExcluded: isSet,
   claims: is.optional(is.count),
   result: is.optional(is.json),
   rounds: is.optional(is.count),
@@ -380,7 +377,7 @@ export const runRecord: StoredRecord<Run> = record(
     isForced: is.optional(is.flag),
     bytes: is.count,
     firstJob: is.optional(is.key),
-    rank: rankField,
+    rank: is.optional(is.count),
     steps: stepsSchema(stepSchema),
     // A run takes `STEPS_MAX` signals of any name before it has steps, and then one for each step.
     signals: is.optional(is.list(signalSchema, 2 * STEPS_MAX)),

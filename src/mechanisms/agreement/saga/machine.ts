@@ -409,6 +409,7 @@ export class Machine {
         `INVALID: an ancestor of this run holds the lock ${partText(held)}, and waits for it. Take the lock in only one of them.`,
       );
     step.isPrepared = true;
+    step.isExcluded = isSkipped || undefined;
     step.state = isSkipped === true ? "skipped" : isWait(step) ? "waiting" : "pending";
     if (step.state === "pending" && isFanOut(step)) {
       this.#effects.startFanOut(step, list ?? { values: [], concurrency: 1 });

@@ -40,9 +40,9 @@ import {
   type RunReply,
   type RunRequest,
 } from "./requests.ts";
-import { type Assignment, isNewData, type Runs } from "./runs.ts";
+import { type Assignment, BEGUN_PRIORITY, isNewData, type Runs } from "./runs.ts";
 import { purgeSchema, type SagaDeadlines, Sagas } from "./sagas.ts";
-import { priorityOf, Versions, type WorkerVersion } from "./versions.ts";
+import { Versions, type WorkerVersion } from "./versions.ts";
 
 /** The wake-ups that run within a request, and further ones for each report of a turn. */
 const WAKE_UPS = 8;
@@ -74,16 +74,17 @@ export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
 );
 
 function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {
-  const { jobs } = runs;
-  if (step.do === "claims")
+  const [{ jobs }, { plan }, versions] = [runs, step, new Versions(runs.jobs)];
+  if (step.do === "claims") {
+    const release = versions.releaseOf(plan);
     return withAssignments(runs, claimsOf(jobs, step.worker, step.knows), (name, id) =>
-      runs.assignment(name, id),
+      runs.assignment(name, id, release),
     );
+  }
   runs.sagas.isFull = isFull;
-  const versions = new Versions(jobs);
-  const { id: version, rank } = versions.arrive(step.plan);
-  const priority = versions.isNewest(version) ? undefined : priorityOf(rank);
-  runs.topPriority = priority ?? versions.lowestPriority;
+  const version = versions.arrive(plan);
+  const release = (runs.reporter = versions.releaseOf(plan, version));
+  const priority = release.hasNewer ? BEGUN_PRIORITY : undefined;
   const turn = versions.count(step.worker, () => {
     const taken = takeTurn(jobs, { ...step, version, priority });
     const isIdle = taken.is === "claimed" && taken.idleSince !== undefined;
@@ -94,7 +95,7 @@ function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {
   // The reply's list of failures is complete. Store later failures for any worker to take.
   jobs.reporter = undefined;
   const result = withAssignments(runs, turn, (name, id) => {
-    const claimed = runs.claim(name, id, step.plan, rank);
+    const claimed = runs.claim(name, id, release);
     return isFull && claimed && isNewData(claimed) ? { ...claimed, lacksRoom: true } : claimed;
   });
   runs.sagas.drain();

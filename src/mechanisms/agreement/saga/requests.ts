@@ -282,7 +282,8 @@ function correctItem(runs: Runs, machine: Machine, request: RunRef & Skip): RunR
   const [{ run }, { id, item: index, result }] = [machine, request];
   const step = run.steps.find(({ name, hasAllItems }) => name === request.step && hasAllItems);
   // Accept a further correction while a worker still checks the previous one.
-  const isOpen = step?.state === "failed" || (step?.job && step.items?.corrections && !step.skip);
+  const isRefused = step?.job && (step.items?.corrections || runs.jobs.get(keys.refused(step.job)));
+  const isOpen = step?.state === "failed" || (isRefused && !step.skip);
   if (!isOpen || run.cause || index === undefined || result === undefined) return undefined;
   const fanOut = runs.fanOutOf(id, run, step);
   const item = fanOut?.items.get(index);

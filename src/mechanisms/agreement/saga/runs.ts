@@ -9,10 +9,17 @@
  * - I4 A worker that claims forward work after an ancestor has begun to compensate gets it as cancelled.
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
-import { Jobs, retentionDeadlineAt, type End, type JobOwner } from "../../assignment/queue/jobs.ts";
+import {
+  Jobs,
+  retentionDeadlineAt,
+  type End,
+  type JobOwner,
+  type Rerouting,
+} from "../../assignment/queue/jobs.ts";
 import { type Job, type JobRequest, keys, type Tries } from "../../assignment/queue/layout.ts";
 import { addNotice } from "../../assignment/queue/notices.ts";
 import { cancel } from "../../assignment/queue/procedures.ts";
+import { CONFLICT, conflictOf, type Release } from "./conflicts.ts";
 import type { FanOut } from "./fan-out.ts";
 import { FanOuts } from "./fan-outs.ts";
 import { fanOutPart, fanOutsPart, type Item } from "./item-layout.ts";
@@ -29,7 +36,6 @@ import {
   jsonBytes,
   OVERDUE,
   parentText,
-  type PlannedStep,
   type Run,
   runId,
   runRecord,
@@ -43,8 +49,15 @@ import {
 import { Locks, prefixOf } from "./locks.ts";
 import { type Effects, isPastPivot, Machine } from "./machine.ts";
 import type { Sagas } from "./sagas.ts";
-import { priorityOf, Versions } from "./versions.ts";
+import { Versions } from "./versions.ts";
 
+/**
+ * Runs that have begun go before new ones, whose first job has no priority. While a newer version is
+ * live, older workers claim only jobs with this priority.
+ */
+export const BEGUN_PRIORITY = 1;
+/** The priority of a job that an older worker has left to the newest ones. */
+const PASSED_ON_PRIORITY = 2;
 /** After this many rounds or items, a step queues behind new runs, so that it cannot starve them. */
 const PREFERRED_MAX = 32;
 /** A step fails when it has lost this many claims. Its attempts are up to the worker's policy. */
@@ -64,6 +77,10 @@ export interface Assignment extends Pick<Run, "input" | "nonce" | "traceparent" 
   readonly item?: Pick<Item, "index" | "value" | "child"> & { hasChildren?: boolean | undefined };
   /** Why the worker must not begin the action. */
   readonly cancelled?: string | undefined;
+  /** Why the worker must not call its functions for this step. */
+  readonly conflict?: string | undefined;
+  /** The worker's rank, for an item. Its claim does not read the run, so the worker looks for conflicts. */
+  readonly rank?: number | undefined;
   /** Set if the worker must refuse the action, because the store is full. */
   readonly lacksRoom?: boolean | undefined;
 }
@@ -81,7 +98,8 @@ export class Runs implements JobOwner {
   readonly sagas: Sagas;
   readonly jobs: Jobs;
   readonly fanOuts: FanOuts = new FanOuts(this);
-  topPriority: number | undefined;
+  /** The release of the worker that takes a turn. */
+  reporter: Release | undefined;
   /** Set while `cancelJob` runs, whose caller records the end itself. */
   #cancelling: { tries?: Tries } | undefined;
   /** A turn ends one step of a run and claims the next. This saves decoding the run twice. */
@@ -192,42 +210,47 @@ export class Runs implements JobOwner {
       });
   }
 
-  returned(name: string, job: Job, isRefused: boolean): void {
-    // An older worker may have the code or the schema that this one lacks.
-    if (isRefused) this.jobs.setPriority(name, priorityOf(0));
+  returned(name: string, job: Job): void {
     const item = itemRefSchema.read(job.payload);
     if (item !== undefined) this.fanOuts.returned(item, name);
     else this.#changeStep(name, job, (machine, step) => machine.countClaim(step, -1));
+  }
+
+  /** An older worker passes the job on to the newest ones. Those offer it to all workers. */
+  refused({ payload }: Job, error = ""): Rerouting {
+    const isEndless = error.startsWith(CONFLICT);
+    if (!this.reporter?.hasNewer) return { priority: BEGUN_PRIORITY, isEndless };
+    const { run } = this.#runOf(payload);
+    // Only a recorded refusal lets a run take a newer list.
+    const mayRebind = run && !run.history && (run.rank ?? 0) === this.reporter.rank;
+    return { priority: PASSED_ON_PRIORITY, isEndless, isRelease: !mayRebind };
   }
 
   beforeClaims(): void {
     this.sagas.drain();
   }
 
-  /** Records a claim. A run that has not begun takes the `plan` and the `rank` of the worker. */
-  claim(
-    name: string,
-    payload: unknown,
-    plan: readonly PlannedStep[],
-    rank: number | undefined,
-  ): Assignment | undefined {
-    const item = itemRefSchema.read(payload);
+  /** Records a claim. A run that has not begun takes the worker's list. */
+  claim(name: string, payload: unknown, release: Release): Assignment | undefined {
+    const [item, { plan, rank }] = [itemRefSchema.read(payload), release];
     if (item !== undefined) {
+      this.#offerToOlder(name, item.index);
       const planned = plan.find((each) => each.name === item.step);
       const claimed = this.fanOuts.claim(item, name, planned);
-      return (
-        claimed &&
-        this.#offerToOlder(name, claimed, planned, item.index, this.fanOuts.get(item)?.record.rank)
-      );
+      return claimed && { ...claimed, rank };
     }
     const { id, run } = this.#runOf(payload);
     if (run === undefined) return this.#handOverOf(payload);
     return this.change(id, run, (machine) => {
-      if ((rank ?? 0) > (run.rank ?? 0) && this.#isRefusedAtStart(run, name)) run.firstJob = name;
+      if (this.#isRefusedAtStart(run, name, rank) && !run.steps.some(({ claims }) => claims)) {
+        for (const { job } of run.steps)
+          if (job !== undefined && job !== name) this.cancelJob(job, "the run has a newer list");
+        run.firstJob = name;
+      }
       if (run.firstJob === name) {
         machine.bind(plan);
-        run.rank = rank;
-        this.jobs.setPriority(name, priorityOf(rank));
+        run.rank = rank || undefined;
+        this.jobs.setPriority(name, BEGUN_PRIORITY);
       }
       const step = run.steps.find(({ job }) => job === name);
       if (step === undefined) return undefined;
@@ -235,6 +258,7 @@ export class Runs implements JobOwner {
       this.#followAncestors(machine);
       if (step.claims === 0) step.isFinal = undefined;
       machine.countClaim(step, 1);
+      this.#offerToOlder(name, step.rounds ?? 0);
       // This worker may run a newer version of the step, so record its compensation too.
       const planned = plan.find((each) => each.name === step.name);
       step.hasCompensation ??= planned?.hasCompensation;
@@ -244,23 +268,21 @@ export class Runs implements JobOwner {
         actionOf(step) === "run"
       )
         step.isFinal = true;
-      return this.#offerToOlder(
-        name,
-        assignmentOf(id, run, step),
-        planned,
-        step.rounds ?? 0,
-        run.rank,
-      );
+      return { ...assignmentOf(id, run, step), conflict: this.#conflictOf(run, step, release) };
     });
   }
 
   /** Returns the assignment of a job that is claimed already. */
-  assignment(name: string, payload: unknown): Assignment | undefined {
+  assignment(name: string, payload: unknown, release: Release): Assignment | undefined {
     const item = itemRefSchema.read(payload);
-    if (item !== undefined) return this.fanOuts.assignment(item);
+    if (item !== undefined) {
+      const claimed = this.fanOuts.assignment(item);
+      return claimed && { ...claimed, rank: release.rank };
+    }
     const { id, run } = this.#runOf(payload);
     const step = run?.steps.find(({ job }) => job === name);
-    return run && step ? assignmentOf(id, run, step) : this.#handOverOf(payload);
+    if (run === undefined || step === undefined) return this.#handOverOf(payload);
+    return { ...assignmentOf(id, run, step), conflict: this.#conflictOf(run, step, release) };
   }
 
   /** Deletes a run's record, its items, and its entry in the index of its tenant. */
@@ -296,12 +318,12 @@ export class Runs implements JobOwner {
   /** Adds the first job of a run, or one of the round or item with this number. */
   addJob(
     payload: string | ItemRef | HandOver,
-    { tenant, weight, rank }: Tenant & Pick<Run, "rank">,
+    { tenant, weight }: Tenant,
     number: number | "first",
     concurrency = 1,
   ): string {
     const waits = number === "first" || this.#takesTurns(number % (PREFERRED_MAX + concurrency));
-    const priority = waits ? undefined : priorityOf(rank);
+    const priority = waits ? undefined : BEGUN_PRIORITY;
     const job = { payload, priority, tenant, weight, retry: [LOST_CLAIMS_MAX], keep: [] };
     return this.jobs.create(job, { delayMs: 0 });
   }
@@ -325,26 +347,26 @@ export class Runs implements JobOwner {
     if (own) failures.push({ ...own, job: { ...own.job, payload }, hasPayload: true });
   }
 
-  /** Raises the priority of a claimed job if an older worker may have to run it. Returns `claimed`. */
-  #offerToOlder(
-    name: string,
-    claimed: Assignment,
-    planned: PlannedStep | undefined,
-    number: number,
-    rank: number | undefined,
-  ): Assignment {
-    const needsCompensation = claimed.action === "compensate" && claimed.step.hasCompensation;
-    if (planned === undefined || (needsCompensation && !planned.hasCompensation))
-      this.jobs.setPriority(name, priorityOf(0));
-    else if (number >= PREFERRED_MAX && !this.#takesTurns(number))
-      this.jobs.setPriority(name, priorityOf(rank));
-    return claimed;
+  /** During a deployment, lets older workers retry a round or an item that has queued behind new runs. */
+  #offerToOlder(name: string, number: number): void {
+    if (number >= PREFERRED_MAX && !this.#takesTurns(number))
+      this.jobs.setPriority(name, BEGUN_PRIORITY);
   }
 
-  /** Reports whether `job` is the only job that the run has had, and workers have only refused it. */
-  #isRefusedAtStart({ steps: [first, second], history, cause }: Run, job: string): boolean {
-    if (first?.job !== job || first.claims || second?.isParallel || history || cause) return false;
-    return this.jobs.get(keys.refused(job)) !== undefined;
+  #conflictOf(run: Run, step: Step, release: Release): string | undefined {
+    // The worker that has a parallel step may be about to refuse it. The run then takes this list.
+    const isInCheck = ({ job, claims }: Step): boolean =>
+      job !== step.job && claims === 1 && this.jobs.find(job ?? "")?.state === "running";
+    if (this.#isRefusedAtStart(run, step.job, release.rank) && run.steps.some(isInCheck))
+      return `${CONFLICT}, until an older worker has reported on a parallel step`;
+    return conflictOf(run, step.name, release);
+  }
+
+  /** Reports whether `job` is among the first jobs of an older run, and a worker has refused one of them. */
+  #isRefusedAtStart(run: Run, job: string | undefined, rank: number): boolean {
+    if (rank <= (run.rank ?? 0) || run.history || run.cause) return false;
+    const jobs = run.steps.flatMap((step) => step.job ?? []);
+    return jobs.includes(job ?? "") && jobs.some((each) => this.jobs.get(keys.refused(each)));
   }
 
   #takeOver(target: Target): void {

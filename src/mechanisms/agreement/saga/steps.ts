@@ -12,6 +12,7 @@ import { RETRY } from "../../assignment/queue/policy.ts";
 import { partOf } from "../../assignment/queue/producer.ts";
 import { type Name, nameText } from "../../kit/name.ts";
 import { JobError } from "../../kit/outcome.ts";
+import { definitionId } from "../../kit/stored-policy.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
 import { type NamedSchemas, type SagaDefinition, stepSchemaOf } from "./definition.ts";
 import { ITEM_BYTES_MAX, LIST_BYTES_MAX } from "./item-layout.ts";
@@ -130,21 +131,18 @@ export class StepList {
       throw invalidValue(object, "concurrency", concurrency, `Give 1 to ${CONCURRENCY_MAX}.`);
     if (onFailure !== "fail-step" && onFailure !== "collect")
       throw invalidValue(object, "onFailure", onFailure, 'Give "fail-step" or "collect".');
-    const collects = onFailure === "collect" || undefined;
+    const traits = { collects: onFailure === "collect" || undefined, childSaga: sagaIdOf(code) };
     const prepare: Call<Preparation> = async (context) => ({
-      list: { concurrency, hasChildren, collects, values: storableList(await items(context)) },
+      list: { concurrency, hasChildren, ...traits, values: storableList(await items(context)) },
     });
-    return this.#add({ name, kind: "each", collects }, options, prepare, code);
+    return this.#add({ name, kind: "each", ...traits }, options, prepare, code);
   }
 
   child(name: string, options: AnyChild): StepList {
-    const list = { values: [null], concurrency: 1, hasChildren: true };
-    return this.#add(
-      { name, kind: "child" },
-      options,
-      () => ({ list }),
-      this.#starting(name, options, {}),
-    );
+    const code = this.#starting(name, options, {});
+    const childSaga = sagaIdOf(code);
+    const list = { values: [null], concurrency: 1, hasChildren: true, childSaga };
+    return this.#add({ name, kind: "child", childSaga }, options, () => ({ list }), code);
   }
 
   sleep(name: string, options: SleepOptions<unknown, object>): StepList {
@@ -261,6 +259,10 @@ export class StepList {
     };
     return new StepList(this.definition, [...this.list, { planned, prepare, ...code }]);
   }
+}
+
+function sagaIdOf({ child }: Code): string | undefined {
+  return child && definitionId(child.saga.name);
 }
 
 /** Returns the JSON form of a list. Throws a final error if it cannot be stored. */

@@ -1,21 +1,19 @@
 /**
- * Decides which workers serve a run during a deployment. A version is all that a run stores about
+ * Decides which workers begin runs during a deployment. A version is all that a run stores about
  * its steps. The key `V` lists the versions, which the kit's `Definitions` orders.
  *
  * Invariants:
  * - I1 Only the workers of the newest live version begin runs.
  * - I2 A version is live while it has workers, unless none of them takes a turn for `claimMs` while
  *   a run waits. An idle worker is silent, so only waiting work shows that it is dead.
- * - I3 The jobs of a run have the priority of its version, and newer versions have lower ones. Unless
- *   its version is the newest live one, a worker claims no job below its own priority.
- * - I4 These priorities do not order the jobs. Otherwise older runs could starve newer ones.
  */
 import type { Jobs } from "../../assignment/queue/jobs.ts";
-import { keys, PRIORITY_MAX, workerOf } from "../../assignment/queue/layout.ts";
+import { keys, workerOf } from "../../assignment/queue/layout.ts";
 import { OUTAGE_MS } from "../../kit/attempt-history.ts";
 import { WAKE_TIMEOUT_MS } from "../../kit/idle-workers.ts";
 import * as is from "../../kit/schema.ts";
-import { type PlannedStep, RANK_MAX, rankField } from "./layout.ts";
+import type { Release } from "./conflicts.ts";
+import type { PlannedStep } from "./layout.ts";
 import {
   type Appeared,
   appearedFields,
@@ -27,7 +25,7 @@ import {
 interface Version extends Appeared {
   /** The names of the steps, separated by spaces. */
   readonly steps: string;
-  /** How many versions came before it, up to `RANK_MAX`. Default: 0. */
+  /** How many versions came before it. Default: 0. */
   readonly rank?: number | undefined;
   /** While a run waits for this version: when one of its workers must have taken a turn. */
   dueAt?: number | undefined;
@@ -41,7 +39,7 @@ const versionsSchema = is.list(
   is.struct<Version>({
     ...appearedFields,
     steps: is.text,
-    rank: rankField,
+    rank: is.optional(is.count),
     dueAt: is.optional(is.instantMs),
     isSilent: is.optional(is.flag),
   }),
@@ -75,20 +73,16 @@ export class Versions {
       .toReversed();
   }
 
-  /** The lowest priority of a run that has begun. */
-  get lowestPriority(): number {
-    return priorityOf(this.#versions.all.at(-1)?.rank);
+  /** A list that is not registered counts as the oldest. */
+  releaseOf(plan: readonly PlannedStep[], id: string = identify(plan).id): Release {
+    const hasNewer = this.#versions.newerThan(id).length > 0;
+    return { plan, rank: this.#versions.find(id)?.rank ?? 0, hasNewer };
   }
 
-  /** Registers a worker that is about to take a turn. Returns its version. */
-  arrive(plan: readonly PlannedStep[]): Pick<Version, "id" | "rank"> {
-    const steps = plan.flatMap(({ name, isRetired }) => (isRetired ? [] : name)).join(" ");
+  /** Registers a worker that is about to take a turn. Returns the id of its version. */
+  arrive(plan: readonly PlannedStep[]): string {
     const last = this.#versions.all.at(-1);
-    const own = this.#versions.arrive({
-      id: definitionId([steps, plan.map(traitsOf).join()]),
-      steps,
-      rank: last && Math.min(RANK_MAX, (last.rank ?? 0) + 1),
-    });
+    const own = this.#versions.arrive({ ...identify(plan), rank: last && (last.rank ?? 0) + 1 });
     if (own.dueAt !== undefined) this.#jobs.idle.arrive(ANY_WORKER);
     [own.dueAt, own.isSilent] = [undefined, undefined];
     for (const newer of this.#versions.newerThan(own.id)) {
@@ -96,11 +90,7 @@ export class Versions {
       // Older workers take a turn at `dueAt`. If this one is late, assume an outage of the backend.
       if (lateMs >= 0) [newer.dueAt, newer.isSilent] = [undefined, lateMs <= OUTAGE_MS];
     }
-    return own;
-  }
-
-  isNewest(version: string): boolean {
-    return this.#versions.newerThan(version).length === 0;
+    return own.id;
   }
 
   /**
@@ -130,15 +120,14 @@ export class Versions {
   }
 }
 
-/** Runs that have begun go before new ones, whose first job has no priority. */
-export function priorityOf(rank = 0): number {
-  return PRIORITY_MAX - rank;
+function identify(plan: readonly PlannedStep[]): Pick<Version, "id" | "steps"> {
+  const steps = plan.flatMap(({ name, isRetired }) => (isRetired ? [] : name)).join(" ");
+  return { id: definitionId([steps, plan.map(traitsOf).join()]), steps };
 }
 
 function traitsOf(step: PlannedStep): string {
   const flags = [step.isParallel, step.hasCondition, step.hasCompensation, step.hasSchema];
   if (step.collects) flags.push(true);
-  return (
-    (step.isRetired ? step.name : (step.kind ?? "")) + flags.map((flag) => (flag ? 1 : 0)).join("")
-  );
+  const digits = flags.map((flag) => (flag ? 1 : 0));
+  return [step.isRetired ? step.name : step.kind, ...digits, step.childSaga].join("");
 }

@@ -14,7 +14,11 @@ import { aloneMsOf } from "./layout.ts";
 import type { Turn } from "./turn.ts";
 
 /** Claims the jobs of a turn. `awaited` is `awaits` of the worker's previous turn. */
-export function claimForWorker(jobs: Jobs, turn: Turn, awaited: string | undefined): ClaimResult {
+export function claimForWorker(
+  jobs: Jobs,
+  turn: Turn & Pick<ClaimResult, "passedTo">,
+  awaited: string | undefined,
+): ClaimResult {
   const found = awaited === undefined ? undefined : jobs.find(awaited);
   const aloneMs = found && aloneMsOf(found.tries);
   if ((found?.state !== "ready" && found?.state !== "delayed") || aloneMs === undefined)

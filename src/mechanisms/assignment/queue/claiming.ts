@@ -45,10 +45,8 @@ export interface ClaimedJob extends Pick<
 const PAYLOAD_BYTES = 1_048_576;
 /** A turn skips jobs whose ordering key is rate-limited. It examines this many extra jobs instead. */
 const SKIPPED_MAX = 4;
-/** A worker with a minimum priority skips up to this many tenants whose next job has a lower one. */
+/** In one turn, a worker that takes only one priority skips this many tenants without such a job. */
 const PASSED_MAX = 8;
-/** The number of further scans for old jobs with lower priorities. See `JobOwner.topPriority`. */
-const MERGED_MAX = 8;
 
 export function claimedJob(
   name: string,
@@ -93,11 +91,14 @@ export interface ClaimResult {
   readonly hasMetId?: boolean | undefined;
   /** The job that is delayed until the worker can run it alone. */
   readonly awaits?: string | undefined;
+  /** The position of the last tenant that was skipped. The worker's next turn continues after it. */
+  readonly passedTo?: string | undefined;
 }
 
 /** Without `worker`, each job is claimed by a holder of its own. */
 type Wanted = Pick<Turn, "want" | "busyMs" | "priority"> & {
   readonly worker: string | undefined;
+  readonly passedTo?: ClaimResult["passedTo"];
   readonly waiter?: string | undefined;
   readonly stopsAtId?: Turn["stopsAtId"];
 };
@@ -109,8 +110,11 @@ type Wanted = Pick<Turn, "want" | "busyMs" | "priority"> & {
 export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimResult {
   const { worker, want, busyMs = Infinity, priority } = wanted;
   const [{ tx, tenants }, { concurrency, rate }] = [jobs, jobs.policy];
+  const only = priority === undefined ? undefined : priorityText(priority);
+  let passedTo = only && wanted.passedTo;
   const taken: ClaimedJob[] = [];
-  if (want === 0 || jobs.get(keys.paused) !== undefined) return { taken, isCutShort: false };
+  if (want === 0 || jobs.get(keys.paused) !== undefined)
+    return { taken, isCutShort: false, passedTo };
   first ??= promoteMessage(jobs);
   const allowed =
     concurrency === undefined ? Infinity : concurrency - jobs.countClaims(concurrency);
@@ -123,17 +127,21 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
   const hasCancelledAncestor = cancelledAncestorTest(jobs);
   while (taken.length < limit && !isTurnFull() && pauseMs === 0 && left > 0 && !awaits) {
     const next = first
-      ? { tenant: first.job.tenant ?? "", turns: 1, ticketAfter: () => 0 }
-      : tenants.next(passed);
-    if (next === undefined) break;
+      ? { tenant: first.job.tenant ?? "", turns: 1, ticketAfter: () => 0, position: passedTo }
+      : tenants.next(passedTo);
+    if (next === undefined) {
+      if (taken.length > 0 || passedTo === undefined) break;
+      // Unless the search began at the front, another turn must look there.
+      return { taken, isCutShort: wanted.passedTo !== undefined };
+    }
     const [{ tenant }, room] = [next, Math.min(limit - taken.length, next.turns, left)];
     let served = 0;
     const entries = first
       ? [{ rest: priorityText(first.job.priority) + first.name, value: triesText(first.tries) }]
-      : nextReady(jobs, tenant, room);
+      : jobs.scan(ranges.ready(tenant), room, undefined, only);
     first = undefined;
     for (const { rest, value } of entries) {
-      if (isTurnFull() || isBelow(rest, priority) || !tenants.mayStart(tenant)) break;
+      if (isTurnFull() || !rest.startsWith(only ?? "") || !tenants.mayStart(tenant)) break;
       const name = rest.slice(2);
       const kv = jobs.get(keys.job(name));
       // A reply has room for one job of the largest size, but for little else.
@@ -180,34 +188,25 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
       if ((job.slots ?? 1) > 1) break;
     }
     tenants.requeue(tenant, served);
-    if (served > 0 || entries.length === 0 || tenants.get(tenant).isHeld) left -= served || 1;
-    else if (priority === undefined || ++passed > PASSED_MAX) break;
+    if (served > 0 || !tenants.get(tenant).hasReady || tenants.get(tenant).isHeld)
+      left -= served || 1;
+    else {
+      passedTo = only && next.position;
+      if (only === undefined || ++passed > PASSED_MAX) break;
+    }
   }
   if (rate !== undefined && taken.length > 0) jobs.put(keys.rate, started.join(" "));
   const isCutShort = isTurnFull() || (limit > 0 && left === 0);
   const isAtLimit = taken.length >= allowed;
-  return { taken, pauseMs: pauseMs || undefined, isCutShort, isAtLimit, hasMetId, awaits };
-}
-
-/** Reports whether a ready entry has a lower priority than `priority`. Lower priorities sort later. */
-function isBelow(entry: string, priority: number | undefined): boolean {
-  return priority !== undefined && entry.slice(0, 2) > priorityText(priority);
-}
-
-/** Returns a tenant's first ready jobs, in the order in which a turn claims them. */
-function nextReady(jobs: Jobs, tenant: string, limit: number): ReturnType<Jobs["scan"]> {
-  let page = jobs.scan(ranges.ready(tenant), limit);
-  if (jobs.owner?.topPriority === undefined) return page;
-  const [top, found] = [priorityText(jobs.owner.topPriority), [...page]];
-  for (let scans = 0; scans < MERGED_MAX; scans++) {
-    const reached = page[limit - 1]?.rest.slice(0, 2);
-    if (reached === undefined || reached >= top) break;
-    // "~" sorts after all job names, so this page begins at the next priority.
-    page = jobs.scan(ranges.ready(tenant), limit, undefined, `${reached}~`);
-    found.push(...page);
-  }
-  const orderOf = (rest: string): string => (rest < top ? top + rest.slice(2) : rest);
-  return found.toSorted((a, b) => (orderOf(a.rest) < orderOf(b.rest) ? -1 : 1)).slice(0, limit);
+  return {
+    taken,
+    pauseMs: pauseMs || undefined,
+    isCutShort,
+    isAtLimit,
+    hasMetId,
+    awaits,
+    passedTo,
+  };
 }
 
 function storeClaim(jobs: Jobs, by: Wanted, name: string, job: Job, tries: Tries): ClaimedJob {

@@ -159,13 +159,22 @@ export interface ExpireArgs extends QueueArgs {
  * event, and may create and cancel jobs there.
  */
 export interface JobOwner {
-  /** If set, a turn claims the jobs with this or a higher priority oldest first. */
-  readonly topPriority: number | undefined;
   ended(name: string, job: Job, tries: Tries, end: End): void;
   /** A worker has claimed the job, and returned it without starting its handler. */
-  returned(name: string, job: Job, isRefused: boolean): void;
+  returned(name: string, job: Job): void;
+  /** Called after `returned` if the worker has refused the job. */
+  refused(job: Job, error: string | undefined): Rerouting;
   /** A turn has applied its reports. It can still claim the jobs that are created now. */
   beforeClaims(): void;
+}
+
+/** How a refused job waits for another worker. */
+export interface Rerouting {
+  readonly priority: number;
+  /** True if this refusal does not count towards the job's failure. */
+  readonly isEndless: boolean;
+  /** True if the job is ready again at once, and the refusal is not recorded. */
+  readonly isRelease?: boolean;
 }
 
 /** The procedures that `Jobs` schedules to run later. */

@@ -481,6 +481,8 @@ const workerSchema = is.shape({
   definition: is.optional(is.shortText),
   /** The job that the worker runs alone once its handlers have ended. See `alone.ts`. */
   awaits: is.optional(is.key),
+  /** See `ClaimResult`. */
+  passedTo: is.optional(is.key),
 });
 export type WorkerRecord = is.Read<typeof workerSchema>;
 

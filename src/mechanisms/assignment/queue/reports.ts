@@ -158,7 +158,7 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
     return succeed(jobs, job, tries, report);
   const hasRun = outcome !== "refused" && report.isUnstarted !== true;
   if (!hasRun) {
-    jobs.owner?.returned(name, job, outcome === "refused");
+    jobs.owner?.returned(name, job);
     refundRates(jobs, job, tries.startedAt ?? 0);
   }
   const uncounted = { ...tries, count: Math.max(0, tries.count - 1), startedAt: undefined };
@@ -173,16 +173,7 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
   }
   if (outcome === "lost") return loseClaim(jobs, name, job, tries, by, jobs.reporter?.claims);
   const cleared = aloneMsOf(tries) === undefined ? tries.cleared : tries.lost;
-  if (outcome === "refused") {
-    const { refusedAt = now } = tries;
-    jobs.put(keys.refused(name), "");
-    const isEndless = isOutbox(jobs) && job.retry[0] === Number.MAX_SAFE_INTEGER;
-    const isFinal = !isEndless && now - refusedAt >= REFUSED_MS;
-    const refused = { ...uncounted, error, refusedAt, cleared };
-    // Idle workers take turns. After a fixed delay, a job could meet the same one every time.
-    const delayMs = REFUSED_RETRY_MS * jitterOf(jobNumber(name) + now - refusedAt);
-    return endAttempt(jobs, name, job, refused, isFinal, now + Math.ceil(delayMs));
-  }
+  if (outcome === "refused") return refuse(jobs, job, { ...uncounted, cleared }, report);
   const ended = {
     ...withEnded(jobs, withoutRefusal(jobs, name, tries), by, error, stack),
     cleared,
@@ -196,6 +187,21 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
   const isRejected = report.final === true && report.hasSucceeded !== true;
   if (!isFinal) demoteMessage(jobs, name, failures, tries.startedAt ?? now);
   endAttempt(jobs, name, job, ended, isFinal, retryAt, isRejected);
+}
+
+function refuse(jobs: Jobs, job: Job, tries: Tries, { job: name, error }: Report): void {
+  const [{ now }, route] = [jobs.tx, jobs.owner?.refused(job, error)];
+  if (route !== undefined) jobs.setPriority(name, route.priority);
+  if (route?.isRelease)
+    return endAttempt(jobs, name, { ...job, priority: route.priority }, tries, false);
+  const refusedAt = route?.isEndless ? now : (tries.refusedAt ?? now);
+  jobs.put(keys.refused(name), "");
+  const isEndless = isOutbox(jobs) && job.retry[0] === Number.MAX_SAFE_INTEGER;
+  const isFinal = !isEndless && now - refusedAt >= REFUSED_MS;
+  // Idle workers take turns. After a fixed delay, a job could meet the same one every time.
+  const waitedMs = now - (route?.isEndless ? job.addedAt : refusedAt);
+  const delayMs = REFUSED_RETRY_MS * jitterOf(jobNumber(name) + waitedMs);
+  endAttempt(jobs, name, job, { ...tries, error, refusedAt }, isFinal, now + Math.ceil(delayMs));
 }
 
 function succeed(jobs: Jobs, job: Job, tries: Tries, report: Report): void {

@@ -55,6 +55,8 @@ const readTenant = rememberLast<string, Tenant>(tenantOf);
 
 interface NextTenant {
   readonly tenant: string;
+  /** Its place in the tenant queue. */
+  readonly position: string;
   /** How many jobs it may start before another tenant's turn. */
   readonly turns: number;
   /** Returns its ticket after it has started `served` jobs. */
@@ -108,11 +110,12 @@ export class Tenants {
     return !isFirst && !this.get(name).isHeld;
   }
 
-  /** Returns the tenant to serve, after the first `passed` ones. */
-  next(passed: number): NextTenant | undefined {
-    const [first, second] = this.#front(passed + 2).slice(passed);
+  /** Returns the tenant to serve. With `after`, returns the first one behind that position. */
+  next(after?: string): NextTenant | undefined {
+    const [first, second] = this.#front(2, after);
     if (first === undefined) return undefined;
-    const { key, tenant, ticket, weight } = first;
+    const { position, tenant, ticket, weight } = first;
+    const key = ranges.tenants + position;
     if (!keysOf(tenant, this.get(tenant)).has(key)) {
       // The entry or the record is damaged. Nothing else would remove the entry.
       this.#jobs.delete(key);
@@ -120,7 +123,12 @@ export class Tenants {
     }
     const ahead = Math.max(0, (second?.ticket ?? Infinity) - ticket);
     const turns = Math.floor(ahead / ticketsFor(1, weight)) + 1;
-    return { tenant, turns, ticketAfter: (served) => ticket + ticketsFor(served, weight) };
+    return {
+      tenant,
+      position,
+      turns,
+      ticketAfter: (served) => ticket + ticketsFor(served, weight),
+    };
   }
 
   /**
@@ -199,9 +207,9 @@ export class Tenants {
     return false;
   }
 
-  #front(limit: number) {
-    return this.#jobs.scan(ranges.tenants, limit).map(({ rest, value }) => ({
-      key: ranges.tenants + rest,
+  #front(limit: number, after?: string) {
+    return this.#jobs.scan(ranges.tenants, limit, undefined, after).map(({ rest, value }) => ({
+      position: rest,
       tenant: rest.slice(TICKET_DIGITS + 1),
       ticket: Number.parseInt(rest.slice(0, TICKET_DIGITS), 36) || 0,
       weight: Number(value),

@@ -39,7 +39,7 @@ export interface Turn {
   readonly busyMs?: number | undefined;
   /** True if the worker is stopping, so its entry can be deleted. */
   readonly leaves?: boolean | undefined;
-  /** If set, the worker stops claiming at the first job with a lower priority. */
+  /** If set, the worker claims only jobs with this priority. */
   readonly priority?: number | undefined;
   /** If set, the worker stops claiming at the first job with an id. See `Replacements`. */
   readonly stopsAtId?: boolean | undefined;
@@ -147,8 +147,12 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
     else if (applyReport(jobs, report, claim, by) && report.worker === undefined) claims--;
   }
   jobs.owner?.beforeClaims();
-  const result = claimForWorker(jobs, { ...step, want }, before?.awaits);
-  const { taken, isCutShort, isAtLimit, awaits } = result;
+  const result = claimForWorker(
+    jobs,
+    { ...step, want, passedTo: before?.passedTo },
+    before?.awaits,
+  );
+  const { taken, isCutShort, isAtLimit, awaits, passedTo } = result;
   claims = Math.max(0, claims + taken.length);
   const isGone = leaves === true && claims === 0;
   if (isGone) removeWorker(jobs, worker, before);
@@ -158,7 +162,7 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
     const promised = before?.claims && claims > taken.length ? before.until : 0;
     const until = Math.max(promised, Math.ceil(tx.now + (claims === 0 ? idleMs : claimMs)));
     const graceMs = outageGraceMs(claimMs);
-    const record = { by, turn, claims, until, graceMs, version, definition, awaits };
+    const record = { by, turn, claims, until, graceMs, version, definition, awaits, passedTo };
     storeWorker(jobs, worker, record, before?.dueAt);
   }
   const isIdle = want > taken.length && !isCutShort && leaves !== true;

@@ -92,3 +92,22 @@ test("[SAG-14] after a rollback, each of two parallel steps that no worker has c
     assert.deepEqual(await orders.skip(run.id, name), { ok: true, duplicate: false });
   assert.equal((await world.clock.runUntil(run.result())).ok, true);
 });
+
+test("[SAG-67] a conflict does not fail a step after an hour, and the step can be skipped", async () => {
+  await using world = await virtual();
+  const [orders, stop, before] = [world.q.saga(Order), new AbortController(), first.signal("go")];
+  await deploy(world, before.step("b", step).step("c", step));
+  await deploy(
+    world,
+    before.step("b", { ...step, when: () => false }).step("c", step),
+    stop.signal,
+  );
+  const run = await orders.start(null);
+  await world.clock.advance(10);
+  stop.abort();
+  await orders.signal(run.id, "go", 1);
+  await world.clock.advance(3_700_000);
+  assert.match((await orders.get(run.id))?.why ?? "", /waits for another worker: .*a condition/);
+  assert.equal((await orders.skip(run.id, "b")).ok, true);
+  assert.equal((await world.clock.runUntil(run.result())).ok, true);
+});

@@ -2,24 +2,24 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { define, steps } from "../../../../src/sdk/index.ts";
+import { define, type StepContext, steps } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { upTo } from "../../../support/shorthands.ts";
+import { rejects } from "./fixture.ts";
 import { virtualSagas } from "./virtual-sagas.ts";
 
 const Order = define.saga("order", { claimMs: 3_000 });
 const CHANGES = {
-  "a condition": [{ when: () => true }, {}],
-  "a retired step": [{ retired: true }, {}],
-  "collected failures": [{}, { onFailure: "collect" }],
+  "a condition": [{ when: () => false }],
+  "a retired step": [{ retired: true }],
 } as const;
 
 for (const [what, changes] of Object.entries(CHANGES))
   for (const end of ["stopped", "killed"])
-    test(`[SAG-67] after a release with ${what}, old workers continue new runs only once the new workers are ${end}`, async () => {
+    test(`[SAG-67] after a release with ${what}, old workers leave new runs alone, also once the new workers are ${end}`, async () => {
       await using world = await virtual();
       const [orders, stop, calls] = [world.q.saga(Order), new AbortController(), new Set<string>()];
-      const deploy = async (name: string, [a, b]: readonly object[], signal?: AbortSignal) => {
+      const deploy = async (name: string, [a]: readonly object[], signal?: AbortSignal) => {
         const process = await world.another(name);
         const run = ({ input }: { readonly input: unknown }) => (
           calls.add(`${name} worker, ${String(input)} run`),
@@ -28,7 +28,7 @@ for (const [what, changes] of Object.entries(CHANGES))
         const list = steps(Order)
           .signal("go")
           .step("a", { run, ...a })
-          .each("b", { items: () => upTo(4), run, ...b });
+          .each("b", { items: () => upTo(4), run });
         process.q.saga(Order).work(list, { signal, concurrency: 2 });
         await world.clock.advance(10);
         return process;
@@ -54,10 +54,115 @@ for (const [what, changes] of Object.entries(CHANGES))
       if (end === "killed") newer.kill();
       else stop.abort();
       await world.clock.advance(10);
-      assert.deepEqual(await finish("left", end === "killed" ? 5_000 : 500), [
-        "old worker, left run",
-      ]);
+      calls.clear();
+      await orders.signal("left0", "go", 1);
+      await world.clock.advance(6_000);
+      assert.deepEqual([[...calls], (await orders.get("left0"))?.state], [[], "running"]);
+      assert.match((await orders.explain()).trouble ?? "", /run left0: .* in the run, step a /);
+      await deploy("new", changes);
+      assert.deepEqual(await finish("left", 10_000), ["new worker, left run"]);
     });
+
+test("[SAG-67] an old worker does not run a step without its condition after a new one has refused it", async () => {
+  await using world = await virtualSagas();
+  const [old, next] = [world.make("s"), world.make("s", { input: z.number() })];
+  old.work(old.steps.step("pay", world.logged));
+  await world.clock.advance(10);
+  next.work(next.steps.step("pay", { ...world.logged, when: () => false }));
+  await world.clock.advance(10);
+  await old.start("1", "book");
+  await world.clock.advance(60_000);
+  assert.deepEqual([await old.state(), world.log], ["running", []]);
+});
+
+test("[SAG-67] idle old workers continue a new run that they fit, also behind many tenants", async () => {
+  await using world = await virtualSagas();
+  const saga = world.make("s", { tenant: String });
+  const list = saga.steps.signal("go").step("pay", world.logged);
+  saga.work(list);
+  await saga.start("old", "y");
+  saga.work(list.step("slow", { run: () => world.clock.sleep(20_000) }), 1);
+  await world.clock.advance(10);
+  for (const id of ["new", "busy"]) await saga.start(id, "z");
+  await saga.runs.signal("busy", "go", 1);
+  await world.clock.advance(100);
+  for (const tenant of upTo(20)) await saga.runs.start(tenant);
+  for (const id of ["old", "new"]) await saga.runs.signal(id, "go", 1);
+  await world.clock.advance(5_000);
+  const seen = [await saga.state("old"), world.log.length, (await saga.runs.explain()).trouble];
+  await world.clock.advance(40_000);
+  assert.deepEqual(seen, ["done", 3, undefined]);
+});
+
+for (const [before, after, form] of [
+  ["fail-step", "collect", [{ ok: true, result: 7 }]],
+  ["collect", "fail-step", [7]],
+] as const)
+  test(`[SAG-69] after a change to ${after}, steps get the results of open runs in the new form`, async () => {
+    await using world = await virtualSagas();
+    const [saga, seen] = [world.make("s"), new Array<unknown>()];
+    const run = ({ id }: StepContext<unknown, object>) => (id === "1" ? 7 : rejects());
+    const listOf = (onFailure: string) =>
+      saga.steps
+        .each("a", { items: () => [1], run, ...({ onFailure } as object) })
+        .signal("go")
+        .step("b", { run: ({ results }) => seen.push(results.a) });
+    const stop = saga.work(listOf(before));
+    for (const id of "12") await saga.start(id);
+    await stop();
+    saga.work(listOf(after));
+    for (const id of "12") await saga.runs.signal(id, "go", 1);
+    assert.deepEqual([await saga.state(), seen], ["done", [form]]);
+    if (before === "collect") assert.match((await saga.get("2")).why, /a has another onFailure/);
+  });
+
+test("[SAG-69] the results of a child wait for a worker whose step has that saga", async () => {
+  await using world = await virtualSagas();
+  const [saga, first, second] = [world.make("s"), world.make("first"), world.make("second")];
+  const listOf = ({ asChild }: typeof saga) =>
+    saga.steps.child("c", asChild).signal("go").step("b", world.logged);
+  first.work(first.steps.sleep("nap", { delayMs: 700 }));
+  const stop = saga.work(listOf(first));
+  for (const id of "12") await saga.start(id);
+  await stop();
+  saga.work(listOf(second));
+  for (const id of "12") await saga.runs.signal(id, "go", 1);
+  await world.clock.advance(1_000);
+  assert.deepEqual([world.log, (await saga.runs.explain()).refused?.steps], [[], 2]);
+  saga.work(listOf(first));
+  await world.clock.advance(120_000);
+  assert.deepEqual([await saga.state("1"), await saga.state("2")], ["done", "done"]);
+});
+
+test("[SAG-18] a narrower schema leaves the results of items to another worker", async () => {
+  await using world = await virtualSagas();
+  const releaseOf = (most: number) => {
+    const saga = world.make("s", { results: { a: z.array(z.number().max(most)) } });
+    const run = () => world.clock.sleep(1_000).then(() => most);
+    return { ...saga, stop: saga.work(saga.steps.each("a", { items: () => [1], run })) };
+  };
+  const next = releaseOf(2);
+  await next.start();
+  await next.stop();
+  assert.match((await releaseOf(1).get()).why, /waits for another worker: results.a/);
+  releaseOf(2);
+  await world.clock.advance(60_000);
+  assert.equal(await next.state(), "done");
+});
+
+for (const concurrency of [1, 16])
+  test(`[SAG-68] a run whose parallel first steps were refused gets the new list, with concurrency ${concurrency}`, async () => {
+    await using world = await virtualSagas();
+    const [old, next] = [world.make("s", { input: z.literal("book") }), world.make("s")];
+    const both = { a: world.logged, b: world.logged };
+    const stop = old.work(old.steps.parallel(both));
+    await next.start("1", "gift");
+    await stop();
+    await world.clock.advance(10_000);
+    next.work(next.steps.step("review", world.logged).parallel(both), concurrency);
+    assert.deepEqual([await next.state(), world.log], ["done", ["review", "a", "b"]]);
+    assert.deepEqual([(await next.runs.explain()).trouble, world.errors], [undefined, []]);
+  });
 
 test("[SAG-68] a run whose input an old worker has refused gets the steps of the new release", async () => {
   await using world = await virtualSagas();

@@ -76,7 +76,7 @@ export interface SagaProgram {
     readonly maxWaiting?: number | undefined;
     readonly hasSchemas?: boolean | undefined;
   };
-  /** Three releases. None removes a step or a compensation, so the last can finish every run. */
+  /** Three releases. None removes a step or a compensation, so the last has the code for every run. */
   readonly plans: readonly Plan[];
   readonly steps: readonly Action[];
 }
@@ -128,6 +128,26 @@ export function generate(draw: Draw<Feature>): SagaProgram {
     hasSchemas: draw.has("schemas") || undefined,
   };
   return { options, plans, steps: [{ do: "work", version: 0 }, ...steps] };
+}
+
+/** Returns a program that rolls a release with new conditions back while its runs sleep. */
+export function generateRollback(draw: Draw<Feature>): SagaProgram {
+  const { options, steps } = generate(draw);
+  const first: Plan = [{ name: "nap", kind: "sleep", ms: draw.durationMs(100) }, ...drawPlan(draw)];
+  const second = first.map((step) => (draw.chance(1, 2) ? { ...step, hasCondition: true } : step));
+  const rollback: readonly Action[] = [
+    { do: "work", version: 0 },
+    { do: "work", version: 1 },
+    ...["A", "B", "C"].map((id) => drawStart(draw, id, second)),
+    { do: "wait", ms: draw.durationMs() },
+    { do: "work", version: 0, replaces: "stop" },
+  ];
+  const plans = [first, second, changed(draw, second, "y")];
+  return {
+    options,
+    plans,
+    steps: [...rollback, ...steps.filter((s) => s.do !== "start").slice(1, 6)],
+  };
 }
 
 function drawPlan(draw: Draw<Feature>): Plan {

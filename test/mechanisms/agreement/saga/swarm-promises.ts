@@ -2,7 +2,7 @@
 import type { RunInfo, StepInfo } from "../../../../src/sdk/index.ts";
 import type { World } from "../../swarm/world.ts";
 import { isWait, type Plan } from "./swarm-program.ts";
-import type { Call, Run, Worker, Workers } from "./swarm-workers.ts";
+import type { Call, Run, Workers } from "./swarm-workers.ts";
 
 /** `calls` are those that had begun before `info` was read, or all if the run has ended. */
 export interface View {
@@ -97,14 +97,7 @@ function checkCalls(view: View, step: StepInfo): void {
     check(view, "attempts-are-limited", failures <= rounds * attemptsOf(view), step);
   }
   for (const call of [...forward, ...back]) {
-    // A paused worker begins its call long after the claim.
-    if (isSound(view, call))
-      check(
-        view,
-        "old-workers-leave-new-runs",
-        mayServe(view, call.worker, step, call.beganAt),
-        step,
-      );
+    check(view, "old-workers-miss-no-result", !missesResult(view, call), step);
     const [code, isDisturbed] = [abortOf(call), call.worker.disturbedAt < Infinity];
     // "It aborts when the run is cancelled, or when the attempt times out."
     const causes: Record<string, boolean> = {
@@ -154,9 +147,10 @@ function checkOutcome(view: View, step: StepInfo): void {
   const isExcluded = run.start.options[`when ${name}`] === false;
   const hasCondition = (version: number): boolean =>
     workers.program.plans[version]?.every((s) => s.name !== name || s.hasCondition) === true;
-  const deciders = workers.all.filter((each) => mayServe(view, each, step, all[0]?.beganAt));
-  // The run's list must have the condition, and so must each worker that may evaluate it.
-  if (isExcluded && [...releasesOf(view), ...deciders.map((w) => w.version)].every(hasCondition))
+  // Only a release that is newer than the run may remove its condition.
+  const oldest = Math.min(...releasesOf(view).map((version) => orderOf(view, version)));
+  const newer = workers.all.map(({ version }) => version).filter((v) => orderOf(view, v) > oldest);
+  if (isExcluded && [...releasesOf(view), ...newer].every(hasCondition))
     check(view, "conditions-skip", all.length === 0 && state !== "waiting", step);
   const isSkippable = isExcluded || plannedIn(view, step).some((each) => each.isOptional);
   if (state === "skipped")
@@ -291,20 +285,22 @@ function releasesOf(view: View): readonly number[] {
   );
 }
 
-/** SAG-67: reports whether `worker` may have claimed the step at some time before `until`. */
-function mayServe(view: View, worker: Worker, step: StepInfo, until = view.world.now()): boolean {
-  const [{ world, workers }, own] = [view, orderOf(view, worker.version)];
-  if (releasesOf(view).some((version) => orderOf(view, version) <= own)) return true;
-  const isUndone =
-    step.state.startsWith("compensat") && plannedIn(view, step).some((s) => s.hasCompensation);
-  const lacksCode = ({ version }: Worker): boolean =>
-    !workers.program.plans[version]?.some(
-      (s) => s.name === step.name && (s.hasCompensation || !isUndone),
+/** SAG-67: reports whether an older worker was called without a result that its own list always has. */
+function missesResult(view: View, { worker, context }: Call): boolean {
+  const [plan = [], own] = [
+    view.workers.program.plans[worker.version],
+    orderOf(view, worker.version),
+  ];
+  if (releasesOf(view).some((version) => orderOf(view, version) <= own)) return false;
+  const at = plan.findIndex(({ name }) => name === context.step);
+  const stage = plan.findLastIndex((step, index) => index <= at && !step.isParallel);
+  return plan
+    .slice(0, stage)
+    .filter(({ kind, hasCondition }) => !isWait(kind) && !hasCondition)
+    .some(
+      ({ name }) =>
+        context.results[name] === undefined && !view.run.decisions.includes(`skip ${name}`),
     );
-  const isSteady = ({ readyAt, disturbedAt }: Worker): boolean =>
-    readyAt <= Number(step.startedAt) && until + world.slackMs < disturbedAt;
-  const newer = workers.all.filter(({ version }) => orderOf(view, version) > own);
-  return newer.some(lacksCode) || !newer.some(isSteady);
 }
 
 /** "Only the workers with the newest list begin runs." */

@@ -14,7 +14,14 @@ import { checkTenants } from "../../assignment/queue/tenant-invariants.ts";
 import { checkNeeds } from "../../swarm/refusals.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
-import { type Action, FEATURES, generate, type SagaProgram, type Start } from "./swarm-program.ts";
+import {
+  type Action,
+  FEATURES,
+  generate,
+  generateRollback,
+  type SagaProgram,
+  type Start,
+} from "./swarm-program.ts";
 import { checkLocks, checkRun } from "./swarm-promises.ts";
 import { checkSlowness, checkWait } from "./swarm-waits.ts";
 import { type Run, SLOW_MS, Workers } from "./swarm-workers.ts";
@@ -102,9 +109,12 @@ class Operator {
     workers.isHealed = true;
     await this.act({ do: "work", version: 2, replaces: "stop" });
     let open: readonly RunInfo[] = [];
+    const earlier = [0, 1];
     const haveEnded = async (): Promise<boolean> => {
       open = (await this.#observe()).filter(({ endedAt }) => endedAt === undefined);
       for (const { id, state, why } of open) {
+        if (why.includes("Start a worker of the run's release"))
+          for (const version of earlier.splice(0)) await this.act({ do: "work", version });
         if (/the signal/.test(why)) await world.wait("signal", this.#call({ do: "signal", id }));
         if (state === "needs-attention") await this.act({ do: "retry", id });
       }
@@ -477,6 +487,16 @@ swarmTest("[SAG-28] a saga keeps its promises, whichever features a program uses
     await operator.drain();
     await operator.checkUnserved();
     if (program.options.weight) await checkShares(world, program.options.weight);
+  },
+});
+
+swarmTest("[SAG-67] a saga keeps its promises after a rollback", {
+  features: FEATURES,
+  generate: generateRollback,
+  run: async (world, program) => {
+    const operator = new Operator(world, withSlack(program, world));
+    for (const action of program.steps) await operator.act(action);
+    await operator.drain();
   },
 });
 
