@@ -74,12 +74,20 @@ class Operator {
     await this.act({ do: "work", version: LAST_VERSION, replaces: true });
     await world.advance(200);
     let open: readonly RunInfo[] = [];
-    const isBlocked = ({ state, why }: RunInfo): boolean =>
-      state === "needs-attention" || why.includes("waits for the signal");
+    const earlier = [0, 1];
+    const hasInvalidItems = ({ why }: RunInfo): boolean =>
+      /^step \w+ waits for another worker: results\.\w+ does not match/.test(why);
+    const isBlocked = (run: RunInfo): boolean =>
+      run.state === "needs-attention" ||
+      run.why.includes("waits for the signal") ||
+      hasInvalidItems(run);
     const isAtRest = async (): Promise<boolean> => {
       await world.advance(100);
       await this.#views.observe(true);
       open = [...this.#views.runs.values()].filter(({ endedAt }) => !endedAt);
+      if (open.some(({ why }) => why.includes("Start a worker of the run's release")))
+        for (const version of earlier.splice(0))
+          await this.act({ do: "work", version, replaces: false });
       return open.length === 0 || open.some(isBlocked);
     };
     for (
@@ -93,8 +101,8 @@ class Operator {
       for (const run of blocked.filter(({ parent }) =>
         blocked.every(({ id }) => id !== parent?.id),
       )) {
-        const action =
-          run.state !== "needs-attention" ? "signal" : retried.has(run.id) ? lastResort : "retry";
+        const isStuck = run.state === "needs-attention" || hasInvalidItems(run);
+        const action = !isStuck ? "signal" : retried.has(run.id) ? lastResort : "retry";
         if (action === "retry") retried.add(run.id);
         await world.wait(action, this.#decide({ do: action, pick: 0 }, run));
       }

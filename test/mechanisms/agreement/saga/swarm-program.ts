@@ -133,7 +133,11 @@ export function generate(draw: Draw<Feature>): SagaProgram {
 /** Returns a program that rolls a release with new conditions back while its runs sleep. */
 export function generateRollback(draw: Draw<Feature>): SagaProgram {
   const { options, steps } = generate(draw);
-  const first: Plan = [{ name: "nap", kind: "sleep", ms: draw.durationMs(100) }, ...drawPlan(draw)];
+  const first: Plan = [
+    { name: "quote", kind: "step" },
+    { name: "nap", kind: "sleep", ms: draw.durationMs(100) },
+    ...drawPlan(draw),
+  ];
   const second = first.map((step) => (draw.chance(1, 2) ? { ...step, hasCondition: true } : step));
   const rollback: readonly Action[] = [
     { do: "work", version: 0 },
