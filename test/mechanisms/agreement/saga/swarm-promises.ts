@@ -273,11 +273,13 @@ function orderOf({ workers }: View, version: number): number {
 /** Returns the releases that may have begun the run. */
 function releasesOf(view: View): readonly number[] {
   const { workers, info } = view;
-  // No view names the release of a run. Only the history of a step that is done shows whether it had
+  const hasPassed = (name: string, state?: string): boolean =>
+    state === "done" || (state === "skipped" && !view.run.decisions.includes(`skip ${name}`));
+  // No view names the release of a run. Only the history of a step that has passed shows whether it had
   // a condition, unless the history has lost its middle. A wait is prepared in either case.
   const fits = ({ name, kind, hasCondition = false }: Plan[number], at: number): boolean =>
     isWait(kind) ||
-    info.steps[at]?.state !== "done" ||
+    !hasPassed(name, info.steps[at]?.state) ||
     info.history.length >= 32 ||
     hasCondition === info.history.some(({ step, action }) => step === name && action === "prepare");
   return workers.program.plans.flatMap((plan, at) =>
