@@ -141,11 +141,15 @@ onRedis("the script of rate limits", (test) => {
         const [prefix, now] = [`l/${algorithm}-${full[0]}/`, (model.now = 1_800_000_000_000)];
         const policy = { algorithm, count: 1, periodMs: 1_000, burst: 1 };
         // The bucket is full, and each window has room for one more turn.
+        const [bookings, times] = full === "T1/" ? [2_000, 3_999] : [999, 1_999];
         const data =
           algorithm === "token-bucket"
-            ? [[1, 0], ...Array.from({ length: 999 }, (_, i) => [now + 9_000 * (i + 1), 1, 1, 1])]
-            : Array.from({ length: 1_999 }, (_, i) => [now + 1_000 * (i + 1), 1]);
-        const state = [now + 1e7, now, ...data.flat()];
+            ? [
+                [1, 0],
+                ...Array.from({ length: bookings }, (_, i) => [now + 9_000 * (i + 1), 1, 1, 1]),
+              ]
+            : Array.from({ length: times }, (_, i) => [now + 1_000 * (i + 1), 1]);
+        const state = [now + 1e8, now, ...data.flat()];
         const key = (prefix + full) as Bytes;
         const value = encodeEntry({ state, blockedUntil: 0, since: 0 }, policy, now);
         await keyspace.call({ kind: "put", key, value });

@@ -40,6 +40,7 @@ local function windowRules(endOf, periods)
     availableAt = function(state, from, policy, cost) return (search(state, from, policy, policy.count - cost)) end,
     take = function(state, now, policy, cost, at) return addUsage(state, now, cost, endOf(at, policy.periodMs)) end,
     free = function(state, now, policy) return policy.count - select(2, search(state, now, policy, huge)) end,
+    size = function(state) return #state end,
     mark = function(_, policy, at) return {endOf(at, policy.periodMs)} end,
     refund = function(state, now, _, cost, mark) return addUsage(state, now, -cost, mark[1]) end,
   }
@@ -52,13 +53,22 @@ const BOOKINGS_LUA = `
 local function tokensIn(ms, policy) return ms * policy.count / policy.periodMs end
 local function msFor(tokens, policy) return tokens * policy.periodMs / policy.count end
 local function toleranceOf(policy) return ${bucket.STORED.tokens} + tokensIn(${bucket.STORED.ms}, policy) end
-local function takenAt(level, at, policy) return max(0, level.taken - tokensIn(at - level.at, policy)) end
+
+-- These run for each booking. A comparison is much faster than a call of "min" or "max".
+local function takenAt(level, at, policy)
+  local taken = level.taken - (at - level.at) * policy.count / policy.periodMs
+  return taken > 0 and taken or 0
+end
+local function addUpTo(burst, a, b)
+  local sum = a + b < burst and a + b or burst
+  return sum > a and sum or a
+end
 
 local function plus(taken, booking, policy)
-  local function add(a, b) return max(a, min(policy.burst, a + b)) end
-  local first = add(taken, booking.cost)
+  local burst, cost = policy.burst, booking.cost
+  local first = addUpTo(burst, taken, cost)
   if booking.times == 1 then return first end
-  return max(add(0, booking.cost), add(first - tokensIn(booking.to - booking.from, policy), (booking.times - 1) * booking.cost))
+  return max(addUpTo(burst, 0, cost), addUpTo(burst, first - tokensIn(booking.to - booking.from, policy), (booking.times - 1) * cost))
 end
 
 local function stepOf(series) return (series.to - series.from) / (series.times - 1) end
@@ -81,7 +91,7 @@ local function isolate(bookings, at)
 end
 
 local function seriesOf(a, b)
-  if a.cost ~= b.cost or (a.times == 1 and a.from < a.to) or (b.times == 1 and b.from < b.to) then return end
+  if a.cost ~= b.cost then return end
   local series = {from = a.from, to = b.to, cost = a.cost, times = a.times + b.times}
   return timeOf(series, a.times - 1) == a.to and timeOf(series, a.times) == b.from and series
 end
@@ -95,12 +105,14 @@ local function bucketAt(state, now, policy)
   local level, bookings = {at = at, taken = min(state[3] or 0, policy.burst + tokensIn((state[1] or 0) - at, policy))}, {}
   if #state < 5 then return level, bookings end
   for i = 5, #state, 4 do
-    append(bookings, {from = state[i], to = state[i] + (state[i + 1] or 0), cost = state[i + 2] or 0, times = max(1, state[i + 3] or 1)})
+    local times = state[i + 3] or 1
+    bookings[(i - 1) / 4] = {from = state[i], to = state[i] + (state[i + 1] or 0), cost = state[i + 2] or 0, times = times > 1 and times or 1}
   end
   isolate(bookings, now)
-  local later = {}
-  for _, booking in ipairs(bookings) do
-    if booking.to <= now then level = levelAfter(level, booking, policy) else append(later, booking) end
+  local later, count = {}, 0
+  for i = 1, #bookings do
+    local booking = bookings[i]
+    if booking.to <= now then level = levelAfter(level, booking, policy) else later[count + 1], count = booking, count + 1 end
   end
   return level, later
 end
@@ -142,23 +154,25 @@ local function firstGapIn(series, before, policy, cost)
   local excess = levelAfter(before, partOf(series, 0, 1), policy).taken + cost + series.cost - refill - policy.burst - toleranceOf(policy)
   return excess > 0 and refill > series.cost and 1 + ceil(excess / (refill - series.cost)) or 1
 end
-
-local function empties(state, at, policy, cost)
-  local level, tolerance = bucketAt(state, at, policy), toleranceOf(policy)
-  return tokensIn(at - level.at, policy) < level.taken + 1 - tolerance and takenAt(level, at, policy) + cost >= policy.burst - tolerance
-end
 `;
 
 const BUCKET_LUA = `
 local bucket = {}
 
+local function fits(before, need, at, policy, cost)
+  return not need or takenAt(before, at, policy) + cost + neededAt(need, at, policy) <= policy.burst + toleranceOf(policy)
+end
+
 local function between(before, need, from, policy, cost)
   local at = refilledAt(before, from, policy, cost)
-  return takenAt(before, at, policy) + cost + neededAt(need, at, policy) <= policy.burst + toleranceOf(policy) and at
+  if not fits(before, need, at, policy, cost) then return end
+  local even = refilledAt({at = before.at, taken = policy.burst}, from, policy, cost)
+  return from < at and at < even and even - at < ${bucket.EVEN_MS} and fits(before, need, even, policy, cost) and even or at
 end
 
 function bucket.availableAt(state, from, policy, cost)
   local level, bookings = bucketAt(state, from, policy)
+  if #bookings == 0 then return refilledAt(level, from, policy, cost) end
   local needs = needsOf(bookings, policy)
   for i = 1, #bookings do
     local booking = bookings[i]
@@ -168,7 +182,7 @@ function bucket.availableAt(state, from, policy, cost)
     if at then return at end
     level = levelAfter(level, booking, policy)
   end
-  return refilledAt(level, from, policy, cost)
+  return between(level, nil, from, policy, cost)
 end
 
 function bucket.take(state, now, policy, cost, at)
@@ -178,8 +192,8 @@ function bucket.take(state, now, policy, cost, at)
   else
     local i = isolate(bookings, at)
     local last = bookings[i]
-    if last and (at <= last.to or (at - last.from <= (last.from - now) * ${bucket.BOOKING_SHARE} and empties(state, at, policy, cost))) then
-      last.to, last.cost = max(last.to, at), last.cost + cost
+    if last and last.to == at then
+      last.cost = last.cost + cost
     else
       table.insert(bookings, i + 1, {from = at, to = at, cost = cost, times = 1})
     end
@@ -190,6 +204,12 @@ end
 function bucket.free(state, now, policy)
   local level, bookings = bucketAt(state, now, policy)
   return policy.burst - takenAt(level, now, policy) - neededAt(needsOf(bookings, policy)[1], now, policy)
+end
+
+function bucket.size(state)
+  local turns = 0
+  for i = 8, #state, 4 do turns = turns + state[i] end
+  return max(#state, turns * ${bucket.TURN_SIZE})
 end
 
 function bucket.mark(state, policy, at) return {at, takenAt(bucketAt(state, at, policy), at, policy), state[4] or 0} end

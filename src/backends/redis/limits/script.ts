@@ -39,6 +39,16 @@ local function fitsAt(states, policies, cost, at)
   return at
 end
 
+local function overflows(states, step, now, at)
+  local total = 0
+  for i, policy in ipairs(step.policies) do
+    local rules = policy.rules
+    local size, room = rules.size(states[i]), i * ${STATE_MAX} - total
+    total = total + size
+    if size + 4 > room and rules.size(rules.take(states[i], now, policy, step.cost, at)) > max(room, size) then return true end
+  end
+end
+
 -- Returns the reply, the new states if anything changes, and whether the first policy alone refuses.
 local function decide(found, step, blockedUntil)
   local policies, cost, ahead, back = step.policies, step.cost, step.ahead or 0, step.back
@@ -55,11 +65,7 @@ local function decide(found, step, blockedUntil)
   end
   local at = fitsAt(states, policies, cost, now + afterMs)
   local ok, ownAt, groupAt = at - now <= waitMs, at, now
-  for i = 1, #policies do
-    if ok and at > now and cost > 0 and #states[i] + 4 > ${STATE_MAX} then
-      ok = #policies[i].rules.take(states[i], now, policies[i], cost, at) <= max(${STATE_MAX}, #states[i])
-    end
-  end
+  if ok and at > now and cost > 0 then ok = not overflows(states, step, now, at) end
   if at > now and #policies > 1 then
     ownAt = policies[1].rules.availableAt(states[1], now, policies[1], cost)
     groupAt = policies[2].rules.availableAt(states[2], now, policies[2], cost)

@@ -74,9 +74,30 @@ function fitsAt(states: readonly State[], request: TakeRequest, from: number): n
 
 /**
  * Each call reads its whole state, so waiters may not grow one beyond this many numbers. That is
- * 2,000 times in a window, or about 1,000 bookings in a token bucket.
+ * 2,000 times in a window, or about 1,000 bookings or 10,000 turns in a token bucket.
  */
 export const STATE_MAX = 4_002;
+
+/**
+ * Reports whether a turn at `at` has no room. A key and its group may together have twice `STATE_MAX`.
+ * So the keys with the longest queues stop first, and leave room in the group for the others.
+ */
+function overflows(
+  states: readonly State[],
+  request: TakeRequest,
+  now: number,
+  at: number,
+): boolean {
+  let total = 0;
+  return request.policies.some((policy, i) => {
+    const [rules, state] = [RULES[policy.algorithm], states[i] ?? UNUSED];
+    const [size, room] = [rules.size(state), (i + 1) * STATE_MAX - total];
+    total += size;
+    if (size + 4 <= room) return false;
+    // A stored state still has the turns that have passed, so measure the state after the call.
+    return rules.size(rules.take(state, now, policy, request.cost, at)) > Math.max(room, size);
+  });
+}
 
 export interface Decided {
   readonly reply: Reply;
@@ -102,14 +123,7 @@ export function decide(found: readonly State[], request: TakeRequest, backendNow
     return state;
   });
   const at = fitsAt(states, request, now + afterMs);
-  // A stored state still has the turns that have passed, so measure the state after the call.
-  const overflows = (policy: Policy, i: number): boolean => {
-    const state = states[i] ?? UNUSED;
-    if (state.length + 4 <= STATE_MAX) return false;
-    const { length } = RULES[policy.algorithm].take(state, now, policy, cost, at);
-    return length > Math.max(STATE_MAX, state.length);
-  };
-  const ok = at - now <= waitMs && !(at > now && cost > 0 && policies.some(overflows));
+  const ok = at - now <= waitMs && !(at > now && cost > 0 && overflows(states, request, now, at));
   const [ownAt = at, groupAt = now] =
     at > now && policies.length > 1
       ? policies.map((each, i) =>

@@ -51,6 +51,7 @@ function windowRules(until: (at: number, periodMs: number) => number, periods = 
     availableAt: (state, from, policy, cost) => search(state, from, policy, policy.count - cost).at,
     take: (state, now, { periodMs }, cost, at) => add(state, now, cost, until(at, periodMs)),
     free: (state, now, policy) => policy.count - search(state, now, policy, Infinity).peak,
+    size: (state) => state.length,
     mark: (_state, { periodMs }, at) => [until(at, periodMs)],
     refund: (state, now, _policy, cost, [end = 0]) => add(state, now, -cost, end),
   };

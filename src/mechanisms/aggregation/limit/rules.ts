@@ -32,6 +32,8 @@ export interface Rules {
   take(state: State, now: number, policy: Policy, cost: number, at: number): State;
   /** Returns the capacity available at `now`. */
   free(state: State, now: number, policy: Policy): number;
+  /** Returns how much of `STATE_MAX` the state uses. */
+  size(state: State): number;
   /**
    * Returns the data that `refund` needs to undo a `take`. `state` is the result of that `take`.
    */

@@ -4,17 +4,15 @@
  *
  * Invariants:
  * - I1 Bookings are sorted and do not overlap.
- * - I2 A long queue takes little space, because calls that follow each other without a gap share a
- *   booking. No call fits between them, so their room returns when all of them are cancelled.
- * - I3 Calls at even intervals share a booking too, called a series. That is how the queue of one key
- *   appears in its group. A series is exact: other calls can use its gaps.
+ * - I2 Each waiting call keeps its exact time and cost, so bookings are valid at any rate.
+ * - I3 Calls of equal cost at even intervals share a booking, called a series. Other calls can use its gaps.
  *
  * Source: GCRA (ITU-T I.371). The state is a bucket level with a timestamp, so that a new rate also
  * applies to earlier usage.
  */
 import type { Policy, Rules, State } from "./rules.ts";
 
-/** Calls that will run between `from` and `to`, with their total cost. */
+/** Calls that will run later. `cost` is the total of those that run at the same time. */
 interface Booking {
   readonly from: number;
   readonly to: number;
@@ -38,8 +36,10 @@ interface Bucket {
 export const TOLERANCE = 1e-9;
 /** Stored values have rounding errors. With these tolerances, a call fits the slot of a cancelled one. */
 export const STORED = { tokens: 1e-5, ms: 1e-3 };
-/** Calls share a booking only while its length is at most this fraction of its delay. */
-export const BOOKING_SHARE = 1 / 32;
+/** A turn can come this much later than necessary. Rounding would otherwise break up each series. */
+export const EVEN_MS = 0.1;
+/** Refunds can split a series, so each of its turns counts as this many stored numbers. */
+export const TURN_SIZE = 0.4;
 
 /**
  * A bucket that has refilled is kept until this long after its last call, but at most for a period.
@@ -90,8 +90,7 @@ function isolate(bookings: Booking[], at: number): number {
 
 /** Returns the series that two neighbours form, if they do. */
 function seriesOf(a: Booking, b: Booking): Booking | undefined {
-  if (a.cost !== b.cost || [a, b].some(({ from, to, times }) => times === 1 && from < to))
-    return undefined;
+  if (a.cost !== b.cost) return undefined;
   const series = { from: a.from, to: b.to, cost: a.cost, times: a.times + b.times };
   const isEven = timeOf(series, a.times - 1) === a.to && timeOf(series, a.times) === b.from;
   return isEven ? series : undefined;
@@ -174,14 +173,6 @@ function firstGapIn(series: Booking, before: Level, policy: Policy, cost: number
   return excess > 0 && refill > series.cost ? 1 + Math.ceil(excess / (refill - series.cost)) : 1;
 }
 
-/** Reports whether a call at `at` takes the last token, and leaves no room for a call before it. */
-function empties(state: State, at: number, policy: Policy, cost: number): boolean {
-  const { level } = bucketAt(state, at, policy);
-  const tolerance = toleranceOf(policy);
-  const hasGap = tokensIn(at - level.at, policy) >= level.taken + 1 - tolerance;
-  return !hasGap && takenAt(level, at, policy) + cost >= policy.burst - tolerance;
-}
-
 export const tokenBucket: Rules = {
   availableAt: (state, from, policy, cost) => {
     const bucket = bucketAt(state, from, policy);
@@ -190,10 +181,13 @@ export const tokenBucket: Rules = {
     const most = policy.burst + toleranceOf(policy);
     // A call that does not fit at the first time in a gap does not fit later in it.
     const between = (before: Level, need: Level | undefined): number | undefined => {
+      const fits = (at: number): boolean =>
+        need === undefined ||
+        takenAt(before, at, policy) + cost + neededAt(need, at, policy) <= most;
       const at = refilledAt(before, from, policy, cost);
-      return takenAt(before, at, policy) + cost + neededAt(need, at, policy) <= most
-        ? at
-        : undefined;
+      if (!fits(at)) return undefined;
+      const even = refilledAt({ at: before.at, taken: policy.burst }, from, policy, cost);
+      return from < at && at < even && even - at < EVEN_MS && fits(even) ? even : at;
     };
     let { level } = bucket;
     for (const [i, booking] of bucket.bookings.entries()) {
@@ -207,7 +201,7 @@ export const tokenBucket: Rules = {
       if (at !== undefined) return at;
       level = levelAfter(level, booking, policy);
     }
-    return refilledAt(level, from, policy, cost);
+    return between(level, undefined) as number;
   },
   take: (state, now, policy, cost, at) => {
     const bucket = bucketAt(state, now, policy);
@@ -219,11 +213,7 @@ export const tokenBucket: Rules = {
     }
     const i = isolate(bookings, at);
     const last = bookings[i];
-    const joins =
-      last !== undefined &&
-      (at <= last.to ||
-        (at - last.from <= (last.from - now) * BOOKING_SHARE && empties(state, at, policy, cost)));
-    if (joins) bookings[i] = { ...last, to: Math.max(last.to, at), cost: last.cost + cost };
+    if (last?.to === at) bookings[i] = { ...last, cost: last.cost + cost };
     else bookings.splice(i + 1, 0, { from: at, to: at, cost, times: 1 });
     return stateOf(state, now, policy, bucket, back);
   },
@@ -231,6 +221,11 @@ export const tokenBucket: Rules = {
     const { level, bookings } = bucketAt(state, now, policy);
     const needed = neededAt(needsOf(bookings, policy)[0], now, policy);
     return policy.burst - takenAt(level, now, policy) - needed;
+  },
+  size: (state) => {
+    let turns = 0;
+    for (let i = 7; i < state.length; i += 4) turns += state[i] ?? 0;
+    return Math.max(state.length, turns * TURN_SIZE);
   },
   mark: (state, policy, at) => [
     at,
