@@ -108,9 +108,11 @@ async function compare({ keyspace, model, setTime }: Pair, seed: number): Promis
     assert.deepEqual([where, stored(kvs)], [where, stored([...model.kvs.values()])]);
     for (const [i, step] of steps.entries()) {
       const { ok, taken, left } = unpackReply(unwrapStep(result[i]));
-      const back = { taken: random.pick([1, taken]), left };
-      if (ok && taken > 0 && step.mayRefund)
-        refunds.push({ ...step, cost: random.pick([0, 1]), back });
+      const back = [{ taken: random.pick([1, taken]), left }];
+      if (!ok || taken === 0 || !step.mayRefund) continue;
+      const joins = i % 3 === 2 && refunds.at(-1)?.keys[0] === step.keys[0];
+      const earlier = joins ? (refunds.pop()?.back ?? []) : [];
+      refunds.push({ ...step, cost: random.pick([0, 1]), back: [...earlier, ...back] });
     }
     calls += steps.length;
   }

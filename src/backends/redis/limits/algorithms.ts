@@ -42,7 +42,12 @@ local function windowRules(endOf, periods)
     free = function(state, now, policy) return policy.count - select(2, search(state, now, policy, huge)) end,
     size = function(state) return #state end,
     mark = function(_, policy, at) return {endOf(at, policy.periodMs)} end,
-    refund = function(state, now, _, cost, mark) return addUsage(state, now, -cost, mark[1]) end,
+    refund = function(state, now, _, refunds)
+      local costs, rest = {}, {now, now}
+      for _, refund in ipairs(refunds) do costs[refund[2]] = (costs[refund[2]] or 0) + refund[1] end
+      for i = 3, #state, 2 do rest[i], rest[i + 1] = state[i], (state[i + 1] or 0) - (costs[state[i]] or 0) end
+      return addUsage(rest, now, 0, now)
+    end,
   }
 end
 
@@ -214,21 +219,24 @@ end
 
 function bucket.mark(state, policy, at) return {at, takenAt(bucketAt(state, at, policy), at, policy), state[4] or 0} end
 
-function bucket.refund(state, now, policy, cost, mark)
+function bucket.refund(state, now, policy, refunds)
   local level, bookings = bucketAt(state, now, policy)
-  local at, back, ms = mark[1], state[4] or 0, ${bucket.STORED.ms}
-  isolate(bookings, at + ms)
-  for i, booking in ipairs(bookings) do
-    if booking.from - ms <= at and at <= booking.to + ms then
+  local taken, back, ms = takenAt(level, now, policy), state[4] or 0, ${bucket.STORED.ms}
+  for _, refund in ipairs(refunds) do
+    local cost, at = refund[1], refund[2]
+    local i = isolate(bookings, at)
+    if i == 0 or bookings[i].to ~= at then i = isolate(bookings, at + ms) end
+    local booking = bookings[i]
+    if booking and at <= booking.to + ms then
       if booking.cost > cost then booking.cost = booking.cost - cost else table.remove(bookings, i) end
-      return stateOf(state, now, policy, level, bookings, back + cost)
+      back = back + cost
+    elseif at <= now then
+      local upTo = max(cost, (refund[3] or 0) - max(0, back - (refund[4] or 0))) - tokensIn(now - at, policy)
+      local returned = max(0, min(upTo, cost, taken))
+      taken, back = taken - returned, back + returned
     end
   end
-  if at > now then return state end
-  local upTo = max(cost, (mark[2] or 0) - max(0, back - (mark[3] or 0))) - tokensIn(now - at, policy)
-  local taken = takenAt(level, now, policy)
-  local returned = max(0, min(upTo, cost, taken))
-  return stateOf(state, now, policy, {at = now, taken = taken - returned}, bookings, back + returned)
+  return stateOf(state, now, policy, {at = now, taken = taken}, bookings, back)
 end
 `;
 

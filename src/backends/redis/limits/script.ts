@@ -56,10 +56,12 @@ local function decide(found, step, blockedUntil)
   local now = max(now, found[1].state[2] or 0, found[#found].state[2] or 0)
   local states, free = {false}, huge
   for i = 1, #policies do
-    local policy, state, mark = policies[i], found[i].state, back and back.left[i] and back.left[i].mark
-    if mark and #mark > 1 and mark[1] == found[i].since and #state > 0 then
-      state = policy.rules.refund(state, now, policy, back.taken, {unpack(mark, 2)})
+    local policy, state, refunds = policies[i], found[i].state, back and {} or NONE
+    for j = 1, #(back or NONE) do
+      local mark = back[j].left[i] and back[j].left[i].mark
+      if mark and #mark > 1 and mark[1] == found[i].since then append(refunds, {back[j].taken, unpack(mark, 2)}) end
     end
+    if #refunds > 0 and #state > 0 then state = policy.rules.refund(state, now, policy, refunds) end
     if ahead > 0 then free = min(free, policy.rules.free(state, now, policy)) end
     states[i] = state
   end
@@ -129,6 +131,7 @@ end
 -- Runs the call whose keys begin at "first". Returns its reply (see "calls.ts"), and whether it has written.
 local function takeOne(step, first)
   local found = {entryOf(step.keys[first]), step.policies[2] and entryOf(step.keys[first + 1])}
+  visited = visited + ${VISIT_BYTES} * #(step.back or NONE)
   local blockedUntil = found[1].blockedUntil
   local reply, states, exceedsOwn = decide(found, step, blockedUntil)
   if step.blockMs and blockedUntil <= now and exceedsOwn and step.cost > 0 then

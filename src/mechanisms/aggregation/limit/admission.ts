@@ -3,7 +3,7 @@
  * admits calls by itself during an outage.
  */
 import { RULES } from "./algorithms.ts";
-import { type Policy, type State, UNUSED } from "./rules.ts";
+import { type Policy, type Refund, type State, UNUSED } from "./rules.ts";
 
 export interface TakeRequest {
   /** The call must fit every policy. */
@@ -18,8 +18,8 @@ export interface TakeRequest {
   readonly ahead?: number | undefined;
   /** If true, the reply has the marks that a refund needs. */
   readonly mayRefund?: boolean | undefined;
-  /** Unused capacity to refund, from an earlier reply. */
-  readonly back?: Pick<Reply, "taken" | "left"> | undefined;
+  /** Unused capacity to refund, from earlier replies. */
+  readonly back?: readonly Pick<Reply, "taken" | "left">[] | undefined;
 }
 
 export interface Reply {
@@ -115,10 +115,12 @@ export function decide(found: readonly State[], request: TakeRequest, backendNow
   let free = Infinity;
   const states = policies.map((policy, i) => {
     const rules = RULES[policy.algorithm];
-    const mark = back?.left[i]?.mark ?? UNUSED;
+    const refunds = back
+      ?.map(({ taken, left }): Refund => [taken, left[i]?.mark ?? UNUSED])
+      .filter(([, mark]) => mark.length > 0);
     let state = found[i] ?? UNUSED;
-    if (back !== undefined && mark.length > 0 && state.length > 0)
-      state = rules.refund(state, now, policy, back.taken, mark);
+    if (refunds !== undefined && refunds.length > 0 && state.length > 0)
+      state = rules.refund(state, now, policy, refunds);
     if (ahead > 0) free = Math.min(free, rules.free(state, now, policy));
     return state;
   });

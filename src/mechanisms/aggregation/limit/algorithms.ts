@@ -17,9 +17,9 @@ function usageFrom(state: State, now: number): Usage[] {
   return all;
 }
 
-function add(state: State, now: number, cost: number, end: number): State {
+function add(state: State, now: number, changes: readonly Usage[]): State {
   const all = new Map(usageFrom(state, now));
-  all.set(end, (all.get(end) ?? 0) + cost);
+  for (const [end, cost] of changes) all.set(end, (all.get(end) ?? 0) + cost);
   const pairs = [...all].filter(([at, each]) => at > now && each > 0).sort(([a], [b]) => a - b);
   return [pairs.at(-1)?.[0] ?? now, now, ...pairs.flat()];
 }
@@ -49,11 +49,16 @@ function windowRules(until: (at: number, periodMs: number) => number, periods = 
   };
   return {
     availableAt: (state, from, policy, cost) => search(state, from, policy, policy.count - cost).at,
-    take: (state, now, { periodMs }, cost, at) => add(state, now, cost, until(at, periodMs)),
+    take: (state, now, { periodMs }, cost, at) => add(state, now, [[until(at, periodMs), cost]]),
     free: (state, now, policy) => policy.count - search(state, now, policy, Infinity).peak,
     size: (state) => state.length,
     mark: (_state, { periodMs }, at) => [until(at, periodMs)],
-    refund: (state, now, _policy, cost, [end = 0]) => add(state, now, -cost, end),
+    refund: (state, now, _policy, refunds) =>
+      add(
+        state,
+        now,
+        refunds.map(([cost, [end = 0]]) => [end, -cost]),
+      ),
   };
 }
 

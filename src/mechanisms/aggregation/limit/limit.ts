@@ -30,6 +30,7 @@ import { decideLocally } from "./local.ts";
 import { type NoRoom, Overflow } from "./overflow.ts";
 import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
 import { requireSweepable, take, type TakeStep } from "./procedures.ts";
+import { refundTogether } from "./refunds.ts";
 import { Results, type Admitted, type NotAdmitted } from "./result.ts";
 import { shareOf } from "./share.ts";
 import { stallsOf, takeTurn } from "./turns.ts";
@@ -193,7 +194,7 @@ class Limit implements LimitHandle {
     if (step.keys.some((each) => overflow.mustYield(each))) {
       // A call that fits now needs no room in the queue.
       const now = await this.#book({ ...step, waitMs: 0, blockMs: undefined }, waiting, call);
-      if (now[0].ok || now[1]) return this.#reservation(key, step, now);
+      if (now[0].ok || now[1]) return this.#reservation(key, step, now, call.signal);
       const behind = noRoom(now[0], false);
       if (isQueueFull(now[0], step) && overflow.mustYield(behind.key)) return behind;
     }
@@ -202,17 +203,22 @@ class Limit implements LimitHandle {
     // A block that began later does not end a wait.
     const judged = overflow.hasWaited ? { ...reply, blockedMs: 0 } : reply;
     if (!isOutage && isQueueFull(judged, step)) return noRoom(reply, true);
-    return this.#reservation(key, step, decision);
+    return this.#reservation(key, step, decision, call.signal);
   }
 
-  #reservation(key: Name, step: TakeStep, decision: Decision): Reservation | NotAdmitted {
+  #reservation(
+    key: Name,
+    step: TakeStep,
+    decision: Decision,
+    signal?: AbortSignal,
+  ): Reservation | NotAdmitted {
     const result = this.#result(key, decision);
     if (!result.ok) return result;
     let cancelling: ReturnType<Reservation["cancel"]> | undefined;
     const cancel: Reservation["cancel"] = async () => {
       const duplicate = cancelling !== undefined;
       const allowRetry = (): void => void (cancelling = undefined);
-      const first = await (cancelling ??= this.#refund(step, decision, allowRetry));
+      const first = await (cancelling ??= this.#refund(step, decision, signal, allowRetry));
       return first.ok ? { ok: true, duplicate } : first;
     };
     return { ...result, delayMs: decision[0].delayMs, cancel };
@@ -374,7 +380,7 @@ class Limit implements LimitHandle {
     return new Promise((resolve, reject) => {
       const stopListening = onAbort(signal, () => {
         const untrack = this.#object.layer.trackCallback(this.#object.object);
-        const refunding = deciding.then((decision) => this.#refund(step, decision));
+        const refunding = deciding.then((decision) => this.#refund(step, decision, signal));
         refunding.then(untrack, untrack);
         reject(interruptionError(this.#object, signal));
       });
@@ -390,15 +396,19 @@ class Limit implements LimitHandle {
   async #refund(
     step: TakeStep,
     [back, isOutage]: Decision,
+    signal?: AbortSignal,
     onDefiniteError?: () => void,
   ): ReturnType<Reservation["cancel"]> {
     const { layer, object } = this.#object;
-    const refund = { ...step, cost: 0, back };
+    const refund = { ...step, cost: 0, back: [back] };
     const untrack = layer.trackCallback(object);
     try {
       if (isOutage) decideLocally(layer, this.#options.onOutage, refund);
       else if (back.ok) {
-        await this.#object.step(take, refund);
+        // Any other refund leaves at once, so that it comes before the caller's next request.
+        if (signal?.aborted === true || layer.closing.aborted)
+          await refundTogether(this.#object, step, back);
+        else await this.#object.step(take, refund);
         forgetRefusals(this.#object, step.keys, "refund");
       }
       return { ok: true, duplicate: false };

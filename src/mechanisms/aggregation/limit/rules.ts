@@ -25,6 +25,9 @@ export interface Policy {
   readonly burst: number;
 }
 
+/** The cost to give back, and the mark of the call that took it. */
+export type Refund = readonly [cost: number, mark: State];
+
 export interface Rules {
   /** Returns the earliest time from `from` at which a call of `cost` fits. */
   availableAt(state: State, from: number, policy: Policy, cost: number): number;
@@ -38,5 +41,5 @@ export interface Rules {
    * Returns the data that `refund` needs to undo a `take`. `state` is the result of that `take`.
    */
   mark(state: State, policy: Policy, at: number): State;
-  refund(state: State, now: number, policy: Policy, cost: number, mark: State): State;
+  refund(state: State, now: number, policy: Policy, refunds: readonly Refund[]): State;
 }

@@ -92,7 +92,7 @@ class Share {
   #refundAfter(delayMs: number, backend: Backend): void {
     const { clock, closing } = this.#layer;
     const refund = (): void => {
-      const back = this.#takeRest();
+      const [back] = this.#takeRest() ?? [];
       if (back !== undefined) backend.refund(back);
     };
     if (closing.aborted) return refund();
@@ -101,11 +101,11 @@ class Share {
   }
 
   /** Empties the share, and returns what to refund. */
-  #takeRest(): Reply | undefined {
+  #takeRest(): readonly Reply[] | undefined {
     const taken = this.#available;
     this.#cancelRefund?.();
     [this.#available, this.#cancelRefund] = [0, undefined];
-    return taken > 0 && this.#reply ? { ...this.#reply, taken } : undefined;
+    return taken > 0 && this.#reply ? [{ ...this.#reply, taken }] : undefined;
   }
 }
 

@@ -232,26 +232,25 @@ export const tokenBucket: Rules = {
     takenAt(bucketAt(state, at, policy).level, at, policy),
     state[3] ?? 0,
   ],
-  refund: (state, now, policy, cost, [at = 0, then = 0, before = 0]) => {
+  refund: (state, now, policy, refunds) => {
     const { level, bookings } = bucketAt(state, now, policy);
-    const back = state[3] ?? 0;
-    const { ms } = STORED;
-    isolate(bookings, at + ms);
-    const i = bookings.findIndex(({ from, to }) => from - ms <= at && at <= to + ms);
-    const booking = bookings[i];
-    if (booking !== undefined) {
-      if (booking.cost > cost) bookings[i] = { ...booking, cost: booking.cost - cost };
-      else bookings.splice(i, 1);
-      return stateOf(state, now, policy, { level, bookings }, back + cost);
+    let [taken, back] = [takenAt(level, now, policy), state[3] ?? 0];
+    for (const [cost, [at = 0, then = 0, before = 0]] of refunds) {
+      let i = isolate(bookings, at);
+      if (bookings[i]?.to !== at) i = isolate(bookings, at + STORED.ms);
+      const booking = bookings[i];
+      if (booking !== undefined && at <= booking.to + STORED.ms) {
+        if (booking.cost > cost) bookings[i] = { ...booking, cost: booking.cost - cost };
+        else bookings.splice(i, 1);
+        back += cost;
+      } else if (at <= now) {
+        // `upTo` is how many tokens the bucket must still regain to cover this call and all calls
+        // before it. Any refund since this call is assumed to belong to one of those earlier calls.
+        const upTo = Math.max(cost, then - Math.max(0, back - before)) - tokensIn(now - at, policy);
+        const given = Math.max(0, Math.min(upTo, cost, taken));
+        [taken, back] = [taken - given, back + given];
+      }
     }
-    if (at > now) return state;
-    // `upTo` is how many tokens the bucket must still regain to cover this call and all calls
-    // before it. Any refund made since this call is assumed to belong to one of those earlier
-    // calls.
-    const upTo = Math.max(cost, then - Math.max(0, back - before)) - tokensIn(now - at, policy);
-    const taken = takenAt(level, now, policy);
-    const given = Math.max(0, Math.min(upTo, cost, taken));
-    const lower = { at: now, taken: taken - given };
-    return stateOf(state, now, policy, { level: lower, bookings }, back + given);
+    return stateOf(state, now, policy, { level: { at: now, taken }, bookings }, back);
   },
 };

@@ -93,7 +93,7 @@ test("[LIM-1] [LIM-3] a call is admitted if and only if admitting it violates no
 test("[PROC-FOLD] folded steps give the same replies and entries as the steps alone", () => {
   const own = policyOf("token-bucket", 2, 3);
   const usual = { prefix: "l/x/", policies: [own, policyOf("sliding-log", 8, 8)], cost: 1 };
-  const back = { taken: 1, left: [{ free: 0, resetMs: 0, mark: [1e13, 0] }] };
+  const back = [{ taken: 1, left: [{ free: 0, resetMs: 0, mark: [1e13, 0] }] }];
   const changes: readonly Partial<TakeStep>[] = [
     ...[{}, {}, {}, { cost: 2 }, { waitMs: 5_000 }, { blockMs: 900 }, { ahead: 1 }, { back }],
     ...[{ mayRefund: true }, { policies: [own] }, { prefix: "l/" }],

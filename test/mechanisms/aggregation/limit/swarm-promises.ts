@@ -207,7 +207,6 @@ function roomFor(
   at: number,
 ): number {
   const uses: Use[] = [{ from: at, to: at, cost: 0 }];
-  let [hasCancelled, hasLongQueue] = [false, false];
   for (const other of before) {
     const { runsAt, cancelled, method } = other;
     if (rule.scopeOf(other) !== rule.scopeOf(call) || other.retryAfterMs !== undefined) continue;
@@ -216,16 +215,12 @@ function roomFor(
     const isLate =
       rule.algorithm === "token-bucket" && (runsAt ?? Infinity) <= (cancelled?.at ?? 0) + 1;
     const isGone = cancelled !== undefined && cancelled.step < call.step;
-    hasCancelled ||= isGone;
     if (isGone && !isLate) continue;
     // The test cannot see the turn of a wait that is aborted later.
     if (runsAt === undefined) return NaN;
-    hasLongQueue ||= ((runsAt - other.askedAt) * rule.count) / rule.periodMs > 32;
     // A busy pod "reserves part of the limit in advance", which is at most 1/20 of the rate.
     const ahead = options.share === true && method === "allow" ? Math.floor(rule.count / 20) : 0;
     uses.push({ from: runsAt, to: runsAt, cost: other.cost + ahead });
   }
-  // "Far back in a token bucket's queue, neighbours give their room back together: beyond 32 turns"
-  if (rule.algorithm === "token-bucket" && hasCancelled && hasLongQueue) return NaN;
   return leastRoom(rule, uses, at);
 }
