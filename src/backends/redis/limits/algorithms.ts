@@ -105,6 +105,11 @@ local function levelAfter(level, booking, policy)
   return {at = booking.to, taken = plus(takenAt(level, booking.from, policy), booking, policy)}
 end
 
+-- Like "levelAfter", but in place.
+local function advance(level, booking, policy)
+  level.at, level.taken = booking.to, plus(takenAt(level, booking.from, policy), booking, policy)
+end
+
 local function bucketAt(state, now, policy)
   local at = state[2] or 0
   local level, bookings = {at = at, taken = min(state[3] or 0, policy.burst + tokensIn((state[1] or 0) - at, policy))}, {}
@@ -117,7 +122,7 @@ local function bucketAt(state, now, policy)
   local later, count = {}, 0
   for i = 1, #bookings do
     local booking = bookings[i]
-    if booking.to <= now then level = levelAfter(level, booking, policy) else later[count + 1], count = booking, count + 1 end
+    if booking.to <= now then advance(level, booking, policy) else later[count + 1], count = booking, count + 1 end
   end
   return level, later
 end
@@ -125,7 +130,7 @@ end
 local function stateOf(old, now, policy, level, bookings, back)
   local state, at, last = {0, now, takenAt(level, now, policy), back}, 1, nil
   for i = 1, #bookings do
-    level = levelAfter(level, bookings[i], policy)
+    advance(level, bookings[i], policy)
     local series = last and seriesOf(last, bookings[i])
     last, at = series or bookings[i], series and at or at + 4
     state[at], state[at + 1], state[at + 2], state[at + 3] = last.from, last.to - last.from, last.cost, last.times
@@ -164,6 +169,17 @@ end
 const BUCKET_LUA = `
 local bucket = {}
 
+-- Returns the level, the bookings and their needs. A long queue is costly to read, so its state caches them.
+local function viewOf(state, now, policy)
+  if #state < 5 then return (bucketAt(state, now, policy)), NONE, NONE end
+  local name = struct.pack('dddd', now, policy.count, policy.periodMs, policy.burst)
+  if not state[name] then
+    local level, bookings = bucketAt(state, now, policy)
+    state[name] = {level, bookings, needsOf(bookings, policy)}
+  end
+  return unpack(state[name])
+end
+
 local function fits(before, need, at, policy, cost)
   return not need or takenAt(before, at, policy) + cost + neededAt(need, at, policy) <= policy.burst + toleranceOf(policy)
 end
@@ -176,16 +192,19 @@ local function between(before, need, from, policy, cost)
 end
 
 function bucket.availableAt(state, from, policy, cost)
-  local level, bookings = bucketAt(state, from, policy)
-  if #bookings == 0 then return refilledAt(level, from, policy, cost) end
-  local needs = needsOf(bookings, policy)
+  local first, bookings, needs = viewOf(state, from, policy)
+  if #bookings == 0 then return refilledAt(first, from, policy, cost) end
+  local level, rate = {at = first.at, taken = first.taken}, policy.count / policy.periodMs
+  local most = policy.burst * (1 + 1e-12) + 2 * toleranceOf(policy)
   for i = 1, #bookings do
-    local booking = bookings[i]
+    local booking, need = bookings[i], needs[i]
     local gap = booking.times > 1 and firstGapIn(booking, level, policy, cost) or 1
-    local at = between(level, needs[i], from, policy, cost) or gap < booking.times and between(
+    -- A shortcut: most gaps refill too little, whenever the call runs.
+    local mayFit = level.taken + cost + need.taken - (need.at - level.at) * rate <= most
+    local at = mayFit and between(level, need, from, policy, cost) or gap < booking.times and between(
       levelAfter(level, partOf(booking, 0, gap), policy), needOf(partOf(booking, gap, booking.times), needs[i + 1], policy), from, policy, cost)
     if at then return at end
-    level = levelAfter(level, booking, policy)
+    advance(level, booking, policy)
   end
   return between(level, nil, from, policy, cost)
 end
@@ -207,8 +226,8 @@ function bucket.take(state, now, policy, cost, at)
 end
 
 function bucket.free(state, now, policy)
-  local level, bookings = bucketAt(state, now, policy)
-  return policy.burst - takenAt(level, now, policy) - neededAt(needsOf(bookings, policy)[1], now, policy)
+  local level, _, needs = viewOf(state, now, policy)
+  return policy.burst - takenAt(level, now, policy) - neededAt(needs[1], now, policy)
 end
 
 function bucket.size(state)

@@ -89,13 +89,16 @@ const TAKE_LUA = `
 -- The rows before the script, after its finished batches, and after the current batch.
 local old, new, pending = {}, {}, nil
 local expiries, visited = {}, 0
+-- What "parseEntry" returns for the long rows that this script has made.
+local parsed = {}
 local NEW_HEAD = string.format('%d %d 1 0 ', meta.head, meta.head)
 
 local function packAll(numbers)
   if #numbers == 2 then return struct.pack('>dd', numbers[1] + 0, numbers[2] + 0) end
   if #numbers == 4 then return struct.pack('>dddd', numbers[1] + 0, numbers[2] + 0, numbers[3] + 0, numbers[4] + 0) end
   local parts = {}
-  for i = 1, #numbers do parts[i] = struct.pack('>d', numbers[i] + 0) end
+  for i = 4, #numbers, 4 do parts[i / 4] = struct.pack('>dddd', numbers[i - 3] + 0, numbers[i - 2] + 0, numbers[i - 1] + 0, numbers[i] + 0) end
+  for i = 4 * #parts + 1, #numbers do parts[#parts + 1] = struct.pack('>d', numbers[i] + 0) end
   return table.concat(parts)
 end
 
@@ -113,7 +116,8 @@ local function entryOf(key)
   local row = rowOf(key)
   visited = visited + ${VISIT_BYTES} + #(row or '')
   local head, value = splitRow(row or NEW_HEAD)
-  local state, blockedUntil, since = parseEntry(value)
+  local state, blockedUntil, since = unpack(parsed[row] or NONE)
+  if not state then state, blockedUntil, since = parseEntry(value) end
   if not state or state[2] > now + ${CLOCK_SKEW_MS_MAX} then state, blockedUntil, since = NONE, 0, 0 end
   return {key = key, row = row, head = head, state = state, blockedUntil = blockedUntil, since = since, ends = 0, after = row}
 end
@@ -125,6 +129,7 @@ local function change(entry, policy, state, blockedUntil)
   local start = (blockedUntil > 0 or entry.since > 0) and struct.pack('>Bdddd', ${TAGS.long}, policy.count, policy.burst, blockedUntil, entry.since + 0)
     or struct.pack('>Bdd', ${TAGS.short}, policy.count, policy.burst)
   entry.after = entry.ends > now and entry.head .. start .. packAll(state)
+  if entry.after and #state > 4 then parsed[entry.after] = {state, blockedUntil, entry.since} end
   return #(entry.after or '') - #(entry.row or '')
 end
 
