@@ -26,6 +26,7 @@ import { watchExplanation } from "../../kit/watch-explanation.ts";
 import { isQueueFull, type Reply, unpackReply } from "./admission.ts";
 import { ASK_AGAIN_MS, decideCall, type Decision, forgetRefusals } from "./decision.ts";
 import { explainLimit, type LimitExplanation, type LimitKey, listKeys } from "./explanation.ts";
+import { askInOrder } from "./in-flight.ts";
 import { decideLocally } from "./local.ts";
 import { type NoRoom, Overflow } from "./overflow.ts";
 import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
@@ -228,12 +229,14 @@ class Limit implements LimitHandle {
     requireCallOptions(this.#object.object, call, { cost: true, waitMs: true });
     const { waitMs = Infinity, signal } = call ?? {};
     const { layer } = this.#object;
+    const groupOrKey = this.#step(key, call).keys.at(-1) ?? "";
     const endsAt = layer.clock.monotonicMs() + waitMs;
     const leftMs = (): number => Math.max(0, endsAt - layer.clock.monotonicMs());
     const stalls = stallsOf(layer, this.#policies);
     const following = layer.anySignal([signal, layer.closing]);
     // A connection that closes waits for this call, and so for its refund.
     const untrack = layer.trackCallback(this.#object.object);
+    const limits = { signal: following.signal, timeoutMs: call?.timeoutMs, leftMs };
     const overflow = new Overflow(layer);
     let slot: Reservation | undefined;
     let [turnAt, isUsed, misses] = [Infinity, false, 0];
@@ -241,9 +244,12 @@ class Limit implements LimitHandle {
       for (;;) {
         const hasSlot: boolean = slot !== undefined;
         const waiting = { hasSlot, hasMissed: misses > 0 };
-        const [result, hasStalled] = await stalls.during(() =>
-          this.#askForTurn(key, { ...call, waitMs: leftMs() }, waiting, overflow),
-        );
+        const [result, hasStalled] = await askInOrder(layer, groupOrKey, limits, () => {
+          if (following.signal.aborted) throw interruptionError(this.#object, signal);
+          return stalls.during(() =>
+            this.#askForTurn(key, { ...call, waitMs: leftMs() }, waiting, overflow),
+          );
+        });
         if (!("ok" in result)) {
           void slot?.cancel();
           [slot, turnAt] = [undefined, Infinity];

@@ -11,6 +11,19 @@ const book = (l: LimitHandle, count: number, key = ["k"], costs = 1) =>
     Array.from({ length: count }, (_, i) => l.reserve(key, { waitMs, cost: 1 + (i % costs) })),
   );
 
+type Pod = Awaited<ReturnType<Awaited<ReturnType<typeof virtual>>["another"]>>;
+
+/** Makes the backend work through one request at a time, and take `stepMs` for each step. */
+function slowDown(pod: Pod, stepMs: number): void {
+  const { keyspace } = pod.q.commitment;
+  const run = keyspace.run.bind(keyspace);
+  let busy: Promise<unknown> = Promise.resolve();
+  keyspace.run = async (procedure, steps, call) => {
+    await (busy = busy.then(() => pod.sleep(Array.isArray(steps) ? stepMs * steps.length : 0)));
+    return run(procedure, steps, call);
+  };
+}
+
 for (const costs of [1, 3])
   test(`[LIM-4] a higher rate applies behind a long queue with costs up to ${costs}`, async () => {
     await using world = await virtual();
@@ -55,12 +68,25 @@ for (const algorithm of ["token-bucket", "sliding-log"] as const)
     const waits = Array.from({ length: 300 }, () => pod.q.limit("l", options).wait("k"));
     const ended = Promise.allSettled(waits);
     await world.clock.advance(100);
-    const { keyspace } = pod.q.commitment;
-    const run = keyspace.run.bind(keyspace);
-    keyspace.run = async (procedure, steps, call) => {
-      await pod.sleep(Array.isArray(steps) ? 100 * steps.length : 0);
-      return run(procedure, steps, call);
-    };
+    slowDown(pod, 100);
     await world.clock.runUntil(Promise.all([ended, pod.q.close()]));
     assert.ok((await world.q.limit("l", options).get("k")).resetMs <= 3_600_000);
+  });
+
+for (const [keys, batchesCalls] of [
+  [20, undefined],
+  [1, true],
+] as const)
+  test(`[LIM-22] other calls pass a backlog of waits: ${batchesCalls ? "the backend batches" : "many keys"}`, async () => {
+    await using world = await virtual();
+    const pod = await world.another("pod");
+    Object.defineProperty(pod.q.commitment.keyspace, "batchesCalls", { value: batchesCalls });
+    slowDown(pod, 1);
+    const l = () => pod.q.limit("l", { rate: "1/h", onOutage });
+    const ended = Promise.allSettled(Array.from({ length: 600 }, (_, i) => l().wait([i % keys])));
+    const other = keys > 1 ? l().allow("other") : l().wait("other");
+    const tookMs = await world.clock.runUntil(other.then(() => world.clock.elapsedMs));
+    await world.clock.runUntil(Promise.all([ended, pod.q.close()]));
+    assert.ok(tookMs < 400, `${tookMs} ms`);
+    assert.ok((await world.q.limit("l", { rate: "1/h", onOutage }).get([0])).resetMs <= 3_600_000);
   });
