@@ -177,9 +177,11 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
       "Read without a revision. If the revision did exist, the store was replaced by an older copy.",
   },
   TOO_LARGE: {
-    cause: "A request, key or value is larger than the limit that the message names.",
+    cause:
+      "A request, key or value is larger than the limit that the message names. A rate limit's `reserve` also throws it if the queue of the key or its group is full.",
     effect: NO_EFFECT,
-    remedy: "Split it, or store the data elsewhere and keep only a reference here.",
+    remedy:
+      "Split it, or store the data elsewhere and keep only a reference here. For a full queue, use `wait` or a shorter `waitMs`.",
   },
   TOO_MANY_OPERATIONS: {
     cause: "A transaction has too many operations.",
