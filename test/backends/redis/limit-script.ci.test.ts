@@ -148,7 +148,7 @@ onRedis("the script of rate limits", (test) => {
           algorithm === "token-bucket"
             ? [
                 [1, 0],
-                ...Array.from({ length: bookings }, (_, i) => [now + 9_000 * (i + 1), 1, 1, 1]),
+                ...Array.from({ length: bookings }, (_, i) => [now + 9_000 * (i + 1), 1_000, 1, 2]),
               ]
             : Array.from({ length: times }, (_, i) => [now + 1_000 * (i + 1), 1]);
         const state = [now + 1e8, now, ...data.flat()];

@@ -98,7 +98,8 @@ end
 local function seriesOf(a, b)
   if a.cost ~= b.cost then return end
   local series = {from = a.from, to = b.to, cost = a.cost, times = a.times + b.times}
-  return timeOf(series, a.times - 1) == a.to and timeOf(series, a.times) == b.from and series
+  local step = b.from - a.to
+  return (a.times == 1 or stepOf(a) == step) and (b.times == 1 or stepOf(b) == step) and series
 end
 
 local function levelAfter(level, booking, policy)

@@ -92,7 +92,9 @@ function isolate(bookings: Booking[], at: number): number {
 function seriesOf(a: Booking, b: Booking): Booking | undefined {
   if (a.cost !== b.cost) return undefined;
   const series = { from: a.from, to: b.to, cost: a.cost, times: a.times + b.times };
-  const isEven = timeOf(series, a.times - 1) === a.to && timeOf(series, a.times) === b.from;
+  // The steps must be exactly equal. Otherwise turns would drift, and refunds would miss them.
+  const step = b.from - a.to;
+  const isEven = [a, b].every((each) => each.times === 1 || stepOf(each) === step);
   return isEven ? series : undefined;
 }
 

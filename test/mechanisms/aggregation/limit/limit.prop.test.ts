@@ -170,3 +170,11 @@ test("[LIM-3] a series of waiting calls leaves the same room as its calls one by
   );
   fc.assert(property, { numRuns: 3_000 });
 });
+
+test("[LIM-5] turns that are only almost evenly spaced form no series", () => {
+  const [now, policy] = [1.8e12, policyOf("token-bucket", 10, 10)];
+  let state: readonly number[] = [];
+  for (const ms of [100, 200, 300 + 2 ** -12])
+    state = tokenBucket.take(state, now, policy, 1, now + ms);
+  assert.deepEqual(state.slice(4, 8), [now + 100, 100, 1, 2]);
+});
