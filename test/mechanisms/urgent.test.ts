@@ -6,10 +6,15 @@ import type { Bytes } from "../../src/base/bytes.ts";
 import { fail } from "../../src/base/errors.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import { procedure } from "../../src/contract/procedure.ts";
+import { saga } from "../../src/mechanisms/agreement/saga/saga.ts";
+import { twoPhase } from "../../src/mechanisms/agreement/two-phase/two-phase.ts";
+import { group } from "../../src/mechanisms/assignment/group/group.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { schedule } from "../../src/mechanisms/assignment/schedule/schedule.ts";
+import { topic } from "../../src/mechanisms/ordering/topic/topic.ts";
 import { lock } from "../../src/mechanisms/selection/lock/lock.ts";
 import { once } from "../../src/mechanisms/suppression/once/once.ts";
+import { define, steps } from "../../src/sdk/index.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { wrapped } from "../support/wrapped.ts";
 
@@ -24,17 +29,22 @@ const read = procedure(
 
 /** Returns a connection that, after `overload`, refuses every procedure that is not urgent. */
 function refusing({ q }: Virtual) {
-  let [isOverloaded, requests] = [false, 0];
+  let [isOverloaded, requests, refusals] = [false, 0, 0];
   const on = wrapped(q, (inner) => ({
     sql: async () => await inner.sql?.(),
     run: (...all) => {
       requests++;
-      return isOverloaded && all[2]?.isUrgent !== true
-        ? Promise.reject(REFUSAL)
-        : inner.run(...all);
+      if (!isOverloaded || all[2]?.isUrgent === true) return inner.run(...all);
+      refusals++;
+      return Promise.reject(REFUSAL);
     },
   }));
-  return { on, overload: () => void (isOverloaded = true), requests: () => requests };
+  return {
+    on,
+    overload: () => void (isOverloaded = true),
+    requests: () => requests,
+    refusals: () => refusals,
+  };
 }
 
 test("[PROC-URGENT] a flood of once costs no running work its claim, and delays no result", async () => {
@@ -117,6 +127,73 @@ test("[PROC-URGENT] a caller that already waits for a lock gets its lease", asyn
   overload();
   await held.release();
   assert.ok((await world.clock.runUntil(waiting)).ok);
+});
+
+test("[PROC-URGENT] a saga's worker keeps its claim and stores the step's result", async () => {
+  await using world = await virtual();
+  const [{ clock }, { on, overload }, Order] = [world, refusing(world), define.saga("order")];
+  const lost: boolean[] = [];
+  saga(on, Order).work(
+    steps(Order).step("charge", {
+      run: ({ signal }) => clock.sleep(25_000).then(() => void lost.push(signal.aborted)),
+    }),
+  );
+  const run = await world.q.saga(Order).start(1);
+  await clock.advance(1_000);
+  overload();
+  await clock.advance(30_000);
+  assert.deepEqual(lost, [false]);
+  assert.ok((await clock.runUntil(run.result({ waitMs: 0 }))).ok);
+});
+
+const OWNER = { partition: 0, token: 1 };
+
+test("[PROC-URGENT] a topic's reader acknowledges and transacts", async () => {
+  await using world = await virtual();
+  const { on, overload } = refusing(world);
+  const orders = topic(on, "orders");
+  await world.clock.runUntil(Promise.all([orders.publish(1), orders.publish(2)]));
+  const events = orders.read({ group: "a", ...OWNER });
+  const [first, second] = await world.clock.runUntil(Promise.all([events.next(), events.next()]));
+  const page = await orders.consume("b", OWNER);
+  assert.ok(page.ok);
+  overload();
+  assert.ok((await first.value?.ack())?.ok);
+  assert.ok((await second.value?.transact(() => {}))?.ok);
+  assert.ok((await orders.ack("b", { ...OWNER, generation: page.generation, position: 1 })).ok);
+  await events.return();
+});
+
+test("[PROC-URGENT] a topic's worker stores its position", async () => {
+  await using world = await virtual();
+  const { on, overload } = refusing(world);
+  const orders = world.q.topic("orders");
+  await world.clock.runUntil(orders.publish(1));
+  topic(on, "orders").work(overload, { group: "a" });
+  await world.clock.advance(10_000);
+  assert.equal((await orders.explain()).groups[0]?.lag, 0);
+});
+
+test("[PROC-URGENT] a group's lease is extended and released, but a new one is refused", async () => {
+  await using world = await virtual();
+  const { on, overload } = refusing(world);
+  const pollers = group(on, "pollers", { partitions: 1 });
+  const { id } = await pollers.lease({ ttlMs: 5_000 });
+  overload();
+  assert.ok((await pollers.extendLease(id, 5_000)).ok);
+  assert.ok((await pollers.releaseLease(id)).ok);
+  await assert.rejects(pollers.lease({ ttlMs: 5_000 }), { code: "OVERLOADED" });
+});
+
+test("[PROC-URGENT] a prepared two-phase commit is decided and settled", async () => {
+  await using world = await virtual();
+  const { on, overload, refusals } = refusing(world);
+  const end = async (): Promise<void> => {};
+  const prepare = async (_id: string, _work: number): Promise<void> => overload();
+  const stock = { prepare, commit: end, abort: end, prepared: async () => [] };
+  const checkout = twoPhase(on, "checkout", { participants: { stock } });
+  assert.ok((await world.clock.runUntil(checkout.run({ stock: 1 }))).ok);
+  assert.equal(refusals(), 0);
 });
 
 /** Returns a commit pump whose replies take 100 ms. */
