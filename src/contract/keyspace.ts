@@ -176,6 +176,8 @@ export interface RunOptions extends CallOptions {
    * and is neither refused nor shed during an overload.
    */
   readonly isUrgent?: boolean | undefined;
+  /** Marks an urgent call that may also pass large outcomes, because it stores none. */
+  readonly isRenewal?: boolean | undefined;
 }
 export interface ProcedureResult<R> {
   readonly result: R;

@@ -1,6 +1,7 @@
 /**
  * Limits how much a client has sent without a reply. A backlog then waits in the client, where a
- * heartbeat can pass it. It cannot pass calls that are in a socket's buffer.
+ * heartbeat can pass it. It cannot pass calls that are in a socket's buffer. A window cannot
+ * divide a call, so `BatchLimit` sizes the calls that carry batches.
  *
  * Invariants:
  * - I1 Calls are sent in their order. One call can always be in flight, however large it is.
@@ -10,16 +11,22 @@
  * Source: Shalunov et al., LEDBAT (RFC 6817).
  */
 import type { Clock } from "../base/ports/clock.ts";
+import { DATA_DEPTH_MAX } from "./json-data.ts";
 
-const BYTES_MIN = 64 << 10;
+const BYTES_START = 64 << 10;
+/** Only large calls shrink a window below its first size, because they fill a slow link. */
+const BYTES_MIN = 16 << 10;
+const LARGE_CALL_BYTES = 1 << 10;
 /** A smaller call counts as this size. */
 const CALL_BYTES_MIN = 256;
 /** The window shrinks if a reply takes this much longer than replies at its smallest size. */
 const DELAY = { factor: 1.1, plusMs: 150 };
-/** A window that was not needed for this long returns to its smallest size. */
+/** A window that was not needed for this long returns to its first size. */
 const UNUSED_MS = 2_000;
 /** In a round trip, a full window grows by the factor `withinMs` / reply time, and at least doubles. */
 const GROWTH = { withinMs: 500, factorMax: 8 };
+/** A batch may take `plusMs` longer than the baseline. Two batches fit into a renewal's timeout. */
+const BATCH = { plusMs: 300, baselineMsMax: 1_000 };
 
 export interface WindowCall {
   readonly bytes: number;
@@ -34,10 +41,10 @@ export interface WindowCall {
 export class SendWindow {
   readonly #clock: Clock;
   readonly #callsMax: number;
-  #bytesMax = BYTES_MIN;
+  #bytesMax = BYTES_START;
   #calls = 0;
   #bytes = 0;
-  #baselineMs = 0;
+  #baselineMs = Infinity;
   #neededAtMs = 0;
   #first: WindowCall | undefined;
   #last: WindowCall | undefined;
@@ -48,7 +55,7 @@ export class SendWindow {
   }
 
   add(call: WindowCall, nowMs: number): void {
-    if (this.#bytes < BYTES_MIN && nowMs > this.#neededAtMs + UNUSED_MS) this.#bytesMax = BYTES_MIN;
+    if (!this.#isNeeded && nowMs > this.#neededAtMs + UNUSED_MS) this.#bytesMax = BYTES_START;
     if (this.#first === undefined && this.#hasRoom) return this.#send(call, nowMs);
     if (this.#last === undefined) this.#first = call;
     else this.#last.next = call;
@@ -60,13 +67,13 @@ export class SendWindow {
     if (flight === undefined) return;
     const [nowMs, size] = [this.#clock.monotonicMs(), Math.max(bytes, CALL_BYTES_MIN)];
     const tookMs = nowMs - flight.sentAtMs;
-    const isBaseline = flight.isBaseline && this.#bytesMax === BYTES_MIN;
+    const isBaseline = flight.isBaseline && this.#bytesMax <= smallestFor(bytes);
     if (hasReply && (isBaseline || tookMs < this.#baselineMs)) this.#baselineMs = tookMs;
     if (tookMs > DELAY.factor * this.#baselineMs + DELAY.plusMs)
-      this.#bytesMax = Math.max(BYTES_MIN, this.#bytesMax - size / 2);
+      this.#bytesMax -= Math.max(0, Math.min(size / 2, this.#bytesMax - smallestFor(bytes)));
     else if (hasReply && this.#bytes >= this.#bytesMax)
       this.#bytesMax += size * (growthAfter(tookMs) - 1);
-    if (this.#bytes >= BYTES_MIN) this.#neededAtMs = nowMs;
+    if (this.#isNeeded) this.#neededAtMs = nowMs;
     this.#calls--;
     this.#bytes -= size;
     this.#sendWaiting(nowMs, false);
@@ -86,16 +93,96 @@ export class SendWindow {
     }
   }
 
+  get #isNeeded(): boolean {
+    return this.#bytes >= Math.min(BYTES_START, this.#bytesMax);
+  }
+
   get #hasRoom(): boolean {
     return this.#bytes < this.#bytesMax && this.#calls < this.#callsMax;
   }
 
   #send(call: WindowCall, nowMs: number): void {
-    call.flight = { sentAtMs: nowMs, isBaseline: this.#bytesMax === BYTES_MIN };
+    call.flight = { sentAtMs: nowMs, isBaseline: this.#bytesMax <= smallestFor(call.bytes) };
     this.#calls++;
     this.#bytes += Math.max(call.bytes, CALL_BYTES_MIN);
     call.send();
   }
+}
+
+/** Limits the bytes of a batch by the time that earlier batches took. All sizes come from `bulkOf`. */
+export class BatchLimit {
+  readonly #clock: Clock;
+  #bytes = BYTES_START;
+  #baselineMs = BATCH.baselineMsMax;
+  #neededAtMs = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get bytes(): number {
+    if (this.#bytes > BYTES_START && this.#clock.monotonicMs() > this.#neededAtMs + UNUSED_MS)
+      this.#bytes = BYTES_START;
+    return this.#bytes;
+  }
+
+  /** Returns how many of the first `most` items form a batch. One item may exceed the limit. */
+  count(items: readonly Bulky[], most: number): number {
+    let left = this.bytes;
+    const end = items.findIndex(({ bulk = 0 }, at) => {
+      if (at === most || (left <= 0 && bulk > 0)) return true;
+      left -= bulk;
+      return false;
+    });
+    return end < 0 ? items.length : end;
+  }
+
+  /** Notes the end of a batch. Without a reply, the limit can only shrink. */
+  note(bulk: number, tookMs: number, hasReply: boolean): void {
+    if (hasReply && (this.#bytes === BYTES_MIN || tookMs < this.#baselineMs))
+      this.#baselineMs = Math.min(tookMs, BATCH.baselineMsMax);
+    const factor = Math.min((this.#baselineMs + BATCH.plusMs) / tookMs, GROWTH.factorMax);
+    const fitting = Math.max(BYTES_MIN, Math.floor(bulk * factor));
+    if (factor < 1) this.#bytes = Math.min(this.#bytes, fitting);
+    else if (hasReply) this.#bytes = Math.max(this.#bytes, fitting);
+    if (fitting > BYTES_START) this.#neededAtMs = this.#clock.monotonicMs();
+  }
+}
+
+export interface Bulky {
+  /** The result of `bulkOf`. */
+  readonly bulk?: number | undefined;
+}
+
+/** Estimates by how many bytes JSON data exceeds a small call. Only their number limits small calls. */
+export function bulkOf(data: unknown): number {
+  const bytes = estimateBytes(data, 2 * DATA_DEPTH_MAX);
+  return bytes > CALL_BYTES_MIN && bytes < Infinity ? bytes - CALL_BYTES_MIN : 0;
+}
+
+export function totalBulk(items: readonly Bulky[]): number {
+  return items.reduce((sum, { bulk = 0 }) => sum + bulk, 0);
+}
+
+/** Returns Infinity for cyclic data, which is refused when it is encoded. */
+function estimateBytes(data: unknown, depthLeft: number): number {
+  if (typeof data === "string") return data.length + 2;
+  if (typeof data !== "object" || data === null) return 4;
+  let bytes = depthLeft === 0 ? Infinity : 2;
+  if (Array.isArray(data))
+    for (let at = 0; at < data.length && bytes < Infinity; at++)
+      bytes += estimateBytes(data[at], depthLeft - 1);
+  else
+    for (const name in data) {
+      const value = (data as Record<string, unknown>)[name];
+      if (value !== undefined && bytes < Infinity)
+        bytes += name.length + estimateBytes(value, depthLeft - 1);
+    }
+  return bytes;
+}
+
+function smallestFor(callBytes: number): number {
+  return callBytes > LARGE_CALL_BYTES ? BYTES_MIN : BYTES_START;
 }
 
 function growthAfter(tookMs: number): number {

@@ -9,17 +9,19 @@
  * - At the present rate, some of the waiting calls would time out.
  */
 import { failure, type Failure, type QuorateError } from "../base/errors.ts";
+import { type BatchLimit, type Bulky, totalBulk } from "./send-window.ts";
 
 /** A call needs the time of this many batches, because their times vary. */
 const MARGIN = 4;
 /** So few calls are no backlog, and keep their order. */
 const IN_ORDER_MAX = 16;
 
-interface Timed {
+interface Timed extends Bulky {
   readonly timeoutMs: number;
   /** The monotonic time at which the call times out. */
   readonly deadline: number;
   readonly isUrgent?: boolean;
+  readonly isRenewal?: boolean;
   readonly isPartlyApplied?: boolean;
 }
 
@@ -52,13 +54,23 @@ export class Shedding {
 
 /**
  * Moves the urgent calls of a backlog to its front, in their order. They stay behind the oldest other
- * call, so that busy workers cannot starve new calls.
+ * call, so that busy workers cannot starve new calls. If the bytes need several batches, renewals
+ * also pass all urgent calls but the first.
  */
-export function urgentFirst<C extends Timed>(waiting: C[]): C[] {
-  if (waiting.length <= IN_ORDER_MAX) return waiting;
+export function urgentFirst<C extends Timed>(waiting: C[], limit: BatchLimit): C[] {
   const oldest = waiting.find((call) => call.isUrgent !== true);
+  const calls =
+    waiting.length <= IN_ORDER_MAX
+      ? waiting
+      : toFront(waiting, (call) => call.isUrgent === true || call === oldest);
+  if (totalBulk(calls) <= limit.bytes) return calls;
+  return toFront(calls, (call) => call.isRenewal === true || call === calls[0]);
+}
+
+/** Returns the calls that match, followed by the others. It tests them in their order. */
+export function toFront<C>(waiting: readonly C[], matches: (call: C) => boolean): C[] {
   const [first, last]: [C[], C[]] = [[], []];
-  for (const call of waiting) (call.isUrgent === true || call === oldest ? first : last).push(call);
+  for (const call of waiting) (matches(call) ? first : last).push(call);
   return first.concat(last);
 }
 

@@ -36,6 +36,7 @@ import {
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Reply, TxnOperation, TxnRequest, TxnResponse } from "../../contract/requests.ts";
 import type { Write } from "../../contract/procedure-tx.ts";
+import { BatchLimit, bulkOf, totalBulk } from "../../contract/send-window.ts";
 import { Shedding, shedFailure, urgentFirst } from "../../contract/shedding.ts";
 import { OPERATIONS_MAX } from "../../contract/validate.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -112,6 +113,8 @@ interface Job extends Call {
   /** The call's sequence number, assigned in order of arrival. */
   readonly number: number;
   readonly isUrgent: boolean;
+  readonly isRenewal: boolean;
+  readonly bulk: number;
   conflicts: number;
   /** True if the call timed out or was aborted. */
   abandoned: boolean;
@@ -156,12 +159,14 @@ class Pump {
   readonly #options: PumpOptions;
   readonly #queues = new Map<string, Queue>();
   readonly #leased = new LeasedKeys();
+  readonly #limit: BatchLimit;
   #lastNow = 0;
   #calls = 0;
 
   constructor(keyspace: Keyspace, options: PumpOptions) {
     this.#keyspace = keyspace;
     this.#options = options;
+    this.#limit = new BatchLimit(options.clock);
   }
 
   async run<A, R>(
@@ -191,6 +196,8 @@ class Pump {
           deadline: this.#options.clock.monotonicMs() + timeoutMs,
           number: ++this.#calls,
           isUrgent: options.isUrgent === true,
+          isRenewal: options.isRenewal === true,
+          bulk: bulkOf(text),
           conflicts: 0,
           abandoned: false,
         };
@@ -242,8 +249,11 @@ class Pump {
     const beganAt = clock.monotonicMs();
     const late = queue.shedding.select(queue.jobs, beganAt);
     if (late.length > 0) this.#fail(queue, late, shedFailure(this.#keyspace.label));
-    queue.jobs = urgentFirst(queue.jobs);
-    const jobs = queue.jobs.slice(0, queue.runsSingleCall ? 1 : CALLS_MAX);
+    queue.jobs = urgentFirst(queue.jobs, this.#limit);
+    const jobs = queue.jobs.slice(
+      0,
+      queue.runsSingleCall ? 1 : this.#limit.count(queue.jobs, CALLS_MAX),
+    );
     queue.runsSingleCall = false;
     try {
       await this.#round({ queue, jobs });
@@ -348,7 +358,8 @@ class Pump {
       Math.min(...writers.map((job) => (job.abandoned ? -Infinity : job.deadline)));
     const { transact = (txn, options) => this.#keyspace.call(txn, options) } = this.#options;
     const freshFor = this.#calls;
-    let committed: TxnResponse;
+    const sentAt = this.#options.clock.monotonicMs();
+    let committed: TxnResponse | undefined;
     try {
       committed = await transact(request, this.#optionsOf(jobs), deadline);
     } catch (error) {
@@ -356,6 +367,9 @@ class Pump {
       this.#handleCommitError(queue, jobs, outcomes, asFailure(error, this.#keyspace.label));
       // Only its timer removes a late call. A backend without I/O would never let that timer fire.
       return new Promise((resolve) => this.#options.clock.soon(resolve));
+    } finally {
+      const tookMs = this.#options.clock.monotonicMs() - sentAt;
+      this.#limit.note(totalBulk(jobs), tookMs, committed !== undefined);
     }
     if (committed.succeeded) {
       queue.cache = cacheAfterCommit(evaluation, committed.revision, freshFor);

@@ -17,6 +17,7 @@ import { asFailure, QuorateError, type Failure } from "../../base/errors.ts";
 import type { Keyspace, RunOptions } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { BATCH_KEYS_MAX, type Procedure, type Tx } from "../../contract/procedure.ts";
+import { bulkOf } from "../../contract/send-window.ts";
 import { deferCall, type DeferredCall } from "../../contract/sql.ts";
 import { Batcher, type Call, OVERLAP_CALLS_MIN } from "./batcher.ts";
 import { readArguments } from "./procedure.ts";
@@ -44,6 +45,8 @@ export interface BatchProcedure<S, R> extends Procedure<readonly S[], readonly S
   readonly folding?: Folding<S> | undefined;
   /** Set this if two steps may run in any order unless they have one of these keys in common. */
   readonly keysOf?: ((step: S) => readonly string[]) | undefined;
+  /** Selects the urgent steps that get `RunOptions.isRenewal`. */
+  readonly isRenewal?: ((step: S) => boolean) | undefined;
 }
 
 /**
@@ -64,7 +67,11 @@ export function batchProcedure<S, R>(
   name: string,
   schema: Schema<S>,
   run: (tx: Tx, step: S) => R,
-  { folding, keysOf }: Pick<BatchProcedure<S, R>, "folding" | "keysOf"> = {},
+  {
+    folding,
+    keysOf,
+    isRenewal,
+  }: Pick<BatchProcedure<S, R>, "folding" | "keysOf" | "isRenewal"> = {},
 ): BatchProcedure<S, R> {
   const read = (step: unknown): S => readArguments(name, schema, step);
   const batch: BatchProcedure<S, R> = {
@@ -72,6 +79,7 @@ export function batchProcedure<S, R>(
     isBatch: true,
     folding,
     keysOf,
+    isRenewal,
     contention: () => name,
     run: (tx, given) => {
       const steps = readArguments(name, ANY_STEPS, given);
@@ -128,10 +136,16 @@ class StepBatcher<S, R> extends Batcher<S, R> {
    * TIMEOUT if the timeout elapses. In those two cases, the step might still take effect if its
    * batch was already sent.
    */
-  call(step: S, options: RunOptions): Promise<R> {
+  call(step: S, given: RunOptions): Promise<R> {
+    const { folding, isRenewal } = this.#procedure;
+    const options = given.isUrgent && isRenewal?.(step) ? { ...given, isRenewal: true } : given;
     const { keyspace, prefix } = this.layer;
-    if (keyspace.batchesCalls !== true && keyspace.spansRequests !== true)
-      return this.enqueue(step, options).result;
+    if (keyspace.batchesCalls !== true && keyspace.spansRequests !== true) {
+      const call = this.enqueue(step, options);
+      // Folded steps share most of their bytes.
+      if (folding === undefined) call.bulk = bulkOf(step);
+      return call.result;
+    }
     return keyspace
       .run(this.#procedure, [step], { ...options, prefix })
       .then(({ result }) => unwrapStep(result[0]));
@@ -196,7 +210,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
 
   protected override async sendNext(waiting: readonly Call<S, R>[]): Promise<void> {
     const { keyspace, prefix } = this.layer;
-    const batch = this.take(this.#nextSize(waiting));
+    const batch = this.take(this.limit.count(waiting, this.#nextSize(waiting)));
     const { calls } = batch;
     const { signal, timeoutMs, isUrgent } = this.optionsOf(batch);
     try {

@@ -14,13 +14,16 @@ import { fail, QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { Backlog } from "../../contract/backlog.ts";
-import { type RunOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
+import { type Keyspace, type RunOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
-import { Shedding, shedFailure, urgentFirst } from "../../contract/shedding.ts";
+import { BatchLimit, totalBulk } from "../../contract/send-window.ts";
+import { Shedding, shedFailure, toFront, urgentFirst } from "../../contract/shedding.ts";
 import { asIndefinite } from "./retry-waiting.ts";
 
 /** Fewer calls do not pay for a second request. */
 export const OVERLAP_CALLS_MIN = 16;
+/** The batchers of a connection share its link, and so its limit. */
+const LIMITS = new WeakMap<Keyspace, BatchLimit>();
 
 export class Call<Item, Result> {
   readonly item: Item;
@@ -32,6 +35,9 @@ export class Call<Item, Result> {
   /** True if an earlier batch has applied a part of the call. Every error is then indefinite. */
   isPartlyApplied = false;
   isUrgent = false;
+  isRenewal = false;
+  /** What the call adds to its batch. See `bulkOf`. */
+  bulk = 0;
   isSettled = false;
   signal: AbortSignal | undefined;
   /** Removes the abort listener. Set only if the caller gave a signal. */
@@ -81,6 +87,7 @@ export abstract class Batcher<Item, Result> {
   /** Explains a timeout if the connection itself has no error. */
   protected lastError: QuorateError | undefined;
   protected inFlight: readonly Batch<Item, Result>[] = [];
+  protected readonly limit: BatchLimit;
   readonly #object: string;
   readonly #shedding = new Shedding();
   readonly #backlog: Backlog;
@@ -99,6 +106,9 @@ export abstract class Batcher<Item, Result> {
     this.layer = layer;
     this.#object = object;
     this.#backlog = new Backlog(layer.clock, object);
+    const shared = LIMITS.get(layer.keyspace);
+    this.limit = shared ?? new BatchLimit(layer.clock);
+    if (shared === undefined) LIMITS.set(layer.keyspace, this.limit);
   }
 
   /** True while a call has not ended. */
@@ -135,12 +145,13 @@ export abstract class Batcher<Item, Result> {
   /** Like `enqueue`, but sends nothing. Call `sendNow` after the last call. */
   protected add(
     item: Item,
-    { signal, timeoutMs = TIMEOUT_MS, isUrgent }: RunOptions,
+    { signal, timeoutMs = TIMEOUT_MS, isUrgent, isRenewal }: RunOptions,
   ): Call<Item, Result> {
     const call = new Call<Item, Result>(item, timeoutMs, this.layer.clock.monotonicMs());
     if (signal !== undefined) this.#listen(call, signal);
     if (call.isSettled) return call;
     if (isUrgent === true) this.#hasUrgent = call.isUrgent = true;
+    call.isRenewal = isRenewal === true;
     if (call.isUrgent || this.#backlog.admits(this.#waiting.length, timeoutMs)) {
       this.#waiting.push(call);
       this.#setTimer(call.deadline);
@@ -182,10 +193,7 @@ export abstract class Batcher<Item, Result> {
 
   /** Moves the waiting calls that match to the end of the queue. It tests them in their order. */
   protected postpone(matches: (item: Item) => boolean): void {
-    const first: Call<Item, Result>[] = [];
-    const last: Call<Item, Result>[] = [];
-    for (const call of this.#waiting) (matches(call.item) ? last : first).push(call);
-    this.#waiting = first.concat(last);
+    this.#waiting = toFront(this.#waiting, ({ item }) => !matches(item));
   }
 
   /** Fails a call that may still be waiting. */
@@ -212,21 +220,25 @@ export abstract class Batcher<Item, Result> {
       this.#shed(beganAt);
       this.#dropWithdrawn();
       this.#hasUrgent &&= this.#waiting.some((call) => call.isUrgent);
-      if (this.#hasUrgent) this.#waiting = urgentFirst(this.#waiting);
+      if (this.#hasUrgent) this.#waiting = urgentFirst(this.#waiting, this.limit);
       const others = this.inFlight.length;
       if (this.#waiting.length === 0 || (others > 0 && !this.mayOverlap?.(this.#waiting))) break;
       let batch: Batch<Item, Result> | undefined;
+      let hasReply = false;
       try {
         const sending = this.sendNext(this.#waiting);
         batch = this.inFlight[others];
         await sending;
+        hasReply = true;
         // Urgent calls say nothing about how fast the backlog moves.
         this.#noteReplies(batch?.calls.filter((call) => call.isSettled && !call.isUrgent) ?? []);
       } catch (error) {
         for (const call of batch?.calls ?? this.#waiting.splice(0)) call.reject(error);
       }
       this.#forget(batch);
-      this.#shedding.noteBatch(batch?.calls.length ?? 0, this.layer.clock.monotonicMs() - beganAt);
+      const tookMs = this.layer.clock.monotonicMs() - beganAt;
+      this.#shedding.noteBatch(batch?.calls.length ?? 0, tookMs);
+      if (batch !== undefined) this.limit.note(totalBulk(batch.calls), tookMs, hasReply);
     }
     if (--this.#senders > 0) return;
     this.#cancelTimer?.();

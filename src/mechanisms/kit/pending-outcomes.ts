@@ -8,6 +8,7 @@
  */
 import type { QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
+import { BatchLimit, bulkOf, type Bulky, totalBulk } from "../../contract/send-window.ts";
 import { type Outcome, unstorableResult } from "./outcome.ts";
 import { isTransient } from "./transient.ts";
 
@@ -26,16 +27,21 @@ const DEFERRED_MAX = 1_000;
 
 export class PendingOutcomes<A extends Ended> {
   readonly #clock: Clock;
-  readonly #fresh = new Set<A>();
+  readonly #fresh = new Map<A, Bulky>();
+  readonly #batchLimit: BatchLimit;
   /** Each deferred attempt, with the value of `#successes` when it was refused. */
   readonly #deferred = new Map<A, number>();
   #deferredUntil = 0;
   #successes = 0;
   #limit = TURN_MAX;
   #sent: readonly A[] = [];
+  #sentBulk = 0;
+  #sentAt = 0;
+  #isBehind = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+    this.#batchLimit = new BatchLimit(clock);
   }
 
   get size(): number {
@@ -51,6 +57,15 @@ export class PendingOutcomes<A extends Ended> {
     return Math.floor(this.#limit);
   }
 
+  get bulkMax(): number {
+    return this.#batchLimit.bytes;
+  }
+
+  /** How many tasks this turn may claim. On a slow link, more would pile up outcomes. */
+  get claimsMax(): number {
+    return this.#isBehind ? this.#sent.length : Infinity;
+  }
+
   /** The monotonic time at which an outcome should be sent next. */
   get dueAt(): number {
     if (this.#fresh.size > 0) return 0;
@@ -58,17 +73,24 @@ export class PendingOutcomes<A extends Ended> {
   }
 
   add(attempt: A): void {
-    this.#fresh.add(attempt);
+    this.#fresh.set(attempt, { bulk: bulkOf(attempt.outcome) });
   }
 
   /** Returns the attempts for the next turn. Call `stored` or `refused` with its result. */
   take(): readonly A[] {
-    const isDue = this.#deferred.size > 0 && this.#clock.monotonicMs() >= this.#deferredUntil;
+    this.#sentAt = this.#clock.monotonicMs();
+    const isDue = this.#deferred.size > 0 && this.#sentAt >= this.#deferredUntil;
     const [oldest] = isDue ? this.#deferred.keys() : [];
-    return (this.#sent = oldest === undefined ? [...this.#fresh].slice(0, this.limit) : [oldest]);
+    const sizes = oldest === undefined ? [...this.#fresh.values()] : [];
+    const count = this.#batchLimit.count(sizes, this.limit);
+    this.#isBehind = count < Math.min(sizes.length, this.limit);
+    this.#sentBulk = totalBulk(sizes.slice(0, count));
+    return (this.#sent = oldest === undefined ? [...this.#fresh.keys()].slice(0, count) : [oldest]);
   }
 
-  stored(): void {
+  stored(claimed: readonly Bulky[]): void {
+    const bulk = Math.max(this.#sentBulk, totalBulk(claimed));
+    this.#batchLimit.note(bulk, this.#clock.monotonicMs() - this.#sentAt, true);
     this.#successes++;
     this.#limit = Math.min(TURN_MAX, this.#limit * GROWTH);
     for (const attempt of this.#sent) this.#remove(attempt);
@@ -77,6 +99,7 @@ export class PendingOutcomes<A extends Ended> {
   /** Returns true if the next turn is smaller, so that it can follow at once. */
   refused(error: QuorateError): boolean {
     const { code, failure } = error;
+    this.#batchLimit.note(0, this.#clock.monotonicMs() - this.#sentAt, false);
     const isLarge = code === "TOO_LARGE" || code === "TOO_MANY_OPERATIONS";
     const isRefused = code === "QUOTA" || !isTransient(error);
     const [first, second] = this.#sent;
@@ -96,7 +119,7 @@ export class PendingOutcomes<A extends Ended> {
     this.#remove(first);
     if (hasData && (isLarge || isForbidden)) {
       first.fail(unstorableResult(isLarge ? "it is too large" : failure.what));
-      this.#fresh.add(first);
+      this.add(first);
       return true;
     }
     this.#deferred.set(first, this.#successes);

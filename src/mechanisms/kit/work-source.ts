@@ -4,11 +4,12 @@
  * data that a successful attempt stores.
  */
 import type { Bytes } from "../../base/bytes.ts";
+import type { Bulky } from "../../contract/send-window.ts";
 import type { Traceable } from "./diagnostics.ts";
 import type { Outcome } from "./outcome.ts";
 
 /** One claim on a piece of work. */
-export interface Task extends Traceable {
+export interface Task extends Traceable, Bulky {
   /** Identifies the work. It is the same for all claims on that work, and for no other work. */
   readonly key: string;
   /** Names the work in messages, such as `job #17`. */
@@ -60,6 +61,8 @@ export interface TurnRequest<T, D> {
    * must send nothing about other tasks beside an outcome, because a refusal counts against that.
    */
   readonly limit: number;
+  /** A source claims no further task once their payloads have about this many bytes. */
+  readonly bulkMax: number;
   /** The age of the youngest attempt outside `reports`, if there is one and the worker goes on. */
   readonly busyMs: number | undefined;
   /** True if the worker is stopping and holds nothing. */

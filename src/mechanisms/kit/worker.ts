@@ -276,24 +276,36 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
 
   async #turn(leaves: boolean): Promise<void> {
     const { source } = this.#context;
-    const [sent, { limit }] = [this.#ended.take(), this.#ended];
+    const [sent, { limit, bulkMax, claimsMax }] = [this.#ended.take(), this.#ended];
     const reports = sent.map(({ task, outcome }) => ({ task, outcome: outcome as Outcome<D> }));
     const held = (): T[] => [...this.#attempts.values()].flatMap((a) => (a.isHeld ? a.task : []));
     const sentAt = this.#clock.monotonicMs();
     // The smallest turn carries only its outcome, so that nothing else can cause its refusal.
     const room = limit === 1 && sent.length > 0 ? 0 : limit;
-    const want = sentAt < this.#claimsFrom ? 0 : Math.min(this.#capacity, room, this.#startLimit);
+    const want =
+      sentAt < this.#claimsFrom ? 0 : Math.min(this.#capacity, room, claimsMax, this.#startLimit);
     const timeoutMs = Math.max(REQUEST_MS_MIN, source.claimMs * RENEW_SHARE);
     this.#pollAt = this.#renewAt = Infinity;
     this.#wakeUps.turnBegins();
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
     const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
     const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
-    const request = { reports, held, told, wantsFailures, want, limit, busyMs, leaves, timeoutMs };
+    const request = {
+      reports,
+      held,
+      told,
+      wantsFailures,
+      want,
+      limit,
+      bulkMax,
+      busyMs,
+      leaves,
+      timeoutMs,
+    };
     const reply = await source.turn(request);
     this.#hasWorked = true;
     if (reply.is === "lost") return this.#loseAll();
-    this.#ended.stored();
+    this.#ended.stored(reply.tasks);
     for (const attempt of sent) this.#attempts.delete(attempt.task.key);
     this.#accept(reply, sentAt);
     this.#failures.accept(told, sent, reply.failures);

@@ -230,6 +230,11 @@ export class Runs implements JobOwner {
     this.sagas.drain();
   }
 
+  dataOf(name: string, payload: unknown): unknown {
+    const assignment = this.reporter && this.assignment(name, payload, this.reporter);
+    return assignment ?? this.#runOf(payload).run?.input;
+  }
+
   /** Records a claim. A run that has not begun takes the worker's list. */
   claim(name: string, payload: unknown, release: Release): Assignment | undefined {
     const [item, { plan, rank }] = [itemRefSchema.read(payload), release];

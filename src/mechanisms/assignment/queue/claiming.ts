@@ -1,4 +1,5 @@
 /** Chooses the jobs that a worker gets, within the limits of the queue, their tenants and their keys. */
+import { bulkOf } from "../../../contract/send-window.ts";
 import {
   aloneMsOf,
   claimText,
@@ -96,7 +97,7 @@ export interface ClaimResult {
 }
 
 /** Without `worker`, each job is claimed by a holder of its own. */
-type Wanted = Pick<Turn, "want" | "busyMs" | "priority"> & {
+type Wanted = Pick<Turn, "want" | "bulkMax" | "busyMs" | "priority"> & {
   readonly worker: string | undefined;
   readonly passedTo?: ClaimResult["passedTo"];
   readonly waiter?: string | undefined;
@@ -120,9 +121,10 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
     concurrency === undefined ? Infinity : concurrency - jobs.countClaims(concurrency);
   const limit = Math.min(want, allowed);
   let [bytes, pauseMs, left, passed, hasMetId] = [0, 0, limit + SKIPPED_MAX, 0, false];
+  let bulkLeft = wanted.bulkMax ?? Infinity;
   let awaits: string | undefined;
   const isTurnFull = (): boolean =>
-    hasMetId || bytes >= PAYLOAD_BYTES || taken[0]?.aloneMs !== undefined;
+    hasMetId || bulkLeft <= 0 || bytes >= PAYLOAD_BYTES || taken[0]?.aloneMs !== undefined;
   let started: readonly number[] = (rate && jobs.numbers(keys.rate)) ?? [];
   const hasCancelledAncestor = cancelledAncestorTest(jobs);
   while (taken.length < limit && !isTurnFull() && pauseMs === 0 && left > 0 && !awaits) {
@@ -183,6 +185,7 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
         continue;
       }
       taken.push(storeClaim(jobs, wanted, name, job, tries));
+      bulkLeft -= bulkOf(jobs.owner?.dataOf(name, job.payload) ?? job.payload);
       noteStart(jobs, name, job, next.ticketAfter(served));
       // The next job of its key may now be ready, and come before the rest of this scan.
       if ((job.slots ?? 1) > 1) break;

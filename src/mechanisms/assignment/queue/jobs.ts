@@ -166,6 +166,8 @@ export interface JobOwner {
   refused(job: Job, error: string | undefined): Rerouting;
   /** A turn has applied its reports. It can still claim the jobs that are created now. */
   beforeClaims(): void;
+  /** Returns about the data that a worker gets in place of the payload. Writes nothing. */
+  dataOf(name: string, payload: unknown): unknown;
 }
 
 /** How a refused job waits for another worker. */

@@ -397,7 +397,11 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
  * The same procedure under a second name, so that a turn never shares a transaction with an add.
  * That add could wake the worker only through a deadline, which a client must poll for.
  */
-export const queueTurns: typeof queueSteps = { ...queueSteps, name: "assignment/queue/turns@2" };
+export const queueTurns: typeof queueSteps = {
+  ...queueSteps,
+  name: "assignment/queue/turns@2",
+  isRenewal: (step) => step.do === "renew" || (step.do === "turn" && step.reports.length === 0),
+};
 
 function isNewerThanListed(jobs: Jobs, { name, listedAt }: NamedJob): boolean {
   if (listedAt === undefined) return false;

@@ -33,7 +33,8 @@ export interface Turn {
   readonly reports: readonly Report[];
   /** The number of jobs that the worker can start. */
   readonly want: number;
-  /** `TurnRequest` in the kit explains these three. */
+  /** `TurnRequest` in the kit explains these four. */
+  readonly bulkMax?: number | undefined;
   readonly told?: readonly string[] | undefined;
   readonly wantsFailures?: boolean | undefined;
   readonly busyMs?: number | undefined;
@@ -79,6 +80,7 @@ const turnFields: is.FieldsOf<Turn> = {
   restMs: is.optional(is.durationMs),
   reports: is.list(reportSchema),
   want: is.count,
+  bulkMax: is.optional(is.count),
   told: is.optional(is.list(is.key)),
   wantsFailures: is.optional(is.flag),
   busyMs: is.optional(is.count),

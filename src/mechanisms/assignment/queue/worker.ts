@@ -14,6 +14,7 @@ import { QuorateError } from "../../../base/errors.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
+import { bulkOf } from "../../../contract/send-window.ts";
 import { hasLostTooMany, processName } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
 import { followRange } from "../../kit/follow.ts";
@@ -127,6 +128,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
         lost,
         worker,
         tokenBase,
+        bulk: bulkOf(job.payload),
         // Job numbers start again if the queue is deleted or a backup is restored.
         // An edited job is other work, so a handler of its old payload must not get its claim.
         key: `${name} ${job.addedAt} ${job.salt} ${job.editedAt}`,
@@ -156,7 +158,11 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   }
 
   async #send(request: Request, isFull: boolean): Promise<TurnResult> {
-    const [on, worker, { limit, busyMs, leaves, timeoutMs }] = [this.#on, this.#name, request];
+    const [on, worker, { limit, bulkMax, busyMs, leaves, timeoutMs }] = [
+      this.#on,
+      this.#name,
+      request,
+    ];
     if (isFull) this.#progress.clear();
     // The progress of a job must arrive before its outcome, which ends the claim.
     const urgent = (this.#progress.size === 0 ? [] : request.reports).flatMap(
@@ -182,7 +188,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const want = this.#isReplyLost || !takes ? 0 : request.want;
     const [by, turn, reports] = [processName(on), ++this.#turn, [...progress, ...outcomes]];
     const [policy, restMs] = [this.#ownPolicy, this.#restMs];
-    const step = { worker, by, turn, policy, restMs, reports, want, busyMs, leaves };
+    const step = { worker, by, turn, policy, restMs, reports, want, bulkMax, busyMs, leaves };
     const notices = { told: request.told, wantsFailures: request.wantsFailures && takes };
     const reply = await this.call({ do: "turn", ...step, ...notices }, { timeoutMs }).catch(
       (error: unknown) => {

@@ -105,16 +105,21 @@ export class Publisher extends Batcher<Item, Published[]> {
 
   #nextRequest(topic: TopicRef, waiting: readonly PublishCall[]): Request {
     const [owners, events] = [[] as PublishCall[], [] as EventLines[]];
-    let [calls, characters] = [0, 0];
+    let [calls, characters, room] = [0, 0, this.limit.bytes];
     for (const call of waiting) {
       const { item } = call;
       if (item.events instanceof Promise || !isSameTopic(item.topic, topic)) break;
+      call.bulk = 0;
       for (let at = item.results.length; at < item.events.length; at++) {
         const event = must(item.events[at], "an event");
         characters += event.lines.length;
-        const isFull = characters > REQUEST_CHARACTERS || events.length >= this.#eventsMax;
+        const isFull =
+          room <= 0 || characters > REQUEST_CHARACTERS || events.length >= this.#eventsMax;
         if (isFull && events.length > 0) return { batch: this.take(calls), events, owners };
         if (owners.at(-1) !== call) calls++;
+        // A request has thousands of events, so small ones count too.
+        call.bulk += event.lines.length;
+        room -= event.lines.length;
         owners.push(call);
         events.push(event);
       }

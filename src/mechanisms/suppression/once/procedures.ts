@@ -179,7 +179,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     }
     return { is: "applied", until: found.until };
   },
-  { keysOf: ({ key }) => [key] },
+  { keysOf: ({ key }) => [key], isRenewal: (step) => step.do === "extend" },
 );
 
 /** Returns a reply if a transaction could take the key before `step` commits, or has taken it. */

@@ -1,0 +1,126 @@
+/** Tests in virtual time that large values on a slow link cost no running work its claim. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { optimistic } from "../../src/backends/optimistic/pump.ts";
+import type { OnCommitment } from "../../src/contract/layer.ts";
+import { SendWindow, type WindowCall } from "../../src/contract/send-window.ts";
+import { saga } from "../../src/mechanisms/agreement/saga/saga.ts";
+import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
+import { topic } from "../../src/mechanisms/ordering/topic/topic.ts";
+import { once } from "../../src/mechanisms/suppression/once/once.ts";
+import { define, steps } from "../../src/sdk/index.ts";
+import { type Virtual, virtual } from "../../src/testing/index.ts";
+import { wrapped } from "../support/wrapped.ts";
+
+const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
+const VALUE = "x".repeat(20_000);
+const COUNT = 100;
+const WORK_MS = 40_000;
+
+/** Returns one direction of a link, which carries messages in their order. */
+function wire({ clock }: Virtual, bytesPerMs: number, latencyMs = 1) {
+  let freeAtMs = 0;
+  return async <T>(message: T): Promise<T> => {
+    const { length } = JSON.stringify(message, (_, each: unknown) =>
+      typeof each === "bigint" ? 0 : each,
+    );
+    freeAtMs = Math.max(freeAtMs, clock.elapsedMs) + length / bytesPerMs;
+    await clock.sleep(freeAtMs - clock.elapsedMs + latencyMs);
+    return message;
+  };
+}
+
+function linked(world: Virtual, bytesPerMs = 100, latencyMs = 1): OnCommitment {
+  const [up, down] = [wire(world, bytesPerMs, latencyMs), wire(world, bytesPerMs, latencyMs)];
+  return wrapped(world.q, (inner) => ({
+    run: (...all) =>
+      up(all[1])
+        .then(() => inner.run(...all))
+        .then(down),
+    call: (...all) =>
+      up(all[0])
+        .then(() => inner.call(...all))
+        .then(down),
+  }));
+}
+
+function pumped(world: Virtual): OnCommitment {
+  const { commitment } = linked(world);
+  const { keyspace, clock, entropy } = commitment;
+  const run = optimistic(keyspace, { clock, entropy, now: () => clock.wallMs() });
+  return { commitment: { ...commitment, keyspace: { ...keyspace, run, batchesCalls: true } } };
+}
+
+function many(call: (at: number) => Promise<unknown>, length = COUNT): Promise<unknown> {
+  return Promise.all(Array.from({ length }, (_, at) => call(at)));
+}
+
+type Flood = (on: OnCommitment, world: Virtual, noteRun: () => void) => Promise<unknown>;
+const PATIENT = { timeoutMs: 300_000 };
+const FLOODS: Record<string, Flood> = {
+  "added jobs": (on, _, noteRun) => many(() => queue(on, "a").add(VALUE, PATIENT).then(noteRun)),
+  events: (on, _, noteRun) =>
+    many((at) =>
+      topic(on, `t${at % 3}`)
+        .publish(VALUE, PATIENT)
+        .then(noteRun),
+    ),
+  "results of once": (on, _, noteRun) =>
+    many((at) => once(on, "o", ONCE).run(`${at}`, () => (noteRun(), VALUE), PATIENT)),
+  "claimed jobs": async (on, { q }, noteRun) => {
+    await many(() => q.queue("c").add(VALUE));
+    queue(on, "c").work(noteRun, { concurrency: COUNT });
+  },
+  "results of jobs": async (on, { q }, noteRun) => {
+    const Jobs = define.queue("r", { keepResultMs: 600_000 });
+    await many((at) => q.queue(Jobs).add(1, { id: `${at}` }));
+    queue(on, Jobs).work(() => (noteRun(), VALUE), { concurrency: COUNT });
+  },
+  "inputs of sagas": async (on, { q }, noteRun) => {
+    const Order = define.saga("s");
+    await many(() => q.saga(Order).start(VALUE));
+    saga(on, Order).work(steps(Order).step("a", { run: noteRun }), { concurrency: COUNT });
+  },
+};
+
+function testFloods(title: string, names: readonly string[], connect: typeof pumped): void {
+  test(`[PROC-BULK] at 100 KB a second, ${title} cost no claim`, async () => {
+    await using world = await virtual();
+    const [{ clock }, on, lost] = [world, connect(world), [] as boolean[]];
+    const hold = ({ signal }: { readonly signal: AbortSignal }): Promise<void> =>
+      clock.sleep(WORK_MS).then(() => void lost.push(signal.aborted));
+    await world.q.queue("long").add(1);
+    queue(on, "long").work(hold);
+    const calls: unknown[] = [once(on, "o", ONCE).run("long", hold)];
+    await clock.advance(3_000);
+    let runs = 0;
+    for (const name of names) calls.push(FLOODS[name]?.(on, world, () => void runs++));
+    await Promise.all([...calls, clock.advance(PATIENT.timeoutMs)]);
+    assert.deepEqual({ lost, runs }, { lost: [false, false], runs: names.length * COUNT });
+  });
+}
+
+for (const name of Object.keys(FLOODS)) testFloods(`large ${name}`, [name], linked);
+testFloods("two floods at once", ["added jobs", "results of once"], linked);
+testFloods("large results in the commit pump", ["results of once"], pumped);
+
+test("[PROC-BULK] batches grow to their full size on a fast link with a long round trip", async () => {
+  await using world = await virtual();
+  const jobs = queue(linked(world, Infinity, 50), "a");
+  await world.clock.runUntil(many(() => jobs.add(VALUE.slice(0, 4_000)), 8 * 128));
+  assert.ok(world.clock.elapsedMs < 1_100, `took ${world.clock.elapsedMs} ms`);
+});
+
+test("[PROC-WINDOW] at 100 KB a second, a flood of large calls delays a round trip by less than half a second", async () => {
+  await using world = await virtual();
+  const [{ clock }, up] = [world.q.commitment, wire(world, 100)];
+  const window = new SendWindow(clock, Infinity);
+  for (let at = 0; at < 500; at++) {
+    const send = (): void => void up(VALUE.slice(0, 4_000)).then(() => window.remove(call, true));
+    const call: WindowCall = { bytes: 4_000, isWanted: () => true, send };
+    window.add(call, clock.monotonicMs());
+  }
+  await world.clock.advance(10_000);
+  for (let trip = 0; trip < 10; trip++) await world.clock.runUntil(up(0));
+  assert.ok(world.clock.elapsedMs < 15_000, `ended at ${world.clock.elapsedMs} ms`);
+});
