@@ -178,10 +178,10 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   TOO_LARGE: {
     cause:
-      "A request, key or value is larger than the limit that the message names. A rate limit's `reserve` also throws it if the queue of the key or its group is full.",
+      "A request, key or value is larger than the limit that the message names.",
     effect: NO_EFFECT,
     remedy:
-      "Split it, or store the data elsewhere and keep only a reference here. For a full queue, use `wait` or a shorter `waitMs`.",
+      "Split it, or store the data elsewhere and keep only a reference here. If a rate limit's queue is too long for `reserve`, use `wait` or a shorter `waitMs`.",
   },
   TOO_MANY_OPERATIONS: {
     cause: "A transaction has too many operations.",
