@@ -200,16 +200,8 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
   }
   if (rate !== undefined && taken.length > 0) jobs.put(keys.rate, started.join(" "));
   const isCutShort = isTurnFull() || (limit > 0 && left === 0);
-  const isAtLimit = taken.length >= allowed;
-  return {
-    taken,
-    pauseMs: pauseMs || undefined,
-    isCutShort,
-    isAtLimit,
-    hasMetId,
-    awaits,
-    passedTo,
-  };
+  const reasons = { isCutShort, isAtLimit: taken.length >= allowed, hasMetId, awaits };
+  return { taken, pauseMs: pauseMs || undefined, passedTo, ...reasons };
 }
 
 function storeClaim(jobs: Jobs, by: Wanted, name: string, job: Job, tries: Tries): ClaimedJob {
