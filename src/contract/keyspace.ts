@@ -176,7 +176,7 @@ export interface RunOptions extends CallOptions {
    * and is neither refused nor shed during an overload.
    */
   readonly isUrgent?: boolean | undefined;
-  /** Marks an urgent call that may also pass large outcomes, because it stores none. */
+  /** Marks an urgent call that renews a claim. It passes large calls, and must limit its own bytes. */
   readonly isRenewal?: boolean | undefined;
 }
 export interface ProcedureResult<R> {

@@ -26,7 +26,7 @@ const UNUSED_MS = 2_000;
 /** In a round trip, a full window grows by the factor `withinMs` / reply time, and at least doubles. */
 const GROWTH = { withinMs: 500, factorMax: 8 };
 /** A batch may take `plusMs` longer than the baseline. Two batches fit into a renewal's timeout. */
-const BATCH = { plusMs: 300, baselineMsMax: 1_000 };
+const BATCH = { plusMs: 300, assumedBaselineMs: 1_000 };
 
 export interface WindowCall {
   readonly bytes: number;
@@ -113,7 +113,7 @@ export class SendWindow {
 export class BatchLimit {
   readonly #clock: Clock;
   #bytes = BYTES_START;
-  #baselineMs = BATCH.baselineMsMax;
+  #baselineMs = BATCH.assumedBaselineMs;
   #neededAtMs = 0;
 
   constructor(clock: Clock) {
@@ -139,8 +139,10 @@ export class BatchLimit {
 
   /** Notes the end of a batch. Without a reply, the limit can only shrink. */
   note(bulk: number, tookMs: number, hasReply: boolean): void {
-    if (hasReply && (this.#bytes === BYTES_MIN || tookMs < this.#baselineMs))
-      this.#baselineMs = Math.min(tookMs, BATCH.baselineMsMax);
+    // The smallest batch gives the baseline, unless one large item may have caused its delay.
+    if (hasReply && this.#bytes === BYTES_MIN)
+      this.#baselineMs = bulk <= 2 * BYTES_MIN ? tookMs : BATCH.assumedBaselineMs;
+    if (hasReply) this.#baselineMs = Math.min(this.#baselineMs, tookMs);
     const factor = Math.min((this.#baselineMs + BATCH.plusMs) / tookMs, GROWTH.factorMax);
     const fitting = Math.max(BYTES_MIN, Math.floor(bulk * factor));
     if (factor < 1) this.#bytes = Math.min(this.#bytes, fitting);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { optimistic } from "../../src/backends/optimistic/pump.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
-import { SendWindow, type WindowCall } from "../../src/contract/send-window.ts";
+import { BatchLimit, SendWindow, type WindowCall } from "../../src/contract/send-window.ts";
 import { saga } from "../../src/mechanisms/agreement/saga/saga.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { topic } from "../../src/mechanisms/ordering/topic/topic.ts";
@@ -123,4 +123,30 @@ test("[PROC-WINDOW] at 100 KB a second, a flood of large calls delays a round tr
   await world.clock.advance(10_000);
   for (let trip = 0; trip < 10; trip++) await world.clock.runUntil(up(0));
   assert.ok(world.clock.elapsedMs < 15_000, `ended at ${world.clock.elapsedMs} ms`);
+});
+
+test("[PROC-BULK] the turns of many workers share a batch, so slow replies cost no claim", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, on, lost] = [world, linked(world, Infinity, 700), [] as boolean[]];
+  const queues = Array.from({ length: 12 }, (_, at) =>
+    define.queue(`q${at}`, { keepResultMs: 600_000 }),
+  );
+  for (const Jobs of queues) await many((at) => q.queue(Jobs).add(1, { id: `${at}` }), 6);
+  const run = async ({ id, signal }: { id: string; signal: AbortSignal }): Promise<string> => {
+    if (id === "0") await clock.sleep(WORK_MS).then(() => lost.push(signal.aborted));
+    return VALUE;
+  };
+  for (const Jobs of queues) queue(on, Jobs).work(run, { concurrency: 3 });
+  await clock.advance(2 * WORK_MS);
+  assert.deepEqual(
+    lost,
+    queues.map(() => false),
+  );
+});
+
+test("[PROC-BULK] batches grow again if the smallest ones are just as slow", async () => {
+  await using world = await virtual();
+  const limit = new BatchLimit(world.q.commitment.clock);
+  for (let batch = 0; batch < 30; batch++) limit.note(limit.bytes, 2_000, true);
+  assert.ok(limit.bytes > 256 << 10, `${limit.bytes} bytes`);
 });

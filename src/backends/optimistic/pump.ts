@@ -197,7 +197,7 @@ class Pump {
           number: ++this.#calls,
           isUrgent: options.isUrgent === true,
           isRenewal: options.isRenewal === true,
-          bulk: bulkOf(text),
+          bulk: options.isRenewal === true ? 0 : bulkOf(text),
           conflicts: 0,
           abandoned: false,
         };

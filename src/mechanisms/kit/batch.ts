@@ -143,7 +143,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     if (keyspace.batchesCalls !== true && keyspace.spansRequests !== true) {
       const call = this.enqueue(step, options);
       // Folded steps share most of their bytes.
-      if (folding === undefined) call.bulk = bulkOf(step);
+      if (folding === undefined && !call.isRenewal) call.bulk = bulkOf(step);
       return call.result;
     }
     return keyspace

@@ -400,7 +400,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
 export const queueTurns: typeof queueSteps = {
   ...queueSteps,
   name: "assignment/queue/turns@2",
-  isRenewal: (step) => step.do === "renew" || (step.do === "turn" && step.reports.length === 0),
+  isRenewal: (step) => step.do === "renew" || step.do === "turn",
 };
 
 function isNewerThanListed(jobs: Jobs, { name, listedAt }: NamedJob): boolean {
