@@ -25,8 +25,10 @@ const DELAY = { factor: 1.1, plusMs: 150 };
 const UNUSED_MS = 2_000;
 /** In a round trip, a full window grows by the factor `withinMs` / reply time, and at least doubles. */
 const GROWTH = { withinMs: 500, factorMax: 8 };
-/** A batch may take `plusMs` longer than the baseline. Two batches fit into a renewal's timeout. */
-const BATCH = { plusMs: 300, assumedBaselineMs: 1_000 };
+/** A batch may take this much longer than the baseline. Two batches fit into a renewal's timeout. */
+const BATCH_PLUS_MS = 300;
+/** The baseline before a batch has measured it. */
+const ASSUMED = { bulk: Infinity, ms: 1_000 };
 
 export interface WindowCall {
   readonly bytes: number;
@@ -113,7 +115,7 @@ export class SendWindow {
 export class BatchLimit {
   readonly #clock: Clock;
   #bytes = BYTES_START;
-  #baselineMs = BATCH.assumedBaselineMs;
+  #baseline = ASSUMED;
   #neededAtMs = 0;
 
   constructor(clock: Clock) {
@@ -139,11 +141,19 @@ export class BatchLimit {
 
   /** Notes the end of a batch. Without a reply, the limit can only shrink. */
   note(bulk: number, tookMs: number, hasReply: boolean): void {
-    // The smallest batch gives the baseline, unless one large item may have caused its delay.
-    if (hasReply && this.#bytes === BYTES_MIN)
-      this.#baselineMs = bulk <= 2 * BYTES_MIN ? tookMs : BATCH.assumedBaselineMs;
-    if (hasReply) this.#baselineMs = Math.min(this.#baselineMs, tookMs);
-    const factor = Math.min((this.#baselineMs + BATCH.plusMs) / tookMs, GROWTH.factorMax);
+    // The first batch and the smallest ones set the baseline, unless a large item has delayed them.
+    const isSmall =
+      bulk <= 2 * this.#bytes &&
+      (this.#bytes === BYTES_MIN || (this.#bytes === BYTES_START && this.#baseline === ASSUMED));
+    if (hasReply && (isSmall || tookMs < this.#baseline.ms)) this.#baseline = { bulk, ms: tookMs };
+    else if (hasReply && this.#bytes === BYTES_MIN) this.#baseline = ASSUMED;
+    const [moreBytes, moreMs] = [bulk - this.#baseline.bulk, tookMs - this.#baseline.ms];
+    // A batch that is larger than the baseline shows the bandwidth. For any other batch, assume that
+    // its bytes took all of its time.
+    const spareMs = BATCH_PLUS_MS - moreMs;
+    const byBandwidth =
+      moreBytes > 0 && spareMs > 0 ? ((moreBytes / bulk) * spareMs) / Math.max(1, moreMs) : -1;
+    const factor = Math.min(1 + Math.max(spareMs / tookMs, byBandwidth), GROWTH.factorMax);
     const fitting = Math.max(BYTES_MIN, Math.floor(bulk * factor));
     if (factor < 1) this.#bytes = Math.min(this.#bytes, fitting);
     else if (hasReply) this.#bytes = Math.max(this.#bytes, fitting);
@@ -156,7 +166,7 @@ export interface Bulky {
   readonly bulk?: number | undefined;
 }
 
-/** Estimates by how many bytes JSON data exceeds a small call. Only their number limits small calls. */
+/** Estimates the size of JSON data. Small calls count as 0, because a batch limits their number. */
 export function bulkOf(data: unknown): number {
   const bytes = estimateBytes(data, 2 * DATA_DEPTH_MAX);
   return bytes > CALL_BYTES_MIN && bytes < Infinity ? bytes - CALL_BYTES_MIN : 0;

@@ -55,7 +55,7 @@ export class Shedding {
 /**
  * Moves the urgent calls of a backlog to its front, in their order. They stay behind the oldest other
  * call, so that busy workers cannot starve new calls. If the bytes need several batches, renewals
- * also pass all urgent calls but the first.
+ * also pass all calls but the first.
  */
 export function urgentFirst<C extends Timed>(waiting: C[], limit: BatchLimit): C[] {
   const oldest = waiting.find((call) => call.isUrgent !== true);

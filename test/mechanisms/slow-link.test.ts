@@ -150,3 +150,10 @@ test("[PROC-BULK] batches grow again if the smallest ones are just as slow", asy
   for (let batch = 0; batch < 30; batch++) limit.note(limit.bytes, 2_000, true);
   assert.ok(limit.bytes > 256 << 10, `${limit.bytes} bytes`);
 });
+
+test("[PROC-BULK] slow replies on a fast link do not make a burst of large jobs time out", async () => {
+  await using world = await virtual();
+  const jobs = queue(linked(world, Infinity, 700), "a");
+  await world.clock.runUntil(many(() => jobs.add(VALUE)));
+  assert.equal((await world.q.queue("a").explain()).ready, COUNT);
+});
