@@ -81,18 +81,13 @@ export class AttemptBatches<T extends Task, J, D> {
     let results: Promise<readonly unknown[]> | undefined;
     for (const [at, attempt] of batch.entries())
       void attempt.call(async () => {
-        let returned: readonly unknown[] | undefined;
         try {
-          returned = await (results ??= callBatch(traced, given));
-          const result = await returned[at];
+          const result = await (await (results ??= callBatch(traced, given)))[at];
           if (isError(result)) throw result;
           return result;
         } catch (thrown) {
-          // A batch that stops for one job costs the others no attempt.
-          if (
-            batch.some((each) => each.hasInterrupted(attempt.task, thrown, returned === undefined))
-          )
-            attempt.end({ is: "release" });
+          // A batch that stops because one job was aborted costs the others no attempt.
+          if (batch.some((each) => each.hasInterrupted(attempt.task, thrown))) attempt.end({ is: "release" });
           throw thrown;
         }
       });

@@ -124,16 +124,13 @@ export class Attempt<T extends Task, J, D> {
     if (this.outcome === undefined) this.#signal.abort(reason);
   }
 
-  /**
-   * Reports whether this work's cancellation or timeout explains the error of `other` in its batch.
-   * `isShared` is true if the handler has thrown that error for the whole batch.
-   */
-  hasInterrupted(other: Task, thrown: unknown, isShared: boolean): boolean {
+  /** Reports whether this work's cancellation or timeout caused the error of `other` in its batch. */
+  hasInterrupted(other: Task, thrown: unknown): boolean {
     const [{ reason }, { timeoutMs = Infinity }] = [this.#signal, this.task];
     // Work with the same timeout has used up its own time, although its timer may not have fired yet.
     const isEarlyTimeout = reason?.code === "TIMEOUT" && timeoutMs < (other.timeoutMs ?? Infinity);
     if (reason === undefined || !(isEarlyTimeout || reason.code === "CANCELLED")) return false;
-    return isShared ? !isOwnRejection(reason, thrown) : isCausedBy(reason, thrown);
+    return isCausedBy(reason, thrown);
   }
 
   /** Continues under a new claim on the same work, so that the work does not run twice. */

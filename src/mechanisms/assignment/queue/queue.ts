@@ -205,8 +205,8 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
   work(handler: Handler<Out, ResultIn>, options?: WorkOptions<RunningJob<Out>>): Work;
   /**
    * Starts a worker that passes up to `size` jobs to each call of `handler`, one batch at a time by
-   * default. If `handler` throws, the attempt fails for every job in the batch. If one job was
-   * cancelled or has timed out first, the others run again and lose no attempt.
+   * default. If `handler` throws, the attempt fails for every job in the batch. If the cause is
+   * one job's cancellation or timeout, the others run again and lose no attempt.
    */
   workBatches(handler: BatchHandler<Out, ResultIn>, options: BatchOptions<Out>): Work;
   /** Returns the state of a job, or undefined if it is unknown or no longer kept. */
