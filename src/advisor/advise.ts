@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - I1 A question is asked only if its answer can change the recipe or the backend.
- * - I2 The `answers` of an advice give the same advice again, and leave no question open.
+ * - I2 Passing `advice.answers` to `advise` returns the same advice, and leaves no question open.
  */
 import { must } from "../base/assert.ts";
 import { fail, type QuorateError } from "../base/errors.ts";

@@ -94,7 +94,7 @@ const REDIS = ["redis", "durable-redis"] as const;
 const STORES = ["sql", "postgres", "etcd", ...REDIS, ...OWN] as const;
 const LOCKS = ["lock", "fenced-lock", "guarded-row", "locks", "rwlock", "semaphore"] as const;
 
-/** An advice has every warning that matches. One that depends on an open question is left out. */
+/** All matching warnings are shown. A condition on an unanswered question does not match. */
 export const WARNINGS: readonly (readonly [Conditions<Outcome>, string])[] = [
   [
     { failure: "continue", backend: STORES, layer: ["commitment", "layered"] },

@@ -1,6 +1,6 @@
 /**
- * The rules that choose a recipe. The first row for the need whose conditions all hold applies.
- * The last row of each need has no condition.
+ * The rules that choose a recipe. Among the rows for a need (the answer to `how`), the first row
+ * whose conditions all hold applies. The last row of each need has no condition.
  */
 import type { AllAnswers, Need } from "./questions.ts";
 import type { RecipeName } from "./recipes/recipes.ts";

@@ -83,7 +83,7 @@ export async function targetOf(
   }
   if (/^postgres(ql)?:\/\//.test(url)) {
     const { postgresBackend } = await import("../sdk/postgres-backend.ts");
-    // A command may be suspended or end at any time, so other processes must not depend on it.
+    // A command may be paused or exit at any time, so it must never become the executor.
     const { NEVER } = await import("../backends/executor/role.ts");
     return postgresBackend({ url }, creates, NEVER);
   }

@@ -177,8 +177,7 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
       "Read without a revision. If the revision did exist, the store was replaced by an older copy.",
   },
   TOO_LARGE: {
-    cause:
-      "A request, key or value is larger than the limit that the message names.",
+    cause: "A request, key or value is larger than the limit that the message names.",
     effect: NO_EFFECT,
     remedy:
       "Split it, or store the data elsewhere and keep only a reference here. If a rate limit's queue is too long for `reserve`, use `wait` or a shorter `waitMs`.",

@@ -1,5 +1,5 @@
 /**
- * A member of a mesh that a command asks, without joining.
+ * Queries a member of a mesh without joining the mesh.
  *
  * Invariants:
  * - I1 The key comes from a file or the environment. No error shows it.

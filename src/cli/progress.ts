@@ -3,7 +3,7 @@ import type { Terminal } from "./output.ts";
 
 const EVERY_MS = 1_000;
 
-/** Returns a function that prints the count so far, at most once a second and not in the first. */
+/** Returns a function that prints the count at most once a second, starting after one second. */
 export function showProgress(
   terminal: Pick<Terminal, "note">,
   verb: string,

@@ -2,13 +2,13 @@
  * Runs a command as a child process while a lock or permit is held.
  *
  * Invariants:
- * - I1 If the lock is lost, the command gets SIGTERM, then SIGKILL. After a loss or an interrupt, so do
- *   the processes that it has started.
+ * - I1 If the lock is lost, the command gets SIGTERM, then SIGKILL. The command's descendants are
+ *   also stopped, after a lost lock or an interrupt.
  * - I2 The call resolves only after the command has exited. If a second signal stops this process
  *   earlier, the command is killed first. If this process is killed, a watchdog kills the command.
  * - I3 The result is the command's exit code, or 128 + n if signal n killed it. If the lock was
  *   lost, the result is always 5.
- * - I4 A process gets no signal merely because it has reused the id of one of these processes.
+ * - I4 An unrelated process that reuses the pid of the command or of a descendant gets no signal.
  *
  * Without a terminal, the command gets its own process group, so that signals also reach its
  * children. In a terminal, it must stay in the terminal's group, so `ps` finds its descendants
@@ -24,7 +24,7 @@ import { startWatchdog } from "./watchdog.ts";
 
 const GROUP_POLL_MS = 20;
 
-/** The ids to signal. A descendant has its start time, and the command or its group has none. */
+/** The pids to signal, with their start times. The command or its group has no recorded time. */
 type Targets = Map<number, string | undefined>;
 
 /** The parts of a held lock or permit that `runHolding` uses. */
@@ -72,7 +72,8 @@ export async function runHolding(
     kill("SIGTERM");
     killTimer = setTimeout(() => kill("SIGKILL"), killAfterMs);
   };
-  // A terminal sends ^C to its whole group. Many programs skip their cleanup at a second signal.
+  // The terminal has already sent SIGINT to its whole process group after ^C. Send no second
+  // signal, because many programs would then skip their cleanup.
   const onInterrupt = (): void =>
     kill(!hasOwnGroup && context.interrupt.reason === "SIGINT" ? 0 : "SIGTERM");
   // A second signal exits this process immediately. The command must not outlive the lock.
@@ -84,7 +85,7 @@ export async function runHolding(
   held.signal.addEventListener("abort", onLoss, { once: true });
   context.interrupt.addEventListener("abort", onInterrupt, { once: true });
   process.once("exit", onExit);
-  // By default, these would kill this process, and the command would get no time to stop.
+  // Unhandled, these signals would kill this process and leave the command no time to stop.
   const relayed = hasOwnGroup ? (["SIGHUP", "SIGQUIT"] as const) : [];
   for (const signal of relayed) process.on(signal, onInterrupt);
   if (held.signal.aborted) onLoss();
@@ -137,8 +138,8 @@ async function endsWithin(targets: Targets, graceMs: number): Promise<boolean> {
 }
 
 /**
- * Removes the descendants that have ended, and adds the new ones. An id with another start time has
- * been reused. If `ps` fails, no descendant remains.
+ * Removes the descendants that have exited, and adds new ones. A different start time means that
+ * the pid has been reused. If `ps` fails, all descendants are removed from `targets`.
  */
 function updateDescendants(targets: Targets): void {
   const { stdout } = spawnSync("ps", ["-A", "-o", "pid=", "-o", "ppid=", "-o", "lstart="]);
@@ -153,8 +154,8 @@ function updateDescendants(targets: Targets): void {
 }
 
 /**
- * Signals each process, or each group for a negative id. Removes those that have ended, and reports
- * whether any is left. The signal 0 only checks that.
+ * Signals each process, or each group for a negative id. Removes those that have exited, and
+ * reports whether any is left. Signal 0 only tests whether a target exists.
  */
 function send(targets: Targets, signal: NodeJS.Signals | 0): boolean {
   for (const target of targets.keys()) {

@@ -2,7 +2,7 @@
  * Suggests corrections for misspelt keys, commands and error codes.
  *
  * Invariants:
- * - I1 A suggestion differs from the input in at most a third of its letters.
+ * - I1 The edit distance is at most a third of the suggestion's length. One edit is always allowed.
  * - I2 In a tie, the earlier candidate wins.
  *
  * Source: Damerau's edit distance, restricted to adjacent transpositions.

@@ -123,9 +123,10 @@ export interface Mesh extends HasPeers, AsyncDisposable {
   /** Yields the result of `explain` for each view. */
   watch(options?: MeshLoopOptions): AsyncGenerator<MeshExplanation, void>;
   /**
-   * Tells the others, gives running handlers 2 s to finish, and releases the port and all timers.
-   * Disposal does the same. Takes at most about 7 s. Idempotent, and never throws. The result names
-   * the replicated objects that neither a snapshot nor a member that stays is known to have.
+   * Leaves the mesh: notifies the other members, gives running handlers 2 s to finish, and releases
+   * the port and all timers. Disposal does the same. Takes at most about 7 s. Idempotent, and never
+   * throws. Returns `ok: false` if replicated objects may be lost, and lists them. An object may be
+   * lost unless a snapshot or a remaining member is known to have it.
    * Cost: with replicated objects, at least 1 round trip to another member.
    */
   leave(): Promise<MeshLeft>;

@@ -67,7 +67,7 @@ export interface Grant extends OnCommitment {
   readonly access: Permission["access"];
   /** True for a service, which may use the keyspace route. */
   readonly hasKeyspace: boolean;
-  /** Set for a tenant with a namespace. It has bounds, which protect the other namespaces. */
+  /** Set for a tenant with a namespace. Its load and storage are limited to protect the others. */
   readonly tenant?: Pick<Permission, "quotaBytes"> | undefined;
   /** Set if the caller is a user of this server. All its tokens share one limit of watches. */
   readonly user?: string | undefined;
@@ -150,7 +150,7 @@ export function unauthenticated(): QuorateError {
   });
 }
 
-/** The error for a mistake of the operator. The caller's credentials may be valid. */
+/** Returns the error for a server that cannot check credentials. The credentials may be valid. */
 export function cannotAuthorize(): QuorateError {
   return fail("UNAVAILABLE", {
     object: "request",

@@ -2,8 +2,9 @@
  * Logs who changed what.
  *
  * Invariants:
- * - I1 A method that writes is logged unless `TRAFFIC` names it. From the console, it always is.
- * - I2 Of input and result, a line has only `loggedInput`, `count`, and the reason or error code.
+ * - I1 Writes are logged, except for the methods in `TRAFFIC`. All console writes are logged.
+ * - I2 Only the input fields that `loggedInput` selects are logged. From the result, only `count`
+ *   and the reason or error code are logged.
  * - I3 The log never changes the outcome of a call.
  */
 import { QuorateError } from "../base/errors.ts";
@@ -49,7 +50,7 @@ interface Action {
   /** The name of a method that writes. */
   readonly action: string;
   readonly input: object;
-  /** Returns the id of the job that the input names by its number, if it does. Never rejects. */
+  /** If the input refers to a job by its number, returns the job's id. Never rejects. */
   readonly readJobId: () => Promise<string | undefined>;
 }
 
@@ -103,7 +104,7 @@ function loggedInput(kind: string, action: string, input: object): [string, unkn
   });
 }
 
-/** Callers choose names and ids, which must not be able to forge a line or a field. */
+/** Quotes a value, so that a caller cannot forge a log line or field with a crafted name or id. */
 function quote(value: string | number): string {
   if (/^[\w@./#-]+$/.test(String(value))) return String(value);
   return JSON.stringify(value).replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, "\ufffd");

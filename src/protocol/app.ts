@@ -42,9 +42,9 @@ export interface SharedOptions {
   /** Refuses every change, for every caller. */
   readonly readOnly?: boolean | undefined;
   /**
-   * Reads hide the fields with these names inside payloads, results and other values of yours.
-   * With any name, they also hide the keys of rate limits.
-   * Error messages and logs are not changed. A caller who may write can still claim a job.
+   * The names of fields that reads hide inside your payloads, results and other values. If the list
+   * is not empty, reads also hide the keys of rate limits. Error messages and logs are not
+   * redacted. A caller with write access can still see a payload by claiming its job.
    */
   readonly redact?: readonly string[] | undefined;
   /** Members whose meshes the console shows, to callers who are not confined to a namespace. */
@@ -90,7 +90,7 @@ export function createApp(options: AppOptions): App {
     });
   if (allowOrigins.length > 0) app.use(cors({ origin: [...allowOrigins], credentials: true }));
   app.use(async ({ req }, next) => {
-    // The console's files are public, and a browser names its origin when it loads the script.
+    // Exempt the console's public files, because a browser sends Origin when it loads the script.
     if (req.path !== root) refuseForeignOrigin(req.raw, allowOrigins);
     if (req.method !== "POST" || JSON_TYPE.test(req.header("content-type") ?? ""))
       return await next();
@@ -196,7 +196,7 @@ function narrowed(given: Grant, namespaces: readonly string[], readOnly: boolean
   return { ...given, commitment, meshes, access: isReadOnly ? "read" : given.access };
 }
 
-/** Throws INVALID for a bad escape, which `URLSearchParams` would turn into another name. */
+/** Throws INVALID for a bad % escape, which `URLSearchParams` would turn into another name. */
 function queryOf(url: string): URLSearchParams {
   const at = url.indexOf("?");
   const search = at < 0 ? "" : url.slice(at);
@@ -209,7 +209,7 @@ function queryOf(url: string): URLSearchParams {
   return new URLSearchParams(search);
 }
 
-/** Throws INVALID if they are nested too deeply, or too long. */
+/** Returns the query's namespaces. Throws INVALID if they are nested too deeply or too long. */
 function namespacesOf(query: URLSearchParams): readonly string[] {
   const names = query.getAll("namespace");
   const { length } = names.join("");

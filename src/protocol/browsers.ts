@@ -3,8 +3,9 @@
  *
  * Invariants:
  * - I1 A request from a page of another origin is refused, unless that origin is allowed.
- * - I2 A server without users answers only to addresses, because anybody can point a DNS name at it.
- * - I3 Forwarding headers count for nothing, because a page can set them.
+ * - I2 A server without users accepts only IP addresses, localhost and allowed names. Anybody can
+ *   point another DNS name at the server (DNS rebinding).
+ * - I3 Forwarding headers are ignored, because a page can set them.
  *
  * Source: the Fetch standard, and W3C Fetch Metadata Request Headers.
  */
@@ -20,11 +21,11 @@ export function refuseForeignOrigin(
 ): void {
   const origin = headers.get("origin");
   if (origin === null || allowed.includes(origin)) return;
-  // A proxy may change the Host header. A page cannot set this one.
+  // Prefer Sec-Fetch-Site, which a page cannot set. A proxy may rewrite the Host header.
   const site = headers.get("sec-fetch-site");
   const host = headers.get("host") ?? new URL(url).host;
-  // Browsers send it only over HTTPS. So the console also names its origin in a cookie, which a page
-  // of another site cannot set.
+  // Browsers send Sec-Fetch-Site only over HTTPS. As a fallback, the console stores its origin in a
+  // cookie, which a page of another site cannot set.
   const isOwn = (): boolean =>
     hostOf(origin) === host ||
     (headers.get("cookie") ?? "").split(/[;,] ?/).includes(`quorate-origin=${origin}`);
@@ -55,7 +56,7 @@ function hostOf(origin: string): string {
   return origin.replace(/^https?:\/\//, "");
 }
 
-/** A proxy may add or remove the port. */
+/** Returns the host without its port, because a proxy may add or remove the port. */
 function nameOf(originOrHost: string): string {
   return hostOf(originOrHost).replace(/:\d+$/, "");
 }

@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - I1 A method that waits ends when its caller disconnects.
- * - I2 Any other method runs to its end, so that an idempotency key gets its result.
+ * - I2 Any other method runs to completion, so that its result is stored for its idempotency key.
  */
 import * as z from "zod";
 import { fail, QuorateError } from "../base/errors.ts";
@@ -105,7 +105,7 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
   const bytes = load.bytes + traceBytes + furtherBytes;
   const growth: Growth<object> = (result) =>
     bytes + keyBytesOf(commitment.prefix, name, input as object, result);
-  // A payload is new data, also if it replaces another.
+  // A payload counts as new data, even if it replaces another payload.
   const room = "payload" in input ? "quota" : method.room;
   const isStored = method.isStored?.bind(method, { commitment, name, options: {} }, input);
   const withRoom = (): Promise<object> =>
@@ -133,7 +133,7 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
   }
 }
 
-/** Runs `work` if there is room for its idempotency key. A repetition needs none. */
+/** Runs `work` if the tenant's quota has room for the idempotency key, or the key exists. */
 async function admitKey(
   { grant, load: { ledger } }: Exchange,
   method: Method,
@@ -158,7 +158,10 @@ function withClient(layer: CommitmentLayer, client: Body["client"]): CommitmentL
   return { ...layer, identity: { service, host, pid } };
 }
 
-/** A caller that can still read the response has not aborted, so the server is stopping. */
+/**
+ * Converts ABORTED to SHUTDOWN. A caller that has disconnected never reads the response, so any
+ * caller that sees this error was aborted by the server's shutdown.
+ */
 function asShutdown(error: unknown): never {
   if (!QuorateError.is(error, "ABORTED")) throw error;
   const { object, outcome, details } = error.failure;

@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - I1 No write reaches the backend.
- * - I2 After a dropped write, a read would be wrong. The check then ends, and reports no refusal.
+ * - I2 A read after a dropped write would be stale, so it ends the check with `ok: true`.
  */
 import * as z from "zod";
 import { EMPTY } from "../base/bytes.ts";
@@ -35,7 +35,7 @@ export const checkResult: z.ZodType = z.union([
   }),
 ]);
 
-/** A method refuses early. One that has read this often is doing its work. */
+/** Methods refuse early, so the check assumes success after this many reads. */
 const READS_MAX = 64;
 
 export async function runCheck(exchange: Exchange): Promise<string> {
@@ -66,7 +66,7 @@ export async function runCheck(exchange: Exchange): Promise<string> {
   return JSON.stringify({ ok: true });
 }
 
-/** Rethrows an error that concerns the check, and not the call. */
+/** Converts an error of the checked call to a refusal. Rethrows an error of the check itself. */
 function refusalOf(error: unknown): Refused<string> {
   if (!QuorateError.is(error)) throw error;
   const { code, object, what, remedy, details } = error.failure;
@@ -111,7 +111,7 @@ function withoutWrites(inner: Keyspace, end: () => never): Keyspace {
   };
 }
 
-/** Names each feature that it passes on, so that a new one cannot write unnoticed. */
+/** Forwards only the listed functions, so that one added to `SqlSupport` cannot write unnoticed. */
 function sqlWithoutWrites(sql: SqlSupport | undefined, end: () => never): SqlSupport | undefined {
   if (sql === undefined) return undefined;
   const table = sql.guardTable;

@@ -26,7 +26,10 @@ import { failureFor, HEADERS, problemOf } from "./problem.ts";
 import { anyExplanation, kindSchema } from "./queries.ts";
 
 const PAUSE_MS = 300;
-/** Some changes need no write, and proxies close a silent stream. */
+/**
+ * The state is read again after this long without a write. Some states change without a write, and
+ * proxies close a silent stream.
+ */
 const IDLE_MS = 5_000;
 
 export const eventsInput: z.ZodObject<{ kind: typeof kindSchema; name: z.ZodString }> = is.object({
@@ -36,7 +39,7 @@ export const eventsInput: z.ZodObject<{ kind: typeof kindSchema; name: z.ZodStri
 
 type Subject = z.output<typeof eventsInput>;
 
-/** An error before the first event is thrown, so that the response has its status. */
+/** Throws any error that precedes the first event, so that the HTTP status can report it. */
 export async function streamEvents(exchange: Exchange): Promise<Response> {
   const subject = validate("events", eventsInput, parametersOf(exchange.query));
   const { commitment } = exchange.grant;
@@ -98,7 +101,7 @@ async function* follow(
     const state = await explainOne(load.reading(grant), subject.kind, subject.name, {});
     await grant.check();
     const json = serialize(state ?? null, anyExplanation);
-    // A hash of the state itself would let a caller test guesses of what is redacted.
+    // Hash the redacted state. A hash of the full state would let a caller guess hidden values.
     const id = fingerprint(state ? stateOf(JSON.parse(json) as typeof state) : null, sha256);
     const data = id === lastId ? "" : json;
     lastId = id;

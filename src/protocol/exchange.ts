@@ -33,8 +33,8 @@ export interface Exchange {
   /** Reads the body, once. Throws INVALID, TOO_LARGE or OVERLOADED. */
   json(): Promise<unknown>;
   /**
-   * Returns a signal that aborts when the caller disconnects or the server stops. A request that
-   * `waits` for changes also ends with the handler's option `signal`.
+   * Returns a signal that aborts when the caller disconnects or the server stops. If `waits` is
+   * true, it also aborts when the handler's `options.signal` does.
    */
   untilGone(request: { readonly waits: boolean }): ReturnType<CommitmentLayer["anySignal"]>;
 }

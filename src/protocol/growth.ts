@@ -4,14 +4,14 @@ import type { KeyValue } from "../contract/requests.ts";
 import { scheduleState } from "../mechanisms/assignment/schedule/state.ts";
 import { prefixOf } from "../mechanisms/kit/name.ts";
 
-/** What a key costs a store, besides its own bytes. */
+/** The storage overhead of one key, in addition to its own bytes. */
 export const KEY_BYTES = 256;
 const KEYS_PER_ITEM = 4;
-/** The further keys of a job with a tenant. These and the job's own keys repeat the tenant. */
+/** The number of extra keys for a job with a tenant. All its keys contain the tenant's name. */
 const KEYS_PER_TENANT = 3;
 const SCHEDULE_KEY = /^(ns\/[^/]*\/)*schedule\//;
 
-/** The fields of an input or result that stand for further keys. */
+/** The fields of an input or result that make a call store more keys. */
 interface Items {
   readonly queue?: string;
   readonly tenant?: string;
@@ -22,7 +22,10 @@ interface Items {
   readonly events?: readonly { readonly partition?: number; readonly key?: string }[];
 }
 
-/** Returns the bytes of the keys of a call. Without `result`, each key of an event may begin a partition. */
+/**
+ * Estimates the size of the keys that a call adds. Without `result`, it assumes that each distinct
+ * event key creates a new partition.
+ */
 export function keyBytesOf(
   prefix: string,
   name: string,
@@ -47,12 +50,15 @@ export function keyBytesOf(
   return bytes;
 }
 
-/** Returns the bytes of a trace context, which a request has once and each of its events repeats. */
+/** Returns the stored size of a trace context. It is sent once, but stored with each event. */
 export function traceBytesOf({ events = [] }: Items): number {
   return events.length * (TRACEPARENT_LENGTH + 1);
 }
 
-/** Returns the bytes of the next job, if `kv` is a schedule. No request will ask for that room. */
+/**
+ * If `kv` is a schedule, estimates the size of its next job. The job is counted in advance, because
+ * a schedule adds it without a request, and so without a quota check.
+ */
 export function plannedBytesOf(kv: KeyValue): number {
   const target = SCHEDULE_KEY.test(kv.key) ? scheduleState.read(kv)?.plan.target : undefined;
   // The first job also creates its queue.

@@ -1,6 +1,6 @@
 /**
- * Gives a request with an `Idempotency-Key` at most one effect. The keys are those of a `once` in
- * the namespace of the request, so every instance of the handler sees them.
+ * Gives a request with an `Idempotency-Key` at most one effect. The keys are stored in a `once`
+ * object in the namespace of the request, so every instance of the handler sees them.
  *
  * Cost: two more round trips and flushes.
  *
@@ -16,7 +16,10 @@ import { claimAndRun, ONCE, once, type OnceAttempt } from "../mechanisms/suppres
 
 export const KEYS_NAME = "idempotency-keys";
 const POLICY = { keepMs: 86_400_000, onUnknown: "hold" } as const;
-/** Longer than the default length of every claim and lease, unless a stored policy has raised it. */
+/**
+ * The minimum time to keep the idempotency key of a claim or lease. It exceeds the default duration
+ * of every claim and lease, unless a stored policy has raised that default.
+ */
 const CLAIM_KEEP_MS = 120_000;
 const KEY_LENGTH_MAX = 255;
 /** A repetition waits this long for a first request that is still running. */
@@ -28,8 +31,8 @@ export function claimFieldOf({ input }: Method): "claimMs" | "ttlMs" | undefined
 }
 
 /**
- * Returns the result of `call`, or the result of the first request that had this key. Give `claimMs`
- * if the result is a claim. It is useless after its deadline, so its key is kept only briefly.
+ * Returns the result of `call`, or of the first request that had this key. Pass `claimMs` if the
+ * result is a claim. A claim is useless after its deadline, so its key is kept only briefly.
  */
 export async function runOnce(
   on: OnCommitment,
@@ -59,7 +62,8 @@ export async function runOnce(
   const work = async ({ attempt }: OnceAttempt): Promise<unknown> => {
     if (claimMs !== undefined && attempt > 1) throw resultLost(object);
     return await call().then(asData, async (error: unknown) => {
-      // This leaves no record. If it fails, a repetition gets an indefinite error, which is safe.
+      // The call had no effect, so release the key. If the release fails, a retry gets an
+      // indefinite error, which is safe.
       if (QuorateError.is(error) && error.outcome === "definite")
         await sendStep(keys, release, 0, undefined).catch(() => {});
       throw error;

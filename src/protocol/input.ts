@@ -38,7 +38,7 @@ export async function readBody(
   body: AsyncIterable<Uint8Array> | null,
   hold: Hold,
 ): Promise<Uint8Array> {
-  // Tiny parts would take far more memory than their bytes.
+  // Copy into one buffer, because a list of tiny chunks would take far more memory than its data.
   const whole = new ByteWriter();
   try {
     for await (const part of body ?? []) {
@@ -79,8 +79,8 @@ export function weigh(json: string): number {
 const TOKENS = /[",[\]{}]|-?\d[\d.eE+-]*/g;
 
 /**
- * Returns about the number of values. Throws INVALID for too many, for deep nesting, and for an
- * integer that parsing would round. It builds nothing, so it can run before the parser.
+ * Returns the approximate number of values. Throws INVALID for too many values, deep nesting, or an
+ * integer that parsing would round. It only scans the text, so it is safe to run before the parser.
  */
 export function requireLimits(json: string): number {
   let [depth, values] = [0, 0];

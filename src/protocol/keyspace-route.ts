@@ -99,7 +99,8 @@ function stream(exchange: Exchange, { request }: ClientMessage & { kind: "watch"
 function failed(error: unknown, layer: CommitmentLayer): ServerMessage {
   const reason = failureOf(error, layer.logger ?? layer.standardError);
   const failure = withoutAddress(reason, layer);
-  // If the caller had aborted, it would not read this. So the handler itself is stopping.
+  // Report ABORTED and CLOSED as SHUTDOWN. A caller that aborted would not read the reply, so the
+  // cause must be that the handler is stopping.
   if (reason.code !== "ABORTED" && reason.code !== "CLOSED") return { kind: "failed", failure };
   const stopping = { code: "SHUTDOWN", retry: "backoff", what: "is stopping" } as const;
   const remedy = "Read the state before you repeat a write.";

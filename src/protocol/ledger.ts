@@ -1,11 +1,12 @@
 /**
- * Bounds the bytes that a tenant stores. Workers, deadlines and other instances of the handler also
- * change its namespace, so no running total stays true. The ledger counts the stored keys instead.
+ * Limits the bytes that a tenant stores. Workers, deadlines and other instances of the handler also
+ * change the tenant's namespace, so a running total would drift. The ledger instead scans the
+ * stored keys and sums their sizes. One such scan is called a count.
  *
  * Invariants:
  * - I1 It counts again once the calls since the last count may have added an eighth of the quota.
  * - I2 New data may fill the quota. Other writes may fill twice the quota. Deletions always pass.
- * - I3 Refused calls and `usage` cause counts for at most a tenth of the time.
+ * - I3 The counts that refused calls and `usage` trigger take at most a tenth of the elapsed time.
  * - I4 The history of objects is dropped if that makes room for a call.
  *
  * Cost: a count reads the namespace, and the keys of all deadlines.
@@ -29,7 +30,10 @@ export interface Usage {
   readonly quotaBytes: number;
 }
 
-/** In quotas. A deletion needs room only for its idempotency key. */
+/**
+ * The limit for each kind of write, as a multiple of the quota. A deletion needs room only for its
+ * idempotency key.
+ */
 const ROOMS = { quota: 1, reserve: 2, deletion: 2.5 };
 const QUOTA_BYTES = 64 << 20;
 const PAGE_BYTES = 1 << 20;
@@ -41,12 +45,18 @@ export class Ledger {
   #counted = 0;
   /** The part of `#counted` that is the history of objects. */
   #history = 0;
-  /** The largest quota that the count serves. A count stops early if it is far above its quota. */
+  /**
+   * The largest quota for which the last count is valid. A count stops early once it is far above
+   * the quota, so a larger quota needs a new count.
+   */
   #servesQuota = 0;
-  /** Negative until a refusal is logged, and again once the tenant has freed half of its data. */
+  /**
+   * The counted bytes at the last refusal, or -1 if the next refusal should be logged. It is reset
+   * to -1 once the tenant has freed half of its data.
+   */
   #warnedAtBytes = -1;
   #idempotencyKeys = 0;
-  /** Estimates for the calls that run, and for those that have ended since the last count began. */
+  /** Estimated bytes of running calls. `#added` covers those ended since the last count began. */
   #pending = 0;
   #added = 0;
   #restsUntil = 0;
@@ -73,7 +83,7 @@ export class Ledger {
     const fits = (freed = 0): boolean => stored() - freed + bytes <= ROOMS[room] * quota();
     if (!fits() && this.#hasRested()) await this.#countOnce(quota);
     while (this.#isStale(quota())) await this.#countOnce(quota);
-    // A count that is under way drops nothing, so it can take a second one.
+    // Try twice, because the first try may join a running count that does not drop history.
     for (let counts = 0; counts < 2 && !fits() && fits(this.#history); counts++)
       await this.#countOnce(quota, "without history");
     // Other calls can end during this read and make the count stale, so check everything again.

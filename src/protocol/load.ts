@@ -1,11 +1,11 @@
 /**
- * Bounds the load that each caller puts on this process and on the store. A caller is a granted
- * namespace, or a user of our server. One that reaches a bound takes nothing from the others.
+ * Limits the load that each caller puts on this process and on the store. A caller is a granted
+ * namespace, or a user of a Quorate server. A caller at its limit does not affect other callers.
  *
  * Invariants:
  * - I1 A request counts until its response has been sent, or its caller has gone.
  * - I2 A tenant's bytes count as they arrive, from its connection or from the store.
- * - I3 A tenant gets one step in each turn of the event loop, and has few requests at the store.
+ * - I3 A tenant runs one step per event-loop turn, and few store requests at a time.
  * - I4 Waiting calls count as streams, so that they never keep a tenant from finishing work.
  */
 import { text } from "../base/bytes.ts";
@@ -31,12 +31,15 @@ const BOUNDS = {
   bytes: { of: "bytes in flight", tenant: 16 << 20, other: Infinity, all: 256 << 20 },
 };
 const STORE_REQUESTS_MAX = 8;
-/** After a longer step, a tenant rests for as long. Another caller needs many turns for one call. */
+/**
+ * If a step takes longer than this, the tenant pauses for the step's duration. Yielding for one
+ * turn would not be enough, because another caller needs many turns to complete one call.
+ */
 const LONG_STEP_MS = 10;
 const REST_MS_MAX = 500;
-/** A write has had its effect, so its response is dropped only far beyond the bound. */
+/** A write has already taken effect, so its response is dropped only at this much higher limit. */
 const UNSENT_BYTES_MAX = 4 * BOUNDS.bytes.tenant;
-/** The bounds on calls and streams are enough for data up to this size. */
+/** Data up to this size is never dropped or paced. The limits on calls and streams are enough. */
 const SMALL_BYTES = 16 << 10;
 
 type Kind = keyof typeof BOUNDS;
@@ -60,7 +63,7 @@ class Caller {
     const clock = oneStepPerTurn(layer.clock);
     const keyspace = intercept(paceWatches(layer.keyspace, clock), (send, options) =>
       requests.run("request", { timeoutMs: TIMEOUT_MS, ...options }, () => {
-        // Responses that nobody reads can exceed the bound.
+        // Unread responses can push the tenant over its byte limit, so check before each request.
         if (this.counts.bytes > BOUNDS.bytes.tenant) throw overloaded("tenant", "bytes");
         return send();
       }),
@@ -78,7 +81,10 @@ export class Load {
   readonly #counts = zero();
   #isOpen = true;
 
-  /** `given` must not be narrowed, because a caller can name any number of namespaces inside it. */
+  /**
+   * `given` must be the grant before the query's namespaces are applied. Otherwise a caller could
+   * evade its limits by naming any number of nested namespaces.
+   */
   constructor(given: Grant) {
     const { commitment, user, tenant } = given;
     if (user !== undefined && !users.has(user)) users.set(user, {});
@@ -108,7 +114,7 @@ export class Load {
 
   /** Counts the request as a stream from now on. Throws OVERLOADED. */
   beginStream(): void {
-    // A watch begins at its first read, which can follow the end of its call.
+    // A watch starts when its response body is first read, which can be after `end()` was called.
     this.#isOpen = true;
     this.#take("streams", 1);
     this.#add("calls", -this.#counts.calls);
@@ -129,7 +135,10 @@ export class Load {
     this.#add("bytes", bytes - own);
   }
 
-  /** Returns a grant whose reads count as held. A write would lose its error's outcome here. */
+  /**
+   * Returns a grant that counts the store's responses as held memory. Use it only for reads. After
+   * a write, exceeding the limit would throw a definite error although the write has happened.
+   */
   reading(grant: Grant): Grant {
     if (grant.tenant === undefined) return grant;
     const keyspace = intercept(grant.commitment.keyspace, async (send) => {

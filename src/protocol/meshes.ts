@@ -1,10 +1,10 @@
 /**
- * `GET /v1/meshes`: what the members that the handler was given say about their meshes.
+ * `GET /v1/meshes`: the state of each mesh, as reported by the members in the `meshes` option.
  *
  * Invariants:
- * - I1 A mesh has no namespaces. A caller inside a namespace gets what it would get without meshes.
- * - I2 It does not use the store, so it works while the backend is away.
- * - I3 A member that does not respond hides no other.
+ * - I1 A mesh has no namespaces, so a caller inside a namespace gets an empty list.
+ * - I2 The route does not use the store, so it works while the backend is unavailable.
+ * - I3 If one member does not respond, the others are still reported.
  */
 import * as z from "zod";
 import { asFailure } from "../base/errors.ts";

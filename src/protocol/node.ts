@@ -1,9 +1,9 @@
 /**
- * Serves the application to Node's request and response objects, as Express, Fastify and our own
- * server have them. It changes no globals, and accepts a body that a framework has already parsed.
+ * Serves the application over Node's request and response objects, for Express, Fastify and the
+ * Quorate server. It changes no globals, and accepts a body that a framework has already parsed.
  *
- * In Node, a `Request` and a `Response` with a body cost more than most calls. So a `Request` is made
- * only for a user's function, and JSON is sent without a stream, in one write.
+ * In Node, constructing a `Request` and a `Response` with a body is slower than most calls. So a
+ * `Request` is constructed only for `authorize`, and JSON is sent in one write, without a stream.
  */
 import { ByteWriter } from "../base/codec.ts";
 import { fail, failure, QuorateError } from "../base/errors.ts";
@@ -75,7 +75,10 @@ interface Closable {
 
 const PIPELINED = new WeakMap<Closable, Set<() => void>>();
 
-/** Node closes only the current response of a connection. A pipelined one would count forever. */
+/**
+ * Closes a pipelined response when its connection closes. Node closes only the current response, so
+ * a queued response would count against the caller's limits forever.
+ */
 function closeWithConnection(
   { socket }: NodeRequest & { readonly socket?: Closable },
   outgoing: NodeResponse & { readonly socket?: unknown; emit?(event: "close"): unknown },

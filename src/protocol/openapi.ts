@@ -99,8 +99,8 @@ export function openApiDocument(): object {
 }
 
 /**
- * Returns a schema from which generators make good types. Each schema with a title moves into
- * `named`. Each default moves into the description, because generators make its field required.
+ * Adapts a schema for code generators. Each schema with a title moves into `named`. Each default
+ * moves into the description, because generators treat a field with a default as required.
  */
 function forGenerators(schema: JsonSchema, named: Record<string, JsonSchema>): unknown {
   return JSON.parse(JSON.stringify(schema), (key, node: JsonSchema | null) => {

@@ -1,4 +1,7 @@
-/** The schema of an error response. It is apart from `problem.ts`, which a server loads at its start. */
+/**
+ * The schema of an error response. A server loads `problem.ts` at startup, so the schema is kept
+ * out of that file.
+ */
 import * as z from "zod";
 import { ERROR_CODES } from "../base/errors.ts";
 

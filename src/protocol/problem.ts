@@ -95,8 +95,9 @@ const LOG_PAUSE_MS = 60_000;
 const loggedAt = new WeakMap<object, number>();
 
 /**
- * Returns an error as this caller may see it. A driver's text can have an address in any form. So
- * a tenant gets no text of an error of the backend, and the log gets it once a minute.
+ * Returns an error as this caller may see it. A driver's message can contain an address in any
+ * form, so tenants get a generic text for backend errors. The original is logged at most once a
+ * minute.
  */
 export function failureFor(
   { commitment, tenant }: OnCommitment & { readonly tenant?: object | undefined },

@@ -17,7 +17,7 @@ export function redacting(fields: readonly string[]): Serialize {
   return (result, schema) => {
     const carriers = known.get(schema) ?? fieldsWithUserValues(schema);
     known.set(schema, carriers);
-    // A user's value can have the shape of an explanation.
+    // Track objects inside user values, so that none is mistaken for a limit's explanation.
     const ofUsers = new Set<unknown>();
     const mark = (_: string, value: unknown): unknown => {
       if (typeof value === "object") ofUsers.add(value);

@@ -3,8 +3,8 @@ import type { CommitmentLayer } from "../contract/layer.ts";
 import type { RequestHead } from "./exchange.ts";
 
 /**
- * A connection that has a tracer keeps it. The program's own HTTP instrumentation then continues the
- * caller's trace. The primitives ignore an invalid header, as W3C Trace Context requires.
+ * Returns `layer` unchanged if it has a tracer, because the program's own HTTP instrumentation
+ * continues the caller's trace. Primitives ignore an invalid header, as W3C Trace Context requires.
  */
 export function withTraceContext(
   layer: CommitmentLayer,

@@ -13,7 +13,7 @@ export interface Transport {
   readonly signal: () => AbortSignal;
   /** Calls `listener` when the response takes no more memory, as far as the transport knows. */
   readonly whenSent: (listener: () => void) => void;
-  /** Returns the response with status 200 that this transport sends fastest. */
+  /** Wraps JSON in a response with status 200, in the form that this transport sends fastest. */
   readonly jsonResponse: (json: string) => Response;
   /** Known only to our own servers. */
   readonly client?: Client | undefined;

@@ -12,7 +12,7 @@ import { EXPLAINABLE } from "../mechanisms/explain.ts";
 import { NAMESPACES, prefixEnd, prefixOf } from "../mechanisms/kit/name.ts";
 import { scanNames } from "../mechanisms/list-objects.ts";
 
-/** An object or a namespace. Without a name, it is all others of the kind. */
+/** An object or a namespace. A part without a name is the sum of the rest of its kind. */
 export interface Part {
   readonly kind: string;
   readonly name?: string | undefined;
@@ -41,7 +41,7 @@ export async function largestParts(on: OnCommitment): Promise<readonly Part[]> {
     for await (const { name, range } of rangesOf(on, kind.keyPrefix ?? kind.name))
       parts.push({ kind: kind.name, name, range, ...(await sample(on, range)) });
   }
-  // The first keys of a large object say little about the others, so those get a closer look.
+  // A large object's first keys are not representative, so resample the largest parts by class.
   const most = (field: keyof Size) =>
     parts.toSorted((a, b) => b[field] - a[field]).slice(0, PARTS_MAX);
   const refined: Part[] = [];

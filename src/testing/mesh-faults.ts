@@ -19,7 +19,7 @@ import { invalid, requireNumber } from "../structures/arguments.ts";
 import { RETRANSMIT_MS } from "./mesh-network.ts";
 
 const OBJECT = "faultyTransport";
-/** After this many writes that wait, a stream applies backpressure. */
+/** A stream applies backpressure once this many writes are waiting. */
 const HELD_WRITES_MAX = 64;
 const ROUND_TRIP_MS = 2;
 const RETRANSMIT_MS_MAX = 6_400;
@@ -46,13 +46,13 @@ interface Held {
 export interface FaultyTransport extends MeshTransport {
   /**
    * Loses this share of the packets and of the writes to connections, from 0 to 1. A lost write is
-   * sent again after 200 ms, and after twice as long each further time. Later writes wait for it,
-   * but one that gets through makes it go again within 2 ms, as TCP's fast retransmit does.
+   * sent again after 200 ms, and after twice as long each further time. Later writes wait for it.
+   * If a later write is not lost, the lost write is resent within 2 ms, like TCP's fast retransmit.
    */
   setLoss(share: number): void;
   /**
-   * Blocks all that this member sends to the members with these addresses. Packets are lost. The
-   * bytes of a connection wait, also those of replies.
+   * Blocks all that this member sends to the members with these addresses. Packets are lost. Writes
+   * to a connection, including replies, wait until `heal`.
    */
   cut(...addresses: readonly string[]): void;
   /** Ends all cuts. */
@@ -89,7 +89,7 @@ export function faultyTransport(inner: "udp" | "tcp" | MeshTransport = "udp"): F
   };
 
   return {
-    // A transport of the virtual network carries its clock.
+    // Copy all properties, because a transport of the virtual network stores its clock in one.
     ...transport,
     listen,
     setLoss: (share) => void (loss = requireNumber(OBJECT, "the loss", share, 0, 1)),
@@ -166,7 +166,7 @@ function delayed(faults: Faults, stream: ByteStream, isCut: () => boolean, drain
     write.stopRetrying = faults.isLost() ? clock.after(afterMs, retry) : undefined;
   };
 
-  /** A write that gets through shows the sender the gaps before it (RFC 8985). */
+  /** Resends lost writes early. TCP detects a loss when a later write arrives (RFC 8985). */
   const retransmitFast = (): void => {
     stopFast ??= clock.after(ROUND_TRIP_MS, () => {
       stopFast = undefined;

@@ -162,7 +162,7 @@ class Hosts implements VirtualNetwork {
   heal(): void {
     const [first] = this.#cuts.values();
     this.#cuts.clear();
-    // One call sends all that any cut has held back.
+    // `unblock` resumes every connection, so one call is enough for all cuts.
     if (first !== undefined) this.#streams.unblock(...first);
   }
   pause(host: string, forMs: number): void {

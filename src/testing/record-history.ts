@@ -44,7 +44,7 @@ export interface HistoryRecorder {
 export function recordHistory(): HistoryRecorder {
   const events: HistoryEvent[] = [];
   const startMs = performance.now();
-  // The processes of a simulation have clocks of their own.
+  // Each simulated process has its own clock, so keep the timestamps from decreasing.
   const now = (): number => Math.max(events.at(-1)?.at ?? 0, performance.now() - startMs);
   let calls = 0;
   let misuse: unknown;

@@ -37,7 +37,7 @@ export interface Reached extends Site {
 
 const CALL_FAULTS = ["rejected", "reply-lost", "replies-lost", "crash"] as const;
 
-/** Returns the faults of each scenario. Simple scenarios come first, because they explain most. */
+/** Returns the faults of each scenario. Simple scenarios come first, to ease debugging. */
 export function scenariosOf(
   all: readonly Reached[],
   hasLateSteps: boolean,
@@ -71,7 +71,7 @@ function sample(sites: readonly Reached[]): readonly Reached[] {
   return sites.filter(isKept);
 }
 
-/** The text identifies a site across scenarios, in which children have other ids. */
+/** Describes a site without run ids, because those of child runs differ between scenarios. */
 export function siteText(site: Site): string {
   const own = actionText(site.action, site.step, site);
   return site.parent === undefined ? own : `${own} in the child of ${siteText(site.parent)}`;

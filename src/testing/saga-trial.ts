@@ -21,7 +21,7 @@ import type { Virtual, VirtualProcess } from "./virtual.ts";
 const ID = "checked";
 /** Every wait with a time limit lasts this long, because even idle virtual days take real seconds. */
 const WAIT_MS_MAX = 1_000;
-/** A run is stuck if it calls none of the user's code for this long after a claim can expire. */
+/** A run is stuck if it calls none of the user's code for this long plus the longest `claimMs`. */
 const STUCK_MS = 3_600_000;
 /** A loop counts as endless after this many rounds. */
 const ROUNDS_MAX = 1_000;
@@ -174,7 +174,7 @@ export class SagaTrial {
         run &&
         wrap("run", (context, call) => {
           reach(call);
-          // A request that is on its way does not notice that its sender has given up.
+          // Use a new signal, because an abort does not stop a request that is already in flight.
           const late = (): unknown => run({ ...context, signal: new AbortController().signal });
           return this.#inject(call, () => run(context), late);
         }),

@@ -246,7 +246,7 @@ export class VirtualDatabase implements sql.SqlSupport {
         const last = own.guards.get(prefix + key) ?? (kv && guardRecord.decode(kv));
         if (last !== undefined && !accepts(last, token, holder)) return last;
         own.guards.set(prefix + key, { token, holder });
-        // A higher token may have been on its way without a transaction. It then stays.
+        // Ignore a refusal: a call without `tx` may have stored a higher token meanwhile.
         const args = { key, object, token, holder };
         own.now.commit.push(() => keyspace.run(admit, args, { prefix }).catch(() => {}));
         return { token, holder };

@@ -22,7 +22,7 @@ import { virtualScheduler } from "./scheduler.ts";
 
 /** The default time limit of `runUntil`: one hour. */
 const WITHIN_MS = 3_600_000;
-/** Idle workers begin to rest when one advance has lasted this long. */
+/** Idle workers begin to poll less often once a single advance has lasted this long (I5). */
 const REST_AFTER_MS = 300_000;
 
 /** The clock of a Quorate instance started by `virtual()`. It advances only when the test asks. */
@@ -39,7 +39,7 @@ export class VirtualClock {
   readonly #resting = new Set<() => void>();
   /** The number of pending promises that were passed to `waitFor`. */
   #realWaits = 0;
-  /** Wakes an advance that waits for them. */
+  /** Wakes an advance that is waiting for the promises passed to `waitFor`. */
   #wake = (): void => {};
 
   /** @internal */

@@ -14,12 +14,12 @@ export interface Recipe {
     | "compensation"
     | "sequence number"
     | undefined;
-  /** Who keeps the rule: the primitive or database, the user's code, or both. */
+  /** Who enforces the rule: the primitive or database, the user's code, or both. */
   readonly level: "infrastructure" | "application" | "layered";
   /**
-   * What it stores, which limits the backends. `holds` matter only while the processes run,
-   * `records` last, and a `stream` also grows with the traffic. Each other value allows
-   * only one backend.
+   * The kind of state that the recipe stores, which limits the choice of backend. `holds` are
+   * needed only while the processes run. `records` must persist. A `stream` must persist, and grows
+   * with the traffic. Each of the other values allows only one backend.
    */
   readonly state: "none" | "mesh" | "sql" | "postgres" | "holds" | "records" | "stream";
   /** Set if it has a backend, but most calls need no round trip. */

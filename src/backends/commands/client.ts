@@ -96,7 +96,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
   readonly #admission: Admission;
   readonly #lanes: Lane[] = [];
   readonly #observers = new Set<(state: keyspace.WireState) => void>();
-  /** The lanes that have a fault, and in which an empty command waits for it to end. */
+  /** The lanes that are retrying an empty command, to detect when their fault ends. */
   readonly #probed = new Set<Lane>();
   /** Set while polling is on. */
   #polling: AbortController | undefined;
@@ -207,7 +207,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
     options?: keyspace.RunOptions,
   ): Promise<keyspace.ProcedureResult<R>> {
     if (this.#state === "closed") return Promise.reject(closedError(this.label));
-    // The executor's answer can arrive as a notification, which no reply has shown.
+    // The executor's answer may come in a notification, so no reply has recorded its revision.
     return this.runner.run(procedure, args, options).then((done) => {
       this.losses.saw(done.revision);
       return done;
@@ -361,7 +361,10 @@ export abstract class CommandClient implements keyspace.Keyspace {
     this.watches.handleNotice(notice);
   }
 
-  /** Handles a notification on the own channel. Without `payload`, looks for an answer and posts. */
+  /**
+   * Handles a notification on this client's private channel. Without `payload`, the client asks the
+   * server for its answer and for new posts.
+   */
   protected onOwn(payload: string | undefined): void {
     const { runner } = this;
     if (payload === undefined) {

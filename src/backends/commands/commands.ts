@@ -62,7 +62,7 @@ export class Command {
   readonly conditions: unknown[] = [];
   readonly needs: Fields[] = [];
   readonly steps: Fields[] = [];
-  /** Bounds all answers together. Redis ignores it, because each of its scripts has a bound. */
+  /** Limits the total size of the answers. Redis ignores it: its scripts have their own limits. */
   bytesMax: number | undefined;
   readonly #failures: ((refused: Refused) => Failure)[] = [];
   readonly #dialect: Dialect;

@@ -17,7 +17,7 @@ export interface Dialect {
   readonly keyBytesMax: number;
   /** Selects the keys that change without a revision. No procedure, watch or condition may name one. */
   readonly isUnversioned?: (key: Bytes, end?: Bytes) => boolean;
-  /** Selects the ranges in which such a key can appear. A watch of one would have gaps. */
+  /** Reports whether a range may hold unversioned keys. A watch of that range would miss events. */
   readonly mayHoldUnversioned?: (key: Bytes, end: Bytes) => boolean;
   readonly encode: (bytes: Bytes) => string;
   readonly decode: (text: string) => Bytes;
@@ -33,7 +33,7 @@ export interface Faults {
   readonly isTransient: (error: unknown) => boolean;
   /** True if the server gave up at a time limit, and the connection still works. */
   readonly isCancelled: (error: unknown) => boolean;
-  /** True if it gave up for another reason than a lock. */
+  /** True if the server gave up at a time limit other than the lock timeout. */
   readonly isTooSlow: (error: unknown) => boolean;
   readonly failureOf: (error: unknown, object: string, outcome: Outcome) => Failure;
 }

@@ -1,12 +1,12 @@
 /**
  * Notices that a store has lost a revision which this client has seen (`contract/epoch.ts`).
  *
- * Invariant: a reply is judged by what the client had seen when it sent the request. Replies on
- * different connections can overtake each other.
+ * Invariant: a reply is compared with the revisions that the client had seen when it sent the
+ * request, because replies on different connections can arrive out of order.
  */
 import { isSkipped, type Skips } from "../../contract/epoch.ts";
 
-/** A larger step between two revisions may be a skip. */
+/** If the revision jumps by more than this, a new server may have skipped revisions. */
 const STEP_MAX = 1_000;
 
 export class Epoch {
@@ -14,7 +14,11 @@ export class Epoch {
   number = 0;
   /** The highest revision that this client has seen in this epoch. */
   seen = 0;
-  /** The last revisions before large steps. A notification of a new primary must not hide them. */
+  /**
+   * The revision that was seen before each large jump. The next reply shows whether it was lost.
+   * `seen` alone is not enough, because a notification from a new primary can raise it past the
+   * loss.
+   */
   #unchecked: readonly number[] = [];
   readonly #onLoss: () => void;
 
@@ -28,8 +32,8 @@ export class Epoch {
   }
 
   /**
-   * Call it before a request is sent. Call its result with the reply, before anything uses that.
-   * With `mayLag`, a reply with a lower revision is no sign of a loss.
+   * Call this before sending a request. Call the returned function before using the reply. With
+   * `mayLag`, a reply with a lower revision does not count as a loss.
    */
   expectReply(mayLag = false): (revision: number, skips: Skips, hasLost?: boolean) => void {
     const [number, seen, unchecked] = [this.number, this.seen, this.#unchecked];

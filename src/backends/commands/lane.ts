@@ -55,7 +55,7 @@ export type Send = (limitMs: number, isRepeated: boolean) => Promise<Results>;
 export interface LaneOptions {
   readonly connection: {
     open(): Promise<unknown>;
-    /** Releases the commit lock if a borrower has kept it. Never rejects. */
+    /** Releases the commit lock if a caller of `lend` has left it held. Never rejects. */
     release(): Promise<void> | undefined;
   };
   readonly faults: Faults;
@@ -83,7 +83,7 @@ export class Lane {
   /** When the first of the current series of failed attempts began. */
   #failingSince: number | undefined;
   #failedAt = -Infinity;
-  /** The failures since the last write that succeeded. A successful probe does not end them. */
+  /** The failures since the last successful write. A successful probe does not clear them. */
   #unwritten: { readonly since: number; readonly error: unknown } | undefined;
 
   constructor(options: LaneOptions) {
@@ -102,7 +102,7 @@ export class Lane {
     return isCurrent && this.#failedAt - since >= SILENCE_MS ? error : undefined;
   }
 
-  /** Records that a write of a caller has arrived. Probes and inquiries do not count. */
+  /** Records that a write has reached the server. Probes and polls for an answer do not count. */
   noteWritten(): void {
     this.#unwritten = undefined;
   }
@@ -125,7 +125,7 @@ export class Lane {
     return await work().finally(resume);
   }
 
-  /** Makes one attempt for a borrower, with the lane's time limit. Its outcome updates `fault`. */
+  /** Makes one attempt inside `lend`, with the lane's time limit. Its outcome updates `fault`. */
   async attempt<R>(send: (limitMs: number) => Promise<R>): Promise<R> {
     const beganAt = this.#options.clock.monotonicMs();
     try {
@@ -253,7 +253,7 @@ export class Lane {
     }
   }
 
-  /** Sends each read of a slow batch alone, or passes a single read on. */
+  /** Requeues each read of a slow batch to be sent alone. A single read moves to `slowLane`. */
   #isolateSlowReads(): boolean {
     const { slowLane } = this.#options;
     if (slowLane === undefined) return false;

@@ -1,8 +1,8 @@
 /**
  * Performs the steps of a move (`contract/move.ts`) on a server that executes commands.
  *
- * Invariant: the server stores a step only if it still has the phase from which the step was decided.
- * So a step can be sent again after any fault.
+ * Invariant: the server applies a step only if the phase has not changed since the client read it.
+ * A step can therefore be resent after any fault.
  *
  * Cost: one round trip to show or read, and two for any other step.
  */

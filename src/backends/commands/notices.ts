@@ -11,9 +11,9 @@ import { escapeBytes, unescapeBytes } from "./escape.ts";
 /** A NOTIFY payload of PostgreSQL must be shorter than 8,000 bytes. */
 export const NOTICE_BYTES_MAX = 7_900;
 const RUNS_MAX = 64;
-/** If the single keys have more changes than this, they become ranges too. */
+/** If the individually listed keys have more changes than this, they are sent as ranges too. */
 const LISTED_MAX = 160;
-/** The room for the two revisions of a notice. */
+/** The bytes reserved for the first and last revision of a notice. */
 const HEADER_BYTES = 64;
 
 /** `ordinal` counts the commit's revisions from 1. */
@@ -27,7 +27,7 @@ export type Notice = readonly [
   last: number,
   keys?: readonly Listed[] | null,
   ranges?: readonly Span<string>[] | null,
-  /** The revisions from `first` on that have no change. Ordinals do not count them. */
+  /** The number of revisions, starting at `first`, that have no change. Ordinals skip them. */
   unused?: number,
 ];
 
@@ -64,10 +64,10 @@ export function decodeNotice([first, last, keys, ranges, unused = 0]: Notice): N
 }
 
 /**
- * Describes the writes of a round that follows `since`. It lists a few writes. Otherwise it cuts
- * the sorted keys into runs where neighbours differ most.
- * A run of one key is listed, and a longer run becomes a range. Returns
- * undefined if even one range does not fit.
+ * Summarizes the writes of a round that follows revision `since`. If there are few writes, it lists
+ * them all. Otherwise it splits the sorted keys into runs, at the points where neighbours share the
+ * shortest prefix. A run of one key is listed, and a longer run becomes a range. Returns undefined
+ * if even one range does not fit.
  */
 export function summarize(writes: readonly Write[], since: number): Summary | undefined {
   if (writes.length > 0 && writes.length <= RUNS_MAX) {

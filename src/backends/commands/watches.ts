@@ -8,8 +8,8 @@
  * - I2 A watch whose next revision has been compacted ends with COMPACTED.
  *
  * Cost: one round trip to read the changes, shared by all watches. If the notification lists the
- * changed keys, only puts whose values a watch wants need that read. If it names ranges of keys, only
- * the watches that overlap them do. Watches of single keys share one scan of the history.
+ * changed keys, only puts whose values a watch wants need that read. If it lists ranges, only the
+ * watches that overlap them need the read. Watches of single keys share one scan of the history.
  */
 import { after as following, EMPTY, type Bytes } from "../../base/bytes.ts";
 import { asFailure, fail, type Failure } from "../../base/errors.ts";
@@ -125,7 +125,7 @@ export class Watches {
     this.#watchers.clear();
   }
 
-  /** Ends all watches, and forgets the revisions of a store that has gone back. */
+  /** Ends all watches and forgets the known revisions. Call it after the store has lost writes. */
   restart(reason: Failure): void {
     this.forgetNotices();
     this.#head = 0;
@@ -179,7 +179,7 @@ export class Watches {
     if (this.#watchers.has(watcher)) this.#deliver(watcher, wanted, upTo);
   }
 
-  /** Joins the read of the other single keys that need one in this tick. */
+  /** Reads one key's changes. Watches at the same position share one read within a tick. */
   #readShared({ key, prevKv }: WatchRequest, position: number): Promise<Changes> {
     const name = `${position} ${prevKv === true}`;
     let shared = this.#shared.get(name);

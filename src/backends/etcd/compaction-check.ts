@@ -10,7 +10,7 @@ import { OPEN_END } from "../../contract/requests.ts";
 const WARN_BYTES: number = 32 << 20;
 const CHECK_EVERY_MS = 600_000;
 
-/** Checks now and then periodically, until it has warned, etcd has compacted or `keyspace` closes. */
+/** Checks at once and periodically until it has warned, etcd has compacted or `keyspace` closes. */
 export async function warnIfNeverCompacted(
   keyspace: Keyspace,
   clock: Clock,

@@ -70,8 +70,8 @@ export function failureOf(status: GrpcStatus, object: string): Failure {
   const code = matched?.[1] ?? BY_CODE[status.code] ?? "UNAVAILABLE";
   const remedy = matched?.[2] ?? REMEDY[code] ?? "Correct the request.";
   const isLost = matched === undefined && RESET_CODES.has(status.code);
-  // etcd applies a write that meets the quota only when it is applied, and then reports the error.
-  // Source: `quotaApplierV3` in etcd.
+  // If etcd finds the quota exceeded only while it applies a write, it performs the write and still
+  // reports the error. Source: `quotaApplierV3` in etcd.
   const mayHaveRun = isLost || code === "QUOTA";
   const outcome = status.unsent ? "definite" : mayHaveRun ? "indefinite" : undefined;
   return failure(code, { object, what: `failed: ${status.message}`, remedy, outcome });

@@ -65,7 +65,7 @@ export const ETCD_GUARANTEE: Guarantee = {
 
 const CONNECT_MS = 5_000;
 const PAUSES = { minMs: 20, maxMs: 1_000 };
-/** With many more requests at once, etcd and gRPC finish fewer. */
+/** The maximum number of requests in flight. With many more, etcd and gRPC lose throughput. */
 const IN_FLIGHT_MAX = 256;
 const UNAVAILABLE = 14;
 /** How long a client relies on the token base that it has read. An operator may raise it. */
@@ -131,7 +131,7 @@ class Etcd implements Keyspace {
     this.#evaluate = this.#newEvaluator();
   }
 
-  /** It caches what it has read, so each epoch needs a new one. */
+  /** An evaluator caches its reads, so each epoch needs a new evaluator. */
   #newEvaluator(): Evaluate {
     const { clock, entropy } = this.#options;
     return optimistic(this, {
@@ -203,7 +203,8 @@ class Etcd implements Keyspace {
       this.loadTokenBase().catch(() => {});
     const abandoned = new AbortController();
     const epoch = this.#epoch;
-    // A commit has waited in the pump already. Calls in flight may wait for the token base.
+    // Two kinds of request skip the backlog. A commit has already waited in the pump. A request for
+    // the token base may be holding up the calls in flight.
     const skipsBacklog = deadline !== undefined || isAboutTokenBase(request);
     return this.#admission.call(
       request,
@@ -303,7 +304,7 @@ class Etcd implements Keyspace {
     for (;;) {
       if ((this.#wasAway || epoch !== this.#epoch) && !isAboutTokenBase(request)) {
         await this.loadTokenBase().catch(() => {});
-        // A write may rest on what this client has read before the restore.
+        // A write may depend on data that this client read before etcd was restored.
         const isOutdated = epoch !== this.#epoch && changesState(request);
         if (isOutdated || !wanted() || this.#options.clock.monotonicMs() >= deadline()) {
           const reason = isOutdated ? "it was restored meanwhile" : "it was away for too long";

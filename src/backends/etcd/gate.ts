@@ -72,7 +72,7 @@ export class Gate {
   }
 
   async #transact(request: contract.TxnOperation, signal: AbortSignal): Promise<contract.Response> {
-    // Nesting would take one operation from each branch.
+    // Avoid nesting if possible, because it lowers etcd's limit of operations per branch by one.
     const isFlat = request.kind === "txn" && !request.failure.some(changesState);
     const inner = isFlat ? request : { compare: [], success: [request], failure: [] };
     const { compare, success, failure } = inner;

@@ -5,9 +5,10 @@
  * higher tokens than an older store did. After a restore, an operator raises it. That is how the
  * epoch changes on etcd.
  *
- * Each revision takes an entry of etcd's log, so the log's lead over the revision never shrinks. A
- * restore keeps the revision and starts a new log. The key has the lead at the last raise, after a
- * space, so that a later restore shows.
+ * Each revision takes an entry in etcd's log, so the log index minus the revision normally never
+ * shrinks. A restore shrinks this difference, because it keeps the revision and starts a new log. A
+ * raise stores the difference in the key, after the base and a space, so that `needsRaise` can
+ * detect a later restore.
  */
 import { utf8, type Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";

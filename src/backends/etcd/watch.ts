@@ -30,7 +30,7 @@ export class EtcdWatch implements WatchHandle {
   readonly #request: WatchRequest;
   readonly #sink: WatchSink;
   readonly #onClose: () => void;
-  /** Ends this watch if etcd was restored while it was away. */
+  /** Ends this watch if etcd was restored while the watch was disconnected. */
   readonly #beforeReopen: () => Promise<void>;
   readonly #backoff: Backoff;
   #stream: GrpcStream | undefined;

@@ -1,9 +1,10 @@
 /**
- * Decides which calls bypass the executor: their client commits them although another client has
- * the role. The calls of a primitive do so as long as their rounds are rarely refused, and
- * take less than half of the time. Under more load, shared commits leave more CPU for other calls.
+ * Decides which calls bypass the executor. A client commits such calls itself, although another
+ * client is the executor. A primitive's calls bypass it while their rounds are rarely refused, and
+ * while the client spends less than half of its time in such rounds. Under more load, the
+ * executor's shared commits leave more CPU for other calls.
  *
- * Invariant: at any time, all calls of one primitive take the same way. So they keep their order.
+ * Invariant: at any time, all or none of a primitive's calls bypass, so they keep their order.
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Call, OwnCall } from "./calls.ts";
@@ -13,9 +14,9 @@ const FAILURE_DEBT = 4;
 const DEBT_MAX = 3 * FAILURE_DEBT;
 /** By how much the time in rounds may exceed the time between them. */
 const EXCESS_MS_MAX = 200;
-/** A longer round shows a pause, and not load. */
+/** A round counts for at most this long. A longer round indicates a pause rather than load. */
 const ROUND_MS_MAX = 25;
-/** Beyond either limit, a primitive uses the executor for this long. */
+/** On reaching `DEBT_MAX` or `EXCESS_MS_MAX`, a primitive uses the executor for this long. */
 const CONTENDED_MS = 5_000;
 
 interface Primitive {
@@ -51,7 +52,7 @@ export class Bypass {
     return undefined;
   }
 
-  /** Returns the calls for one round. They are of one primitive, so a refusal counts for no other. */
+  /** Returns one primitive's calls for a round, so that a refusal penalizes only that primitive. */
   take(calls: Iterable<OwnCall>, most: number): readonly OwnCall[] {
     const taken: OwnCall[] = [];
     let first: Primitive | undefined;
@@ -78,7 +79,7 @@ export class Bypass {
     primitive.contendedUntil = now + CONTENDED_MS;
   }
 
-  /** Lets contended primitives try again. Call it only while no post waits. */
+  /** Lets primitives bypass again after `CONTENDED_MS`. Call it only while no post is pending. */
   review(): void {
     for (const each of this.#primitives)
       if (each.contendedUntil > 0 && each.contendedUntil <= this.#clock.monotonicMs())

@@ -19,7 +19,7 @@ export interface Call {
 
 /** A call of this process. */
 export interface OwnCall extends Call {
-  /** How many calls it counts as, in the size of a message. */
+  /** The weight of this call towards the maximum number of calls in a message. */
   readonly count: number;
   readonly timeoutMs: number;
   /** The monotonic time at which the call times out. */

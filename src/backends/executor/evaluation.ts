@@ -32,8 +32,9 @@ const WRITES_MAX = 4_096;
 const READS_MAX = 16_384;
 const BYTES_MAX = 4 << 20;
 /**
- * A client fires no further deadline in a round after this many writes or this time. A late deadline
- * has more to do. Without a bound, rounds would grow until their client seemed dead.
+ * A round fires no more deadlines of a client after this many writes or this much time. A deadline
+ * that fires late has more work, which makes the next ones later still. Without a limit, rounds
+ * would grow until the client that runs them seemed dead.
  */
 const DEADLINES_MAX = { writes: 256, ms: 10 };
 
@@ -65,7 +66,7 @@ export class Evaluation implements ReadSource {
   readonly writes: Write[] = [];
   /** The leases and external rows that the calls need. */
   readonly needs: Set<bigint | Bytes> = new Set();
-  /** True if a call has seen a revision of this round. The round then cannot commit at a later one. */
+  /** True if a call has read a write of this round. The round's revisions then cannot shift. */
   hasSeenOwnRevision = false;
   /** The size of what the calls have read, written and returned. */
   bytes = 0;
@@ -127,7 +128,8 @@ export class Evaluation implements ReadSource {
     const keys = new Set<KeyValue>();
     let last: Range | undefined;
     for (const { range } of reads) {
-      // The condition of a range covers its parts. A call often writes into a range that it has read.
+      // Skip a read within the previous range, whose condition already covers it. This is common,
+      // because calls often write into a range that they have read.
       if (last !== undefined && last.from <= range.from && range.to <= last.to) continue;
       const kvs = this.#mirror.entries(range);
       for (const kv of kvs) keys.add(kv);
@@ -156,7 +158,7 @@ export class Evaluation implements ReadSource {
   }
 
   range(from: Bytes, to: Bytes, options: TxRangeOptions): readonly KeyValue[] {
-    // The transaction fails once it has read too much, whatever the rest of the range holds.
+    // Stop scanning at the read limit, because the transaction fails beyond it anyway.
     return this.#scan(from, to, options, this.bytes + READ_BYTES_MAX);
   }
 

@@ -1,6 +1,6 @@
 /**
- * Remembers the external rows that were deleted lately. Several clients often try to delete the same
- * row. If only the backend told them that it is gone, each of them would make a whole round fail.
+ * Remembers recently deleted external rows. Several clients often try to delete the same row.
+ * Without this cache, each such call would reach the backend and make its whole round fail.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Clock } from "../../base/ports/clock.ts";

@@ -1,6 +1,7 @@
 /**
- * Chooses how many revisions the executor's next round leaves to the commits that bypass it.
- * Below `PER_MS_MAX`, the choice affects only speed. Without such commits it is 0.
+ * Chooses the headroom: the number of revisions that the executor's next round reserves for commits
+ * that bypass it. Without such commits, the headroom is 0. As long as it stays within `PER_MS_MAX`,
+ * it affects only speed.
  */
 
 const SPARE = 8;

@@ -59,8 +59,9 @@ export class Mirror {
   }
 
   /**
-   * Moves the mirror to the snapshot's revision. The snapshot must answer for `revision`. If a round
-   * has committed despite unknown changes, the entries have proved useful and stay as guesses.
+   * Moves the mirror to the snapshot's revision. The snapshot must have been requested with `since`
+   * equal to `this.revision`. If it omits the changes but its round has committed, the entries have
+   * proved useful and are kept as guesses.
    */
   advance({ revision, changes, pages, verdict }: Snapshot & { readonly verdict?: Verdict }): void {
     if (changes === undefined && verdict?.kind === "committed") this.#forgetRanges();
@@ -73,7 +74,7 @@ export class Mirror {
     this.revision = revision;
   }
 
-  /** Bounds the memory. Call it only after progress, so that the reads of one call always fit. */
+  /** Limits memory use. Call it only after calls finish, so that one call's reads always fit. */
   trim(): void {
     if (this.#bytes > BYTES_MAX) this.#forget();
   }

@@ -1,12 +1,13 @@
 /**
  * Slows polling down under load. Polls at a fixed rate would take the CPU from the work that they
- * wait for. A poll shows load if it takes longer than the fastest one, so a distant server shows none.
+ * wait for. Load is measured as the time by which a poll exceeds the fastest poll, so the latency
+ * of a distant server does not count as load.
  */
 
-/** A client pauses this many times as long as its last poll was held up. */
+/** The pause is this multiple of the time by which the last poll exceeded the fastest poll. */
 const FACTOR = 10;
 const DELAY_MS_MAX = 400;
-/** The fastest time rises by this share of the difference, because the server may have moved. */
+/** A slower poll raises `#fastestMs` by this share of the excess, in case the server has moved. */
 const DRIFT = 1 / 256;
 
 export class PollDelay {

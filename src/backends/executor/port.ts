@@ -28,7 +28,7 @@ export interface ExecutorBackend {
   /** False while notifications do not reach this client. It then polls for answers and posts. */
   readonly isNotified: boolean;
   readonly tokenBase: number;
-  /** A round is refused if the store has skipped revisions since. */
+  /** The skipped revisions that this client knows of. A round is refused if they are outdated. */
   readonly skips: Skips;
   readonly keyBytesMax: number;
   /** Selects the keys that change without a revision. A mirror cannot follow them. */
@@ -57,9 +57,12 @@ export interface ExecutorBackend {
  * definite `QuorateError` if another attempt would fail too.
  */
 export interface Link {
-  /** With `takesLock`, other clients wait until this link commits or ends. One may still get ahead. */
+  /**
+   * With `takesLock`, other clients wait until this link commits or ends. The lock is best effort,
+   * so another client may still commit first.
+   */
   sync(request: SyncRequest, takesLock: boolean): Promise<Snapshot>;
-  /** The snapshot shows the state before the round's writes, but the posts that remain after it. */
+  /** The snapshot has the keys as of before the round, and the posts that still wait after it. */
   commit(request: SyncRequest, round: Round): Promise<Snapshot & { readonly verdict: Verdict }>;
   /** Stores a post for the executor. If there is no term, stores nothing. */
   post(post: Post): Promise<Term | undefined>;
@@ -113,7 +116,10 @@ export interface Term {
   readonly silentMs: number;
   /** How late the holder's event loop runs its timers. */
   readonly lagMs: number;
-  /** A whole factor for the times of the term. It is 1 unless the holder's commits are slow. */
+  /**
+   * An integer that multiplies the term's timeouts. It is 1 unless the holder has slow commits, is
+   * short of CPU, or has seen several take-overs in quick succession.
+   */
   readonly slowness: number;
 }
 
@@ -175,7 +181,7 @@ export interface Write extends Change {
   readonly revision: number;
 }
 
-/** Holds if each range has that many keys, and each key has that mod revision. */
+/** Holds if each range has exactly `count` keys, and each key still has its `modRevision`. */
 export interface Expectation {
   readonly ranges: readonly (Range & { readonly count: number })[];
   readonly keys: readonly KeyValue[];
@@ -190,9 +196,10 @@ export interface Expectation {
  */
 export interface Round extends Message {
   /**
-   * The revisions after `since` that the round leaves to other commits. Unless it is 0, the backend
-   * raises no revision. It refuses the round if the store has moved further, and otherwise passes the
-   * unused revisions without a change. A round without writes has none.
+   * The number of revisions after `since` that the round reserves for other commits. If it is above
+   * 0, the backend never raises the round's revisions. It refuses the round if other commits have
+   * used more revisions, and otherwise leaves the unused ones empty. It is 0 for a round without
+   * writes.
    */
   readonly headroom: number;
   readonly guesses: Expectation;

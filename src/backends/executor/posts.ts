@@ -19,7 +19,10 @@ import type { RunnerOptions } from "./runner.ts";
 
 /** If no executor has answered a post after this long, its caller commits the calls directly. */
 const POST_MS_MAX = 5_000;
-/** After this many unanswered posts too. Executors may change faster than a large post is stored. */
+/**
+ * After this many unanswered posts, a client commits the call directly. The executor may be
+ * changing faster than a large post can be stored.
+ */
 export const POSTS_MAX = 3;
 const POLL_MS_MIN = 2;
 const POLL_MS_MAX = 200;
@@ -30,7 +33,7 @@ interface Waiting {
   /** How long the post waits if none of its calls times out sooner. */
   readonly lifeMs: number;
   answer?: string | undefined;
-  /** True if something has happened that the backend must be asked about. */
+  /** True if the client should check the post without a pause, for example after a notification. */
   isAlerted?: boolean;
   wake?: () => void;
 }
@@ -153,7 +156,7 @@ export class Posts {
     }
   }
 
-  /** The post stays meanwhile, so that a slow executor can still commit the round that answers it. */
+  /** Claims the role if that is due. The post stays, so a slow executor can still answer it. */
   async #tryTakeOver(): Promise<void> {
     const claim = this.#role.takeOver;
     if (claim === undefined) return;
@@ -186,7 +189,7 @@ export class Posts {
     calls.forEach((call, at) => {
       const reply = replies[at];
       const isUnknown = reply?.ok === false && reply.failure.code === "PROCEDURE_UNKNOWN";
-      // The executor is of another release, and hands back what it cannot run.
+      // An executor of another release cannot run this call, so this client runs it itself.
       if (isUnknown || replies.length === 0) call.postsLeft = 0;
       if (reply === undefined || isUnknown) call.state.sent = false;
       else call.finish(reply);

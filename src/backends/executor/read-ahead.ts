@@ -13,8 +13,8 @@ const EXTRA_KEYS_MAX = 1_024;
 const SEQUENCE_MIN = 16;
 
 /**
- * Returns scans for the missing part of each read, or for all of a read that has none. `fetches`
- * counts the earlier fetches for the same calls. Each doubles the number of extra keys.
+ * Returns a scan for the missing part of each read, or for the whole read if nothing is missing.
+ * `fetches` counts the earlier fetches for the same calls. Each fetch doubles the extra keys.
  */
 export function scansFor(reads: readonly Read[], fetches: number): readonly Scan[] {
   const extra = Math.min(EXTRA_KEYS_MAX, EXTRA_KEYS_MIN * 2 ** fetches);
@@ -41,7 +41,7 @@ export function sequentialScans(misses: readonly Read[]): readonly Scan[] {
   for (const { from } of misses.map(({ scan }) => scan).filter(isOneKey)) {
     const stem = from.slice(0, -1);
     counts.set(stem, (counts.get(stem) ?? 0) + 1);
-    // The last three digits of a number cover more keys than one scan.
+    // Scan the keys that differ only in their last three digits. That range can fill a whole scan.
     if (counts.get(stem) === SEQUENCE_MIN) add(from, `${from.slice(0, -3)}\xff` as Bytes);
   }
   if (scans.size === 0) return [];
@@ -71,7 +71,7 @@ function widen({ scan, missing = scan }: Read, extra: number, fetches: number): 
   return { ...rest, limit: Number.isSafeInteger(most) ? most : undefined, reverse };
 }
 
-/** Returns the end of the keys that equal `key` up to its first slash. */
+/** Returns the end of the range of keys that share the prefix of `key` up to its first slash. */
 function endOfArea(key: Bytes): Bytes {
   const slash = key.indexOf("/");
   return slash < 0 ? after(key) : (`${key.slice(0, slash)}0` as Bytes);

@@ -2,20 +2,24 @@
  * Decides when a client becomes the executor and when it stops. These decisions affect only speed:
  * any number of clients may act as the executor at once.
  *
- * - A client claims the role when its commits often meet those of other clients.
+ * - A client claims the role when its commits often contend with those of other clients.
  * - A client takes the role over from an executor that is silent, or much busier than itself.
  * - A client without notifications counts as busy, because it must poll for posts.
- * - Such a client takes the role only under steady load. It may be a function that freezes between calls.
+ * - A client without notifications takes the role only under steady load. It may be a serverless
+ *   function that is paused between calls.
  * - The executor resigns when few clients write, or when its own process has stopped writing.
- * - These times grow with the time of a commit, so that equally slow clients keep one executor.
- * - They also grow when executors are replaced in quick succession. Each new one must first fill its mirror.
+ * - The timeouts grow with commit latency, so that equally slow clients keep one executor.
+ * - They also grow after frequent take-overs, because a new executor must first fill its mirror.
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Claim, ExecutorBackend, Term } from "./port.ts";
 
 /** An executor that has not renewed its term for this long is replaced. */
 const SILENCE_MS = 400;
-/** A client's slowness is the time of its last commit or round trip, in these units and rounded up. */
+/**
+ * A client's slowness multiplies its timeouts. It starts at 1, and grows by 1 for each `COMMIT_MS`
+ * that the client's last commit or round trip took.
+ */
 const COMMIT_MS = 150;
 const SLOWNESS_MAX = 25;
 /** Each term that ends in a take-over before this time adds 1 to the slowness, up to the maximum. */
@@ -26,17 +30,21 @@ const CALM_MS = 10_000;
 /** An executor whose timers run this late is replaced by a client with a quarter of its lag. */
 const BUSY_LAG_MS = 25;
 /**
- * A client that is short of CPU would be no better executor, so each step of lag counts as slowness.
- * A larger lag comes from pauses, and does not count.
+ * A client that is short of CPU would not be a better executor, so its slowness is at least its
+ * event-loop lag in units of `stepMs`, up to `slownessMax`. A lag of `belowMs` or more comes from
+ * pauses, and does not count.
  */
 const STARVED = { stepMs: 4, belowMs: 80, slownessMax: 4 };
-/** Each such wait for the commit lock counts as a contended commit. A starved client has few commits. */
+/**
+ * A wait for the commit lock counts as one contended commit for each `WAIT_MS`. Counting only
+ * commits is not enough, because a client that is short of CPU makes few of them.
+ */
 const WAIT_MS = 50;
 /** A client's load is steady unless it had no call for `IDLE_MS` within the last `STEADY_MS`. */
 const IDLE_MS = 50;
 const STEADY_MS = 1_000;
 const LAG_SAMPLE_MS = 50;
-/** With its messages and its mirror, a round takes about this many times as long as its calls. */
+/** Including messages and mirror updates, a round takes about this multiple of its calls' time. */
 const WORK_FACTOR = 3;
 /** The lag rises quickly and falls slowly, so a client that blocks now and then stays busy in between. */
 const LAG_RISE_MS = 1_000;
@@ -51,8 +59,8 @@ export interface RolePolicy {
   /** A client claims the role after this many contended commits in one period. */
   readonly claimsAt: number;
   /**
-   * The executor resigns if the writing client changed less often in one period. With 0 it never
-   * resigns.
+   * The executor resigns if the writing client changes fewer times than this in one period. With 0,
+   * it never resigns for lack of writes.
    */
   readonly resignsBelow: number;
 }
@@ -113,12 +121,15 @@ export class Role {
     return !(this.#canClaim && term.lagMs >= Math.max(BUSY_LAG_MS, 4 * this.#shownLagMs));
   }
 
-  /** The time until the executor counts as silent, counted from the last news of it. */
+  /** The time left until the executor counts as silent, as of the last reply with its term. */
   get patienceMs(): number {
     return Math.max(0, SILENCE_MS * this.sharedSlowness - (this.#term?.silentMs ?? Infinity));
   }
 
-  /** The smaller slowness of this client and the executor. A fast client excuses no slow executor. */
+  /**
+   * The smaller slowness of this client and the executor. A fast client therefore does not wait
+   * longer for a slow executor.
+   */
   get sharedSlowness(): number {
     return Math.min(this.#shownSlowness, this.#term?.slowness ?? 1);
   }
@@ -166,7 +177,7 @@ export class Role {
     this.#roundTripMs = durationMs;
   }
 
-  /** Notes how long a post waited for its answer. The commit of that answer took no longer. */
+  /** Notes how long a post waited for its answer, which is an upper bound for the commit time. */
   noteAnswer(durationMs: number): void {
     this.#commitMs = Math.min(this.#commitMs, durationMs);
   }
@@ -184,7 +195,7 @@ export class Role {
     if (caller === this.#caller) this.#wroteAt = this.#clock.monotonicMs();
   }
 
-  /** Notes time spent on running calls. It is no lag, because any executor would spend it. */
+  /** Notes time spent on calls. It does not count as lag, because any executor would spend it. */
   noteWork(durationMs: number): void {
     this.#workMs += WORK_FACTOR * durationMs;
   }
@@ -199,7 +210,10 @@ export class Role {
     this.#restsUntil = this.#clock.monotonicMs() + REST_MS;
   }
 
-  /** Reports whether the executor should resign now. A backlog has few writes too, but is not quiet. */
+  /**
+   * Reports whether the executor should resign now. An executor with a backlog may also see few
+   * writes, but that does not mean that it is idle.
+   */
   review(waitingPosts: number, waitingCalls: number): boolean {
     const now = this.#clock.monotonicMs();
     const { resignsBelow } = this.#policy;
@@ -234,7 +248,7 @@ export class Role {
     return this.#clock.monotonicMs() - this.#takenOverAt < CALM_MS ? this.#shortTerms : 0;
   }
 
-  /** Take-overs do not extend a period, or an executor without work would resign late. */
+  /** Ignores the slowness from take-overs. Otherwise an idle executor would resign late. */
   get #periodEndsAt(): number {
     return this.#periodBeganAt + this.#policy.periodMs * this.#measuredSlowness;
   }

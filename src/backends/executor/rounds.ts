@@ -41,7 +41,10 @@ import { scansFor, sequentialScans } from "./read-ahead.ts";
 import type { Role } from "./role.ts";
 import type { RunnerOptions } from "./runner.ts";
 
-/** A larger round lists no reads and relies on no guess. It is cheaper to repeat it now and then. */
+/**
+ * A round above these sizes sends no read conditions and relies on no guesses. An occasional retry
+ * costs less than checking so many reads.
+ */
 const SMALL_READS = 256;
 const SMALL_BYTES = 64 << 10;
 /** A round with headroom lists its reads up to this multiple of those sizes. */
@@ -49,11 +52,14 @@ const HEADROOM_SIZES = 16;
 /** After two refusals within this many commits, `LOCKED_ROUNDS` rounds take the commit lock first. */
 const REFUSALS_APART = 4;
 const LOCKED_ROUNDS = 16;
-/** Calls take the commit lock after the store has outrun the mirror this often while they read. */
+/** An attempt takes the commit lock after this many snapshots that omit their `changes`. */
 const RESETS_MAX = 3;
 /** After this many fetches, an executor takes no new posts, and no longer puts off the commit lock. */
 const FETCHES_MAX = 8;
-/** A round takes no further post after this long. A slow executor must not seem silent. */
+/**
+ * After evaluating for this long, a round leaves the remaining posts for a later round. Otherwise
+ * other clients could consider the executor unresponsive and take over its role.
+ */
 const EVALUATION_MS = 80;
 /** Bounds the life of a round whose calls have no timeout. */
 const ROUND_MS_MAX = 60_000;
@@ -152,8 +158,8 @@ export class Rounds {
     let [isFresh, isLocked, fetches, resets] = [false, false, 0, 0];
     this.#ownFirst = !this.#ownFirst;
     this.#attemptBeganAt = this.#options.clock.monotonicMs();
-    // A bid goes before any request for the commit lock. Its losers then post, and do not queue for
-    // that lock, where they would hold up the winner until it seems silent too.
+    // Claim the role before requesting the commit lock. Clients whose claim fails then post their
+    // calls. If they queued for the lock, they would delay the new executor until it seemed silent.
     const bid = this.#options.backend.canUseExecutor && !isBypassing ? this.#role.bid : undefined;
     if (bid !== undefined) {
       this.#observe(await link.sync({ ...this.#request([], []), claim: bid }, false));
@@ -183,14 +189,15 @@ export class Rounds {
         this.#noteContention(snapshot, sentAt);
       this.#observe(snapshot);
       if (misses.length > 0) fetches++;
-      // A later time or a new post may need other keys, so the fetches would never end.
+      // Keep the input fixed between fetches where possible. A later time or a new post may need
+      // other keys, so the fetches might never end.
       if (fetches === 0 || takesLock !== isLocked || this.#missesAllPosts(input, fetches))
         input = this.#input(calls);
       [isFresh, isLocked] = [true, takesLock];
     }
   }
 
-  /** Reports whether the attempt should end, because the calls have a better way. */
+  /** Reports whether to end the attempt, so that the client can post its calls or take the role. */
   #shouldYield(calls: readonly OwnCall[], mayTakeOver: boolean): boolean {
     const { canUseExecutor } = this.#options.backend;
     if (mayTakeOver && canUseExecutor && this.#role.takeOver !== undefined) return true;
@@ -274,7 +281,8 @@ export class Rounds {
     const isCommitted = reply.verdict.kind === "committed";
     const isOvertaken = !isCommitted && moved !== 0 && misses.length === 0 && !this.#isBypassing;
     if (isOvertaken || reply.hasWaited) this.#noteContention(reply, sentAt);
-    // The next attempt of such a round lists its reads, so it needs no lock.
+    // A read-only round omits its reads if its post came from a notification. The next attempt
+    // lists them, so this refusal is no reason to take the commit lock.
     const wasEarly = round.writes.length === 0 && !this.#areListed;
     if (isOvertaken && !wasEarly) this.#noteRefusal();
     this.#wasRefused = true;
@@ -285,7 +293,7 @@ export class Rounds {
     for (const { state } of writers) state.sent = false;
     if (reply.verdict.kind === "missing") noteMissing(plan.evaluation.outcomes, reply.verdict);
     if (this.hasPosts) return undefined;
-    // In the state that the refusal has shown, the calls may have nothing to write.
+    // Run the calls again on the state that came with the refusal. They may no longer write.
     const next = this.#plan(this.#input(plan.own.map(({ call }) => call)));
     return isComplete(next) ? this.#finish(next, -next.headroom) : undefined;
   }
@@ -293,8 +301,9 @@ export class Rounds {
   #roundOf({ evaluation, headroom, posts }: Plan, writers: readonly OwnCall[]): Round {
     const { needs, misses, reads, writes, hasSeenOwnRevision } = evaluation;
     const { sequence, until } = this.#messages.next(writers, ROUND_MS_MAX);
-    // An answer holds revisions, so its round must commit at exactly those.
-    // But answers that only read are true at the mirror's revision, if that is new enough.
+    // An answer contains revisions, so the backend must not shift its round. The exception is a
+    // read-only round: its answers are valid at the mirror's revision if the mirror is newer than
+    // the posts.
     const onlyReadsFresh = this.#areListed && writes.length + needs.size + misses.length === 0;
     const canShift =
       (posts.length === 0 || onlyReadsFresh) && !hasSeenOwnRevision && isSmall(evaluation);
@@ -353,7 +362,8 @@ export class Rounds {
       mirror.revision = write.revision + shift;
     }
     const { caller } = this.#options.backend;
-    // Without the role, this client would need the commit lock against those who have bypassed it.
+    // Count the bypassing commits as another writer, so that this client keeps the role. Without
+    // the role's headroom, this round would have needed the commit lock.
     if (plan.headroom > 0 && moved > 0 && plan.evaluation.hasSeenOwnRevision)
       this.#role.noteWriter("", this.#roundMs);
     for (const { post, outcomes } of [...plan.posts, { post: { caller }, outcomes: plan.own }])

@@ -32,12 +32,12 @@ import { Rounds } from "./rounds.ts";
 /** The maximum number of this client's calls in one message. A long round would delay heartbeats. */
 const CALLS_MAX = 128;
 const ARGS_BYTES_MAX = 1 << 20;
-/** An executor without work renews its term this often. It looks sooner for unannounced posts. */
+/** An idle executor renews its term this often. Without `announcesPosts`, it polls sooner. */
 const LOOK_MS_MAX = 64;
 /** The longest pause of an executor that gets no notifications. */
 const UNNOTIFIED_LOOK_MS_MAX = 16;
 
-/** A bypass is a round beside the executor. */
+/** A bypass is a round that this client commits while another client is the executor. */
 type Way = "post" | "round" | "bypass";
 
 export interface RunnerOptions {
@@ -71,8 +71,9 @@ export class Runner {
   /** True if a post was announced while the executor was busy. */
   #isNudged = false;
   /**
-   * Set after a call has timed out or was aborted during a step, which may have spoiled that step's
-   * message. The next message has only these calls. New impatient calls could otherwise spoil every one.
+   * The calls that remain from a message in which another call timed out or was aborted. That can
+   * cancel the whole message, so the next message carries only these calls. Otherwise new calls
+   * with short timeouts could cancel every message.
    */
   #survivors: readonly OwnCall[] | undefined;
 
@@ -264,7 +265,7 @@ export class Runner {
       // For example, an answer was unreadable. Its calls may have run, so they must not run again.
       for (const { state, finish } of taken)
         if (state.sent) finish({ ok: false, failure: inDoubt(error, label) });
-      // The error may come from another client's call. The own calls then get another attempt.
+      // Another client's call may be the cause, so an executor resigns and retries its own calls.
       if (wasHeld || role.isHeld) role.noteError();
       else if (posts) for (const call of taken) call.postsLeft = 0;
       else for (const call of taken) call.finish({ ok: false, failure: asFailure(error, label) });
@@ -291,7 +292,8 @@ export class Runner {
     const now = this.#options.clock.monotonicMs();
     const left = taken.filter(({ isOver }) => !isOver);
     const spoilers = taken.filter(({ isAbandoned, deadline }) => isAbandoned || deadline <= now);
-    // The next calls of the same procedures would probably time out soon, one message after another.
+    // Leave out the calls that share an order with a late or aborted call. They would probably time
+    // out soon too, and cancel one message after another.
     const patient = left.filter(
       (call) => !spoilers.some((each) => this.#bypass.areOrdered(each, call)),
     );

@@ -1,5 +1,5 @@
 /**
- * Turns what went wrong with one HTTP request into an error. The outcome is that of a write.
+ * Converts a failed HTTP request to an error. Each outcome assumes that the request was a write.
  *
  * Invariants:
  * - I1 An error is definite only if no connection existed, if the handler says so, or if the status
@@ -46,7 +46,7 @@ export async function unexpectedResponse(object: string, response: HttpResponse)
   return failure(code, { object, what, remedy, details: { status } });
 }
 
-/** Reads a problem document of the handler. Returns false for that of another program. */
+/** Reads the handler's problem document. Returns false if another program has sent the document. */
 async function readProblem(object: string, { body }: HttpResponse): Promise<Failure | false> {
   let text = "";
   for await (const chunk of body) if ((text += chunk).length > PROBLEM_BYTES_MAX) return false;

@@ -125,7 +125,7 @@ class Http implements keyspace.Keyspace {
     return decodeData(result) ?? undefined;
   }
 
-  /** The errors of the call have the outcome that those of `like` would have. */
+  /** Sends `request`. `like` decides whether it counts as a write, for retries and errors. */
   async #call<R extends Request>(
     request: R,
     options: keyspace.CallOptions | undefined,

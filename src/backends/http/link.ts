@@ -6,8 +6,8 @@
  *   times out meanwhile has certainly not happened.
  * - I2 Callers share only plain data, never a timer or a promise. An edge runtime may drop a caller
  *   at any moment, together with its timers.
- * - I3 The epoch grows before a message of a store that has gone back is passed on. The client
- *   judges that itself, because the handler may never have seen the lost writes.
+ * - I3 If the store has lost writes, the epoch grows before the store's message is delivered. The
+ *   client detects the loss itself, because the handler may never have seen those writes.
  */
 import { QuorateError, type Failure } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
@@ -29,7 +29,7 @@ import { brokenRequest, unexpectedResponse } from "./errors.ts";
 const HELLO_MS = 5_000;
 /** How often a waiting caller looks whether another caller has ended the outage. */
 const LOOK_MS = 100;
-/** A call that is given up begins an outage if nothing at all has arrived for this long. */
+/** An abandoned call starts an outage if no message has arrived for this long while it waited. */
 const SILENCE_MS = 2_000;
 
 export interface LinkOptions {
@@ -153,7 +153,7 @@ export class Link {
     }
   }
 
-  /** Call it before a request is sent. Call its result with each message of the response. */
+  /** Call this before sending a request. Pass each response message to the returned function. */
   #expectMessages(isLatest: boolean): (message: ServerMessage) => void {
     const { epoch } = this;
     const [number, check] = [epoch.number, epoch.expectReply(!isLatest)];

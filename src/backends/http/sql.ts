@@ -1,4 +1,7 @@
-/** Lets a client over HTTP see what transactions do in the handler's SQL backend. It cannot join one. */
+/**
+ * SQL support for an HTTP client. The client can see the effects of transactions in the server's
+ * SQL backend, but it cannot take part in a transaction.
+ */
 import { QuorateError } from "../../base/errors.ts";
 import type { CallOptions, Keyspace } from "../../contract/keyspace.ts";
 import type { GuardState, Scope, SqlSupport, Values } from "../../contract/sql.ts";
@@ -25,7 +28,7 @@ export function sqlOverHttp(keyspace: Keyspace, options: HttpOptions, send: Send
     });
   const shared = options.callsMax === Infinity ? undefined : waitersUntil();
   return {
-    // A call that shares no poll sends its scope at once, so that it leaves no request open.
+    // A call with its own poll sends its scope in the first request, so no request outlives it.
     awaitStaged: (given = {}, of) =>
       shared?.wait(of, given) ??
       waitersUntil(given.signal, of?.scope).wait(of && { ...of, scope: undefined }, given),

@@ -290,7 +290,7 @@ class Attempt implements ReadSource {
     const readResult = this.#lookUp(wanted, before);
     if (before.length === 0) return readResult.kvs;
     const byKey = new Map(readResult.kvs.map((kv) => [kv.key, kv]));
-    // A key that such a read did not return is younger than all keys that it returned.
+    // A truncated read by age holds the oldest keys, so any other key falls beyond its limit.
     const isCutByAge = wanted.order === "age" && isTruncated(readResult);
     for (const write of before) {
       const known = byKey.get(write.key);

@@ -365,7 +365,8 @@ class Pump {
     } catch (error) {
       queue.cache = undefined;
       this.#handleCommitError(queue, jobs, outcomes, asFailure(error, this.#keyspace.label));
-      // Only its timer removes a late call. A backend without I/O would never let that timer fire.
+      // Yield to the event loop, because only a timer removes a call that has timed out. On a
+      // backend without I/O, the retries would otherwise keep that timer from firing.
       return new Promise((resolve) => this.#options.clock.soon(resolve));
     } finally {
       const tookMs = this.#options.clock.monotonicMs() - sentAt;

@@ -14,8 +14,9 @@
  * - I7 The commit lock is taken and released within one simple query. Between two queries, a client
  *   holds at most its turn.
  *
- * A turn decides who takes the commit lock next, and affects only speed. It is an advisory lock whose
- * key changes every `TURN_MS`. So a turn ends by itself, even if nobody may disconnect its holder.
+ * A turn decides who takes the commit lock next, and affects only speed. It is an advisory lock
+ * whose key changes every `TURN_MS`. A turn therefore expires even if no client has permission to
+ * disconnect its holder.
  */
 import { SKIPS_MAX } from "../../contract/epoch.ts";
 import { RETENTION_MS } from "../commands/dialect.ts";
@@ -43,7 +44,7 @@ const REWRITTEN_ROWS_MAX = 20_000;
 const REWRITTEN_BYTES_MAX = 8 << 20;
 const REWRITE_FROM_BYTES = 64 << 10;
 
-/** The SQLSTATE with which a store refuses the clients of another. */
+/** The SQLSTATE raised if the schema no longer holds the store that the client connected to. */
 export const REPLACED = "QR010";
 
 /** Makes the current transaction wait for its flush, whatever the server's default is. */
@@ -336,7 +337,7 @@ begin
 end $$;
 `;
 
-/** The next commits revoke the rest, so that other calls run in between. */
+/** The most expired leases that one commit revokes. The limit lets other calls run in between. */
 const ENDED_LEASES_MAX = 256;
 const IS_RECOVERED =
   "server_started = pg_postmaster_start_time() and starts_with(lineage, 'keys'::regclass::oid || '/')";

@@ -19,7 +19,7 @@ import { KEY_BYTES_MAX } from "./read-sql.ts";
 import { DIALECT } from "./rows.ts";
 import { STAGED } from "./transactions/staged.ts";
 
-/** A withdrawal has won the race for the row of an answer. The round was rolled back. */
+/** Raised if a withdrawal inserted its row into `replies` first. The round is then rolled back. */
 const UNIQUE_VIOLATION = "23505";
 
 interface LinkOptions {
@@ -55,7 +55,7 @@ interface RoundReply extends SyncReply {
 
 export class ExecutorLink implements port.ExecutorBackend, port.Link {
   readonly caller: string;
-  /** It changes when a move loads the store. A round that has used another one is refused. */
+  /** Changes when a move loads the store. A round that used an outdated token base is refused. */
   tokenBase: number;
   readonly keyBytesMax: number = KEY_BYTES_MAX;
   readonly #options: LinkOptions;
@@ -196,7 +196,7 @@ function encodeRound(round: port.Round, since: number): object {
     reads: reads && encodeExpected(reads),
     writes: encodeWrites(writes, since),
     summary: summarize(writes, since),
-    // No lease has the id 0, or one that needs more than 64 bits.
+    // Send an id that exceeds 64 bits as 0. No lease has either id, so it is reported as missing.
     leases: round.leases.map((id) => (BigInt.asIntN(64, id) === id ? String(id) : "0")),
     staged: round.external.map((key) => key.slice(STAGED.length)),
     answers: round.answers.map(({ post, answer }) => [

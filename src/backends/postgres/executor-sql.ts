@@ -23,7 +23,10 @@ const CHANGES_BYTES_MAX = 256 << 10;
 const RENEW_MS = 20;
 const CHANNEL = "quorate caller ";
 
-/** Returns the channel of a client. It carries values, so only that client and the schema know it. */
+/**
+ * Returns a client's channel. Its notifications carry values, so its name is known only to that
+ * client and to roles that can read the schema.
+ */
 export function channelOf(caller: string): string {
   return CHANNEL + caller;
 }

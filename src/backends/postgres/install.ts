@@ -65,7 +65,7 @@ export async function findStore(
     const [used] = await connection.query(`${BEGIN} select 1 where ${schema}.has_store()`);
     if (used === undefined) return undefined;
   }
-  // `has_store` sees a store that is newer than the snapshot of its own statement.
+  // Use a new statement, because `has_store` can see a store newer than its statement's snapshot.
   const [row] = await connection.query(
     `select to_json(m)::text as meta from ${schema}.meta m limit 1`,
   );

@@ -44,7 +44,7 @@ export interface ListenerOptions {
   readonly needsNotices: () => boolean;
   /** Called when LISTEN starts or stops working, or notices begin. Some may have been missed. */
   readonly changed: () => void;
-  /** Called once, when the second probe in a row has not arrived. One may only have been slow. */
+  /** Called once, after two lost probes in a row. A single probe may just have been slow. */
   readonly onUnsupported: () => void;
 }
 

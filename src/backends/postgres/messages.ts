@@ -23,7 +23,7 @@ interface Batch extends Reply {
 
 export class Messages {
   readonly time: StoreTime;
-  /** Those of the latest reply. */
+  /** The skipped revisions, as of the latest reply. */
   skips: Skips = [];
   readonly #store: { readonly id: string; readonly epoch: Epoch };
   readonly #schema: string;

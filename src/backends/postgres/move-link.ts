@@ -3,7 +3,10 @@ import type { Lane } from "../commands/lane.ts";
 import type { MoveLink } from "../commands/moves.ts";
 import { type Connection, DATA } from "./connection.ts";
 
-/** An attempt waits half as long for a lock. Users' new transactions queue behind it meanwhile. */
+/**
+ * The time limit of one attempt. It may wait for a lock for half of this time, and users' new
+ * transactions queue behind it during that wait.
+ */
 const LIMIT_MS = 8_000;
 
 /** `lane` owns `connection`. */

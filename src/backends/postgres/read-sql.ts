@@ -27,7 +27,7 @@ export const ROW_BYTES = 64;
 const COUNTED_MAX = 10_000;
 
 /**
- * Returns the settings for the SQL functions `read` and `commit`.
+ * Returns the settings for the SQL functions that clients call, such as `read` and `commit`.
  *
  * The settings force plain index scans. Planner statistics are unreliable for tables that change
  * this fast. Also, only plain index scans mark dead index entries so that later scans skip them.
@@ -39,7 +39,10 @@ set enable_seqscan = off set enable_bitmapscan = off set enable_hashjoin = off s
 set max_parallel_workers_per_gather = 0`;
 }
 
-/** Sets the result of a command. It leaves out answers above `bytesMax`. An escaped byte takes up to 5. */
+/**
+ * Sets the result of a command. Omits the answers if they certainly exceed `bytesMax`. One byte
+ * takes up to 5 characters when it is escaped.
+ */
 export const RESULT_SQL = `result := json_build_object('revision', head, 'held', held, 'answers', answers);
   if command ? 'bytesMax' and octet_length(result::text) > 5 * (command->'bytesMax')::numeric then
     result := json_build_object('revision', head, 'held', held, 'answers', '[]'::json, 'isTooLarge', true);

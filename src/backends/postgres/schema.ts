@@ -7,8 +7,8 @@
  * - I2 The newest history row holds the current revision. That row is never deleted.
  * - I3 The history contains every change from revision `meta.compacted` onward.
  * - I4 A released migration never changes. Any change to a table or function adds a migration.
- * - I5 A copy of the schema may lack its rows. So only the function `create_store` inserts the first
- *   rows, and it knows the layout of its schema.
+ * - I5 Only the function `create_store` inserts the initial rows, and its body contains the layout
+ *   number. A copy of the schema without rows can therefore become a new store.
  */
 import { commitSql, lockSql } from "./commit-sql.ts";
 import { executorSql, executorTablesSql } from "./executor-sql.ts";

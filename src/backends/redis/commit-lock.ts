@@ -38,7 +38,7 @@ export class CommitLock {
   /** Sends `request` until the lock lets it run, or rejects with `Postponed` within `limitMs`. */
   async send(request: Request, options: SendOptions & { limitMs: number }): Promise<Sent> {
     const { connection, clock, isNotified } = this.#options;
-    // Such a request can overlap one that waits, so it must leave `#wasPassed` alone.
+    // A `take` can run while another request waits for the lock, so it must not reset `#wasPassed`.
     if (request.op === "take")
       return { reply: await connection.send(request, options), hasWaited: false };
     const until = clock.monotonicMs() + options.limitMs / 2;

@@ -49,7 +49,7 @@ export interface Store {
   /** True if the script can read the server's replication id. */
   readonly hasInfo: boolean;
   readonly skips: Skips;
-  /** `skips` as the script stores them. It refuses a request that has other ones. */
+  /** `skips` as the script stores it. The script refuses a request whose skips differ. */
   readonly skipsText: string;
 }
 
@@ -97,7 +97,7 @@ export async function checkStore(socket: RedisConnection, prefix: string): Promi
 export class Connection {
   /** The id under which this client holds the commit lock, posts, and gets notifications. */
   readonly client: string;
-  /** The store that this client has met. It is set once `open` has resolved. */
+  /** The store that this client is connected to. It is set once `open` has resolved. */
   store: Store | undefined;
   /** True while the last reply showed an ended lease that still has keys. */
   hasEndedLease = false;
@@ -115,7 +115,8 @@ export class Connection {
     this.client = String(id63(options.entropy));
     this.#options = options;
     this.#keys = KEY_NAMES.map((name) => options.prefix + name);
-    // Otherwise only the first store of a server would find that `hello` is not loaded.
+    // An uncached `hello` script indicates a new server. The prefix gives each store its own
+    // script. Otherwise only the first store on that server would notice the change.
     this.#headers = { ...HEADERS, hello: `${HEADERS.hello}-- ${JSON.stringify(options.prefix)}\n` };
   }
 
@@ -160,7 +161,7 @@ export class Connection {
     let socket: PrimaryConnection | undefined = undefined;
     const open = (): Promise<PrimaryConnection> =>
       connect({ message: () => {}, broken: () => this.#drop(socket) }, signal);
-    // Until the client has worked, a refused login is final.
+    // Until the first connection has succeeded, a refused login is not retried.
     this.#socket = socket = await (this.#hasOpened ? dialer.dial(open) : open());
     if (signal.aborted) this.#drop(socket);
     return socket;

@@ -21,11 +21,14 @@ import { EMPTY_READ } from "./messages.ts";
 import { bytesOf, DIALECT, mapPairs, rowOf, type List } from "./replies.ts";
 
 /**
- * After this many rounds in a row that have committed despite other clients' changes, a client does
- * without those changes. If each of n clients read them all, the work would grow as n².
+ * After this many rounds in a row that have committed despite other clients' changes, a client
+ * stops fetching those changes. If each of n clients read them all, the work would grow as n².
  */
 const SKIPS_CHANGES_FROM = 8;
-/** Such a client needs pages only after a refusal. If they are more than these, it asks for them then. */
+/**
+ * A client that skips changes needs pages only if its round is refused. With more scans than this,
+ * it sends the round without them, and fetches the pages after a refusal.
+ */
 const SKIPS_SCANS_ABOVE = 16;
 
 interface LinkOptions {
@@ -94,8 +97,9 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     const { lane, connection, capacity } = this.#options;
     return lane.lend(async () => {
       if (!connection.isOpen) await this.#prepare(() => connection.open());
-      // Calls that are refused send no commit, which would show that there is room again. But room
-      // for this small request says nothing about a round that Redis has just refused.
+      // While Redis is full, calls can fail without a commit, so probe whether it has free memory
+      // again. Skip the probe just after Redis has refused a round, because the small probe could
+      // fit even though the round does not.
       const probes = capacity.full !== undefined && !this.#wasRefused;
       this.#wasRefused = false;
       if (probes) await this.#prepare((limitMs) => capacity.sendIfRoom(EMPTY_READ, limitMs));
@@ -176,7 +180,7 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     return this.#attempt((limitMs) => connection.send(request, { limitMs, text }), true);
   }
 
-  /** A lasting error is left to the next request, because only then can it reach the calls. */
+  /** Ignores a permanent error. The next request gets it again, and can report it to the calls. */
   async #prepare(send: (limitMs: number) => Promise<unknown>): Promise<void> {
     await this.#attempt(send, false).catch((error: unknown) => {
       if (error instanceof Interrupted) throw error;

@@ -86,7 +86,7 @@ export class Messages {
     };
   }
 
-  /** The keys of a large lease take several scripts. */
+  /** Deletes the remaining keys of ended leases. A large lease needs several runs of the script. */
   async #deleteEndedKeys(limitMs: number): Promise<void> {
     while (this.#options.connection.hasEndedLease)
       await this.#options.lock.send({ ...EMPTY_READ, needsLock: true }, { limitMs });

@@ -56,7 +56,10 @@ import { DIALECT } from "./replies.ts";
 
 /** How long to retry the first connection, because Redis may still be starting. */
 const CONNECT_MS = 5_000;
-/** How long `close` lets a drop of history go on. All clients of a store may be short-lived. */
+/**
+ * How long `close` waits for a running `dropHistory`. If all clients of a store are short-lived,
+ * the deletion might otherwise never finish.
+ */
 const DROP_MS = 2_000;
 
 const TAKE = { kind: "run", procedure: take.name, args: EMPTY, prefix: EMPTY } as const;

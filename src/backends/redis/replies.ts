@@ -30,7 +30,7 @@ export function bytesOf(reply: RedisReply | undefined): Bytes {
   return fromArray(reply as Uint8Array);
 }
 
-/** Decodes a stored row: three numbers, a lease id and the value, with a space after each field. */
+/** Decodes a stored row. Its format is `<created> <modified> <version> <lease id> <value>`. */
 export function rowOf(key: Bytes, reply: RedisReply | undefined): Row {
   const row = reply as Uint8Array;
   let at = 0;

@@ -20,7 +20,10 @@ export class Endpoints {
   /** The endpoint most recently tried or disconnected from. The rotation continues after it. */
   #last: Address;
   #preferred: Address | undefined;
-  /** The endpoints that have failed since the last connection, and the other cluster that each has. */
+  /**
+   * The endpoints that have failed since the last connection. If an endpoint belongs to another
+   * cluster, the value is that cluster's id.
+   */
   readonly #failed = new Map<string, string | undefined>();
 
   constructor(configured: readonly Address[]) {

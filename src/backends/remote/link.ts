@@ -83,7 +83,7 @@ export interface LinkEvents {
   connected(): void;
   /** Called before `connected` if the server has another store, such as a restored one. */
   replaced(): void;
-  /** Called after each attempt that finds a cluster which this client refuses in place of its own. */
+  /** Called after each failed attempt which shows that another cluster has replaced the old one. */
   gone(failure: Failure): void;
   replied(id: number, reply: Reply): void;
   watch(message: WatchMessage): void;
@@ -266,7 +266,7 @@ export class Link {
   #dial(address: Address, signal: AbortSignal | undefined): Promise<void> {
     const { network, clock, label } = this.#options;
     const nowMs = clock.monotonicMs();
-    // An idle client has no successful requests. For it, a connection that lasted is the success.
+    // An idle client has no successful requests, so a lasting connection also resets the backoff.
     if (nowMs > this.#nextDialMs + DIAL_BACKOFF.maxMs) this.#dialBackoff.reset();
     this.#nextDialMs = nowMs + this.#dialBackoff.nextMs();
     return new Promise((resolve, reject) => {
@@ -547,7 +547,7 @@ export class Link {
     return true;
   }
 
-  /** A connection logs in once. If its first login was refused, later calls need a new one. */
+  /** A connection logs in only once. After a refused login, later calls need a new connection. */
   #logInAgainLater({ code }: Failure): void {
     if (code !== "UNAUTHENTICATED" || this.#options.credentials === undefined) return;
     if (!this.#events.expecting()) this.drop();

@@ -75,7 +75,7 @@ interface PendingRequest {
    * How many times the request was sent, not counting attempts that were certainly not executed.
    */
   sends: number;
-  /** What the client had seen when the call began. Replies can overtake each other. */
+  /** The highest revision seen when the call began. Replies can arrive out of order. */
   seen: number;
   /** True while the application waits for the reply. */
   wanted: boolean;
@@ -442,7 +442,7 @@ class Remote implements Keyspace {
     this.#remove(waiting);
     if (reply.ok) {
       const revision = dataRevision(waiting.request.kind, reply.response);
-      // An old copy of a server's files has the same cluster id.
+      // A server restored from old files keeps its cluster id, so only the revision shows the loss.
       if (revision < waiting.seen && showsLatest(waiting.request)) {
         this.#watches.cancelAll();
         this.#onLoss();
@@ -484,8 +484,9 @@ class Remote implements Keyspace {
     const { stamp } = waiting;
     if (isLate(reason)) {
       if (!waiting.wanted || this.#options.clock.monotonicMs() >= waiting.deadlineMs) return false;
-      // The server misjudges this clock, which may have stopped while the machine was suspended. On
-      // a new connection, the server starts a new estimate.
+      // The call still has time, so the server's estimate of this client's clock is wrong. The
+      // clock may have stopped while the machine was suspended. A new connection resets the
+      // estimate.
       this.#onNotExecuted(waiting.id);
       this.#link.drop();
       return true;

@@ -78,7 +78,7 @@ export class Feed {
     this.#isPolling = false;
   }
 
-  /** Reads from the position of the watch that is furthest behind. Returns true if it read any. */
+  /** Reads from the earliest position of any active watch. Returns true if it found a revision. */
   async #poll(): Promise<boolean> {
     const active = [...this.#watchers].filter(({ isPaused }) => !isPaused);
     const { now, first, page } = await this.#transact(async (rows) => {

@@ -34,8 +34,9 @@ const EXPIRY_POLL_MS = 500;
 /** How long `close` waits for the transactions in flight. */
 const CLOSE_MS = 1_000;
 /**
- * How many calls are in the storage at once. It runs one transaction at a time anyway. A queue in its
- * driver would delay heartbeats and polls, and could not drop a call that has timed out.
+ * The maximum number of concurrent calls to the storage, which runs one transaction at a time. More
+ * calls would queue in its driver. They would delay heartbeats and polls there, and could not be
+ * dropped after a timeout.
  */
 const RUNNING_MAX = 4;
 
@@ -215,7 +216,7 @@ class StorageKeyspace implements Keyspace {
     })();
   }
 
-  /** Each lease ends in a revision of its own. One that fails waits for the next poll. */
+  /** Ends each overdue lease in its own transaction. After an error, the next poll tries again. */
   async #expireLeases(): Promise<void> {
     for (const id of await this.#transact(overdueLeases).catch(() => []))
       await this.#transact((rows) => expireLease(rows, id)).catch(() => {});

@@ -1,10 +1,10 @@
-/** The port that a backend of one's own implements: an ordered map with transactions and a clock. */
+/** The interface of a custom backend: an ordered map with transactions and a clock. */
 
 /** A store that `storageBackend` turns into a backend. */
 export interface Storage {
   /** Names the store in messages, such as `mysql://db.internal`. Leave passwords out. */
   readonly label: string;
-  /** Where a commit is when `transaction` resolves. The store must never lose it from there. */
+  /** How durable a commit is when `transaction` resolves. The store must always meet this level. */
   readonly durability: "process" | "disk" | "majority";
   /**
    * Runs `work` in a transaction, commits it, and returns the result of `work`.
@@ -23,7 +23,7 @@ export interface Storage {
  * call before it makes the next.
  */
 export interface StorageTransaction {
-  /** The time on the store's own clock, in ms since 1970. It ends leases and deadlines. */
+  /** The time on the store's own clock, in ms since 1970. Leases and deadlines use this time. */
   readonly nowMs: number;
   /**
    * Returns the first `limit` rows with `from <= key < end`, in the order of their keys. It sees the

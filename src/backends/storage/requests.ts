@@ -107,7 +107,7 @@ async function deleteRange(
   return { revision: rows.revision, deleted: kvs.length, prevKvs: request.prevKv ? kvs : [] };
 }
 
-/** Compares see the state at `before`, also those of a nested transaction. */
+/** All compares see the state at revision `before`, including those of a nested transaction. */
 async function txn(
   rows: Rows,
   request: contract.TxnRequest,
@@ -155,7 +155,7 @@ async function grant(rows: Rows, id: bigint, ttlMs: number): Promise<contract.Le
   return { revision: rows.revision, id, ttlMs };
 }
 
-/** An overdue lease lives until `expireLease` ends it. Nobody has seen it end, so it can be renewed. */
+/** An overdue lease can be renewed until `expireLease` ends it, because no client saw it expire. */
 async function onLease(
   rows: Rows,
   request:
@@ -182,7 +182,10 @@ async function onLease(
   }
 }
 
-/** Returns the overdue leases. If the clock was set back, it restarts the others at the new time. */
+/**
+ * Returns the overdue leases. Also restarts each lease that has more than its TTL left, which
+ * happens when the clock is set back.
+ */
 export async function overdueLeases(rows: Rows): Promise<readonly bigint[]> {
   const leases = await rows.leases();
   for (const { id, ttlMs, expiresMs } of leases)

@@ -26,7 +26,10 @@ import type { StorageTransaction } from "./port.ts";
 const HISTORY = 10_000;
 const ALL = 2 ** 31 - 1;
 const FORMAT = 1;
-/** The years 2001 to 2255. A time in another unit is outside, and a token would lose digits. */
+/**
+ * The valid range of `nowMs`: the years 2001 to 2255. It rejects a time in the wrong unit. A later
+ * time would also make fencing tokens exceed the safe integer range.
+ */
 const NOW_MS = { min: 1e12, max: 9e12 };
 
 interface Head {

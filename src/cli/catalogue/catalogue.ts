@@ -352,7 +352,7 @@ If it finds nothing, the exit code is 1, or 3 if the search was incomplete.`,
   },
 ];
 
-/** The commands that are not made from a primitive's methods. `commands.ts` has all. */
+/** The hand-written commands. `commands.ts` adds those generated from the primitives' methods. */
 export const FIXED_COMMANDS: readonly CommandSpec[] = [
   ...SERVING.start,
   UP,

@@ -1,6 +1,6 @@
 /**
- * Makes a command such as `quorate counter NAME add 5` from the methods of each primitive. Holding
- * with a session, as `quorate lock` does, needs a hand-written command.
+ * Generates commands such as `quorate counter NAME add 5` from the methods of each primitive. A
+ * command that needs a session, such as `quorate lock`, must be written by hand.
  */
 import { apis } from "../../mechanisms/apis.ts";
 import type { Api } from "../../mechanisms/kit/method.ts";

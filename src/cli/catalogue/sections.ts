@@ -1,7 +1,10 @@
 /** Groups the commands by task, for the help and the reference. */
 import type { CommandSpec } from "./catalogue.ts";
 
-/** Each section lists commands. A mechanism's name selects its primitives that no section names. */
+/**
+ * The commands of each section. A mechanism's name stands for all primitives of that mechanism that
+ * are not listed by name.
+ */
 const SECTIONS: Readonly<Record<string, string>> = {
   "Everyday primitives": "queue schedule once saga limit lock",
   "See what is happening": "explain find console status top",
@@ -23,7 +26,7 @@ interface Section {
   readonly specs: readonly CommandSpec[];
 }
 
-/** Returns the sections that have commands, in order. The last has any that no section lists. */
+/** Returns the non-empty sections in order. Unlisted commands go into a final section, "Other". */
 export function inSections(commands: readonly CommandSpec[]): readonly Section[] {
   const sorted = commands.toSorted((a, b) => WORDS.indexOf(wordOf(a)) - WORDS.indexOf(wordOf(b)));
   return Object.entries({ ...SECTIONS, Other: "" })

@@ -2,7 +2,7 @@
  * `quorate advise`: asks about a problem, and prints the advice. It opens no connection.
  *
  * Invariants:
- * - I1 It reads standard input only if that and standard error are a terminal.
+ * - I1 It asks questions only if both standard input and standard error are terminals.
  * - I2 Questions go to standard error, so standard output has only the advice.
  */
 import { createInterface } from "node:readline";

@@ -97,7 +97,10 @@ async function requireServer(send: Subject["send"], base: string): Promise<void>
   });
 }
 
-/** Other implementations need not have the route of the SDK. Cases with a setup are then skipped. */
+/**
+ * Returns undefined if the SDK cannot connect, because other implementations need not serve the
+ * keyspace route. Cases that have a setup are skipped without this connection.
+ */
 async function connectForSetups(context: Context, base: string): Promise<Quorate | undefined> {
   const { credentials, terminal, environment } = context;
   const token = credentials === undefined ? environment["QUORATE_TOKEN"] || undefined : undefined;

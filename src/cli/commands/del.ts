@@ -45,7 +45,7 @@ export async function run(
   });
 }
 
-/** Deletes the range from its start. Halves the page while its keys or values are too large. */
+/** Deletes the range page by page, in key order. Halves the page size after a TOO_LARGE error. */
 async function deleteInPages(
   keyspace: Keyspace,
   request: DeleteRangeRequest,

@@ -167,7 +167,10 @@ function holdExpiredError(name: string): Error {
   });
 }
 
-/** Other clients see the label, and a command's arguments or variables can contain a password. */
+/**
+ * Defaults to the program's name. Other clients see the label, so it omits arguments and the values
+ * of variables, which can contain a password.
+ */
 function labelOf(command: readonly string[], flags: Flags): string | undefined {
   return flags.text("label") ?? command[0]?.match(/^[^\s=]{1,64}/)?.[0];
 }

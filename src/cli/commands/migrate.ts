@@ -72,7 +72,8 @@ async function start(
   if (stage === "done") return await printEnd(context, planned, true);
   const asks = !flags.on("yes") && !flags.on("dry-run");
   if (asks) requireTerminal(command);
-  // Skip the plan when resuming. It would lengthen the outage, and the move repeats its checks.
+  // Skip the plan when resuming. Planning would lengthen the outage, and the move runs the same
+  // checks when it verifies the copy.
   const plan = stage === "new" || flags.on("dry-run") ? await inspect(planned, "read") : undefined;
   if (plan !== undefined && flags.on("dry-run")) return printPlan(context, planned, plan);
   if (plan === undefined) note(`continuing the move of ${planned.source.label}`);
@@ -148,7 +149,7 @@ async function howToConnect(target: Target): Promise<string> {
   return `connect to it now, with ${queryAfter(target.label, `accept=${level}`)} in the URL`;
 }
 
-/** The source opens first, because an unreachable target is the usual reason to cancel. */
+/** Reopens the source first, because an unreachable target is the usual reason to cancel. */
 async function cancelMove(
   { terminal }: Context,
   flags: Flags,

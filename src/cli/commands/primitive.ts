@@ -89,7 +89,8 @@ async function run(context: Context, q: Primitives, call: Call, flags: Flags): P
   const subject = `${api.descriptor.name} ${name}`;
   if (!isMethod(method)) {
     const items = (method as Stream).call(targetOf(context, q, call), input);
-    // An object without holders may have no events, so only an item can be missing.
+    // An empty stream is normal for an object without holders. It means "not found" only if the
+    // call names an item.
     const [id] = method.positional ?? [];
     if ((await printStream(terminal, items)) || id === undefined) return EXIT.ok;
     return await printResult(terminal, subject, notFound(`${id} ${String(input[id])}`));
@@ -110,7 +111,8 @@ async function run(context: Context, q: Primitives, call: Call, flags: Flags): P
   }
   if (flags.on("dry-run")) {
     const code = await preview(context, q, call);
-    // A call may create its object, but it cannot change an item that does not exist.
+    // A missing object does not fail the dry run, because the call may create it. A missing item
+    // does fail it.
     if (code !== EXIT.ok && previewOf(method) !== "explain") return code;
     terminal.note(`dry run: nothing was changed; ${line} would ${effectOf(call)}`);
     return EXIT.ok;
@@ -149,8 +151,9 @@ async function noteTenant(context: Context, q: Primitives, call: Call): Promise<
 }
 
 /**
- * Locks and barriers exist only while they are in use, and a counter only while it is not 0. A call
- * may wait for any object.
+ * Reports whether the object must exist before the call. Locks and barriers are exempt, because
+ * they exist only while in use. So are counters, which exist only while they are not 0, and calls
+ * that create the object or wait.
  */
 function needsObject({ api, method, input }: Call<Method>): boolean {
   const waits = method.waits === true && input["waitMs"] !== 0;
@@ -172,7 +175,7 @@ function targetOf(context: Context, q: Primitives, { name, method, input }: Call
   };
 }
 
-/** Calls a method. A page may end early or be empty, so it reads on until it has `limit` items. */
+/** Calls a method. A page may be short or empty, so this fetches more, up to `limit` items. */
 async function resultOf(
   context: Context,
   q: Primitives,

@@ -150,7 +150,10 @@ function printBanner(context: Context, settings: ServeSettings, server: RunningS
   terminal.line(`  ${program} --help`);
 }
 
-/** Reports whether another terminal finds `quorate`. npm adds its folders to this process only. */
+/**
+ * Reports whether another terminal would find `quorate` on its PATH. Ignores `node_modules`
+ * folders, because npm adds them only to the PATH of this process.
+ */
 function isOnPath(path = ""): boolean {
   const folders = path.split(delimiter).filter((each) => !each.includes("node_modules"));
   return folders.some((each) => existsSync(join(each, "quorate")));

@@ -32,7 +32,7 @@ export async function run(context: Context): Promise<ExitCode> {
   });
 }
 
-/** Returns MOVED if the store refuses its clients. The read needs no leader. */
+/** Returns the MOVED error if a move has closed the store. The probing read needs no leader. */
 function refusalOf(keyspace: Keyspace, context: Context): Promise<Failure | undefined> {
   const key = utf8("quorate/status");
   const read: RangeRequest = { kind: "range", key, consistency: "serializable" };

@@ -53,7 +53,7 @@ interface Stats {
   readonly residentBytes: number | undefined;
   readonly roundTripMs: number;
   readonly alarms: readonly string[];
-  /** The state of the first queues in words, by name. */
+  /** A summary of each of the first `QUEUES_MAX` queues, by name. */
   readonly queues: Readonly<Record<string, string>>;
 }
 

@@ -1,6 +1,6 @@
 /**
- * The orders of the demo shop: a saga, and the queues that it fills. Only the services behind the
- * steps are pretended. Each outage ends after a few calls, so a retry in the console succeeds.
+ * The orders of the demo shop: a saga, and the queues that it fills. Only the services that the
+ * steps call are simulated. Each outage ends after a few calls, so a retry in the console succeeds.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { define, JobError, type Quorate, steps } from "../../sdk/index.ts";
@@ -128,7 +128,7 @@ function respond<T>(afterMs: number, value: T): Promise<T> {
 
 const calls = new Map<string, number>();
 
-/** Returns true until the work with this id has used all its attempts once. */
+/** Simulates an outage: returns true for the first `retry.attempts` calls with this id. */
 function isDown(id: string): boolean {
   calls.set(id, (calls.get(id) ?? 0) + 1);
   return (calls.get(id) ?? 0) <= retry.attempts;

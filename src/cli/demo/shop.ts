@@ -1,6 +1,6 @@
 /**
- * A small shop for `quorate serve --demo`, so that a first look at the console shows life. It uses
- * only the public API. Each service has its own connection, as if it were a process.
+ * A small shop for `quorate serve --demo`, which gives the console some activity to show. It uses
+ * only the public API. Each service has its own connection, as if it were a separate process.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, define, type Quorate, type Build, type RunningEvent } from "../../sdk/index.ts";

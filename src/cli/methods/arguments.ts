@@ -46,7 +46,7 @@ export function validate(field: Field, text: string | undefined): unknown {
   throw invalid([field.label, ...path].join("."), what, `Give ${describeValues(field)}.`);
 }
 
-/** Reads an argument as the type that its field accepts. So `42` stays text if an id is wanted. */
+/** Parses an argument as its field's type. For example, `42` stays a string if it is an id. */
 function valueOf(field: Field, text: string): unknown {
   const json = tryParseJson(text);
   const exact = (): unknown => (requireLimits(text), json);

@@ -36,7 +36,7 @@ function kebabCase(name: string): string {
   return name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 }
 
-/** Returns the methods and streams of a primitive by their words. */
+/** Returns the methods and streams of a primitive, keyed by their command-line names. */
 export function callsOf({ methods, streams }: Api): ReadonlyMap<string, Method | Stream> {
   const all = Object.entries<Method | Stream>({ ...methods, ...streams });
   return new Map(all.map(([name, call]) => [kebabCase(name), call]));
@@ -66,9 +66,12 @@ export function fieldsOf(
   });
 }
 
-/** A global flag keeps its name. `--key` is the TLS key, so the key of a job is `--job-key`. */
+/**
+ * Adds a prefix if the name clashes with a global flag. For example, `--key` is the TLS key, so the
+ * key of a job is `--job-key`.
+ */
 function flagOf({ name: kind, itemName = kind }: Descriptor, name: string): string {
-  // `--prefix` is a switch of `get`, and a flag must take a value everywhere or nowhere.
+  // `--prefix` is a boolean flag of `get`, so it cannot take a value in another command.
   const flag = name === "prefix" ? "starts-with" : kebabCase(name);
   const isTaken = GLOBAL_FLAGS.some(({ usage }) => usage.includes(`--${flag} `));
   return isTaken ? `${itemName}-${flag}` : flag;

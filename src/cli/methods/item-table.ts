@@ -8,7 +8,7 @@ import { formatValue } from "../explain-format.ts";
 
 const WIDTH_MAX = 120;
 const CELL_MAX = 32;
-/** An error often begins with its class and code, and the cause comes after them. */
+/** Error cells are wider, because the class and code of an error often precede its cause. */
 const ERROR_CELL_MAX = 48;
 const ERROR = /error$|^why$/i;
 const GAP = 2;

@@ -2,9 +2,9 @@
  * Calls a method once for each line of standard input.
  *
  * Invariants:
- * - I1 The calls start in the order of the lines. Those of one chunk of input overlap.
+ * - I1 Calls start in line order. The calls for one chunk of input run concurrently.
  * - I2 After an error, no further chunk is read. The error names its line, and says how many lines
- *   were done. It is definite only if none was.
+ *   succeeded. It is definite only if no line succeeded and all errors were definite.
  */
 import { addAbortSignal } from "node:stream";
 import { fail, QuorateError } from "../../base/errors.ts";

@@ -1,4 +1,4 @@
-/** Prints the result of a method. With `json`, it is the result of the HTTP protocol. */
+/** Prints the result of a method. The JSON output is the same as in the HTTP protocol. */
 import type { StepInfo } from "../../mechanisms/agreement/saga/run-info.ts";
 import type { AttemptInfo } from "../../mechanisms/kit/attempt-history.ts";
 import { type Explanation, formatDuration } from "../../mechanisms/kit/explanation.ts";
@@ -17,7 +17,7 @@ interface Details {
   readonly history?: readonly AttemptInfo[];
 }
 
-/** The details, and the fields that only programs need. */
+/** Omitted from the summary line: the fields of `Details`, and those that only programs need. */
 const UNLISTED: ReadonlySet<string> = new Set(["steps", "history", "ok", "cut", "headers"]);
 
 /** Prints a result, and returns the exit code. `subject` names the object of a missing item. */
@@ -59,7 +59,7 @@ async function printPage(terminal: Terminal, { items, next }: Page<Fields>): Pro
   if (next !== undefined) terminal.note(`to continue, give --after ${next}`);
 }
 
-/** A table has no room for the whole link. `get` names the child's saga. */
+/** Shortens the link to a child run to its id, to fit a table. `get` also shows the saga. */
 function withChildId(item: Fields): Fields {
   return { ...item, child: (item as Partial<StepInfo>).child?.id };
 }

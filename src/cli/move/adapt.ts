@@ -1,4 +1,4 @@
-/** Reads a source, and puts into its keys what PostgreSQL or Redis keep outside of them. */
+/** Reads a source, and converts state that PostgreSQL or Redis keeps elsewhere into keys. */
 import type { Bytes } from "../../base/bytes.ts";
 import { procedure } from "../../contract/procedure.ts";
 import { ProcedureTx } from "../../contract/procedure-tx.ts";
@@ -19,7 +19,7 @@ const EMPTY_STORE = { tokenBase: 0, get: () => undefined, range: () => [], byAge
 /** Yields the same batches each time, as long as the source stays closed. */
 export async function* readAdapted(source: Source): AsyncGenerator<Batch> {
   if (source.kind !== "postgres" && source.kind !== "redis") return yield* source.read();
-  /** The last limit that has a sweep. Its marker precedes its entries. */
+  /** The prefix of the last rate limit seen. Its sweep marker sorts before its entries. */
   let swept = "";
   for await (const batch of source.read()) {
     for (const kv of batch.kind === "keys" && source.kind === "redis" ? batch.kvs : []) {

@@ -13,7 +13,7 @@ import { keyText } from "../../backends/postgres/transactions/join.ts";
 import { guardRecord } from "../../mechanisms/selection/guard/procedures.ts";
 import type { Batch, Row, SideKind } from "./side.ts";
 
-/** A longer lease comes along with its keys, so what it holds stays held in the target. */
+/** A lease with a longer TTL is copied with its keys, so its locks stay held in the target. */
 const SESSION_TTL_MS_MAX = 60_000;
 const GUARD_KEY = /^(ns\/[^/]+\/)*guard\/[^/]+\/last$/;
 

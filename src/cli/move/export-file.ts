@@ -2,9 +2,9 @@
  * An export file as the target of `quorate export`, and as the source of `quorate import`.
  *
  * Invariants:
- * - I1 A file gets its end and its name only after its source has moved. Until then it cannot be
- *   imported, so the source may still be opened again.
- * - I2 Each read of a source checks the whole file, and throws unless the end is its last frame.
+ * - I1 A file gets its `end` frame and its final name only after the source store has moved. Until
+ *   then the file cannot be imported, so it is still safe to reopen the source.
+ * - I2 Each read for an import verifies the whole file, and throws unless the last frame is `end`.
  */
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
@@ -34,7 +34,7 @@ async function readHeader(path: string): Promise<Header> {
   throw damaged(path, "has no header");
 }
 
-/** A command that starts again writes the file from its beginning. */
+/** Writes an export file. A restarted export rewrites the file from the beginning. */
 export class ExportTarget implements Target {
   readonly kind = "export";
   readonly label: string;
@@ -60,7 +60,7 @@ export class ExportTarget implements Target {
     return { ...own, phase: "opened", id, other };
   }
 
-  /** Tries to create a file, so that the plan refuses a directory that takes none. */
+  /** Creates a test file, so that the plan refuses a directory that is not writable. */
   async facts(): Promise<Facts> {
     if (this.#file === undefined) await this.#create().finally(() => this.close());
     return { quotaBytes: 0, usersAndRoles: 0 };
@@ -123,7 +123,7 @@ export class ExportTarget implements Target {
     await this.#written(must(this.#file, "the export has begun").appendFile(bytes));
   }
 
-  /** Turns a full or read-only disk into CONFIG, after which a move opens its source again. */
+  /** Reports a write error, such as a full disk, as CONFIG. The move then reopens its source. */
   #written<R>(writing: Promise<R>): Promise<R> {
     return writing.catch((error: Error) => {
       throw this.#refuse(`cannot be written: ${error.message}`);
@@ -135,7 +135,10 @@ export class ExportTarget implements Target {
   }
 }
 
-/** Returns the file as a source. A file is never written, so its phase follows from `target`'s. */
+/**
+ * Returns the file as a source. An import never writes to the file, so the source's phase is
+ * derived from the phase of `target`.
+ */
 export async function exportSource(path: string, target: Target): Promise<Source> {
   if (!existsSync(path))
     throw fail("CONFIG", { object: path, what: "does not exist", remedy: "Check the path." });

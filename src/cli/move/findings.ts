@@ -20,12 +20,12 @@ export interface Finding {
 const DATA_SHARE = 0.85;
 /** A session's safety margin, at its default TTL. */
 const CLOCK_DIFFERENCE_MS_MAX = 1_000;
-/** One request must also carry the rest of the key's page. */
+/** The maximum size of a key and its value. The rest of the page must fit in the same request. */
 const ENTRY_BYTES_MAX = REQUEST_FRAME_BYTES_MAX - 2 * MOVE_PAGE_BYTES;
 
 export function findingsOf(data: Survey, from: Facts, to: Facts, kind: SideKind): Finding[] {
-  // An export can hold any record, so only warn. After the export, the user cannot delete a record
-  // that the import refuses.
+  // An export file can hold any record, so these findings only warn. The user needs the warning
+  // now, because a record that the import would refuse cannot be deleted after the export.
   const ofSome = [...ofRecords(data, kind)].map((it) => ({ ...it, refuses: kind !== "export" }));
   const found = [...ofSize(data, to), ...ofSome];
   const warn = (what: string, remedy: string): unknown =>
@@ -95,7 +95,10 @@ function* ofRecords(data: Survey, kind: SideKind): Generator<Finding> {
     );
 }
 
-/** Deadlines are instants, so a clock that is ahead would end a lease while its holder trusts it. */
+/**
+ * Compares the clocks. Deadlines are absolute times, so a target whose clock is ahead would expire
+ * a lease while its holder still relies on it.
+ */
 function* ofClocks(from: Facts, to: Facts): Generator<Finding> {
   if (to.clockAheadMs === undefined) return;
   const aheadMs = Math.round(to.clockAheadMs - (from.clockAheadMs ?? 0));

@@ -15,7 +15,7 @@ import type { MovedLease } from "../../contract/move.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import { type Batch, type Row, TABLES } from "./side.ts";
 
-/** It includes the version of the format. */
+/** The first bytes of an export file. They include the version of the format. */
 export const MAGIC: Buffer = Buffer.from("quorate export 1\n");
 const PREFIX_BYTES = 8;
 const FRAME_BYTES_MAX = 64 << 20;

@@ -4,13 +4,13 @@
  *     close the source → copy → wait for sessions → verify → finish the source → open the target
  *
  * Invariants:
- * - I1 The two sides store all progress. A command that starts again, or runs beside another,
- *   reads their phases and continues.
+ * - I1 All progress is stored in the source and the target. A restarted or concurrent command reads
+ *   their phases and continues from there.
  * - I2 The target opens only after `finish`, and a finished source never opens again.
  * - I3 `finish` is sent only after this command has waited for the sessions and then verified the
- *   copy. No wait lies between the two, because a target that restarts may lose its last pages.
+ *   copy. It is sent right after verifying, because a target that restarts may lose its last pages.
  * - I4 A loading target is discarded only if its source has left that move. No id is used twice.
- * - I5 `open` names the number of keys. If the target has lost pages, the command loads them again.
+ * - I5 `open` carries the expected key count. If the target lost pages, the command reloads them.
  */
 import { asFailure, fail, QuorateError } from "../../base/errors.ts";
 import { type Clock, sleep } from "../../base/ports/clock.ts";
@@ -42,14 +42,14 @@ export interface Move {
   readonly progress: (verb: string) => (keys: number) => void;
 }
 
-/** `new` has not closed the source yet. */
+/** In the stage `new`, the source has not been closed yet. */
 type Stage = "new" | "begun" | "done";
 interface Position {
   readonly stage: Stage;
   readonly from: SideState;
 }
 
-/** How often a command reads the phases again, because another command has changed them. */
+/** The maximum number of retries after a conflict, as when another command changes a phase. */
 const CONFLICTS_MAX = 8;
 /** Lengthens the wait by 2 %, in case a holder's clock runs slower than ours. */
 const DRIFT = 1.02;
@@ -152,7 +152,7 @@ export async function run(move: Move): Promise<void> {
   }
 }
 
-/** Reports whether the same command would fail again, while the source's clients wait. */
+/** Reports whether a retry would fail too, and so would only keep the source's clients waiting. */
 function isFinal(error: unknown): boolean {
   const noRoom = ["QUOTA", "TOO_LARGE"] as const;
   const unfit = ["CONFIG", "DAMAGED", "LAYOUT", "GUARANTEE", "PERMISSION_DENIED"] as const;
@@ -165,7 +165,7 @@ function unfinished(error: unknown): QuorateError {
   // The remedy of a transient error is about one request, and may say that nothing has happened.
   const advice = isFinal(error) ? `${remedy} ${next}` : next;
   const about = { object, what: `${what}; the source may still be closed`, remedy: advice };
-  // The exit code of CONFIG and INVALID says that nothing was done.
+  // Replace CONFIG and INVALID, because these codes normally mean that nothing was done.
   const kept = code === "CONFIG" || code === "INVALID" ? "UNAVAILABLE" : code;
   return fail(kept, { ...about, outcome: "indefinite" }, error);
 }
@@ -180,7 +180,10 @@ async function close(move: Move): Promise<string> {
   return id;
 }
 
-/** A cluster's URL may be longer than a store accepts, and a path may have any character. */
+/**
+ * Truncates a label to the length that a store accepts, and replaces control characters. A
+ * cluster's URL can be long, and a path can contain any character.
+ */
 function storedLabel({ label }: Source | Target): string {
   return label.slice(0, OTHER_LENGTH_MAX).replaceAll(/\p{C}/gu, "?");
 }
@@ -216,8 +219,8 @@ interface Copied {
 }
 
 /**
- * Pages are loaded in order, so the target has every key up to its last one. Leaves out keys
- * from `newRevision` on, which other programs may write to an etcd.
+ * Copies the data. Pages are loaded in key order, so the copy resumes after the target's last key.
+ * Skips keys modified at or after `newRevision`, as other programs can still write to etcd.
  */
 async function copy(move: Move, id: string, newRevision = Infinity): Promise<Copied> {
   const { source, target, note, progress } = move;
@@ -243,7 +246,10 @@ async function copy(move: Move, id: string, newRevision = Infinity): Promise<Cop
   return { sessionTtlMs, carried };
 }
 
-/** Reads both sides again. The source may have gained data between the plan and its close. */
+/**
+ * Compares both sides, and repeats the plan's checks. Clients may have added data after the plan
+ * was made and before the source was closed.
+ */
 async function verify(move: Move, id: string): Promise<void> {
   const { target, clock, note } = move;
   note("verifying");

@@ -62,8 +62,10 @@ export class Stores implements AsyncDisposable {
   }
 
   /**
-   * Two stores share one set of flags. The TLS flags apply to both, as to any command, unless only one
-   * scheme asks for TLS. The user is that of a Quorate server, if there is one without its own.
+   * Returns the login options for one store, because both stores share one set of flags. The TLS
+   * flags apply to both, unless only one URL has a TLS scheme. `--user` applies to URLs without
+   * their own user. If only one such URL names a Quorate server, `--user` applies to that URL
+   * alone.
    */
   #loginOf(url: string): Pick<Context, "tls" | "credentials"> {
     const { tls, credentials } = this.#context;

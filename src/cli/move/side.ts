@@ -77,7 +77,10 @@ export function newMoveId(source: SideState, target: SideState): string {
   return `${source.identity}-${targetName(target)}-${randomBytes(8).toString("hex")}`;
 }
 
-/** Includes the id of the last move, because a discarded target keeps the source's token base. */
+/**
+ * Identifies a target. The name includes the id of its last move, because a discarded target keeps
+ * the source's token base, so its identity may not be unique.
+ */
 export function targetName({ identity, id }: SideState): string {
   return identityOf(identity, id);
 }

@@ -27,7 +27,7 @@ export interface StoreOptions {
   readonly keyspace: Keyspace;
   /** Set on PostgreSQL. */
   readonly tables?: Tables | undefined;
-  /** The room in a target that has no quota of its own. */
+  /** The free space of a target that has no quota of its own. */
   readonly freeBytes?: number | undefined;
   readonly clock: Clock;
   readonly call?: CallOptions | undefined;
@@ -56,7 +56,7 @@ export class Store implements Source, Target {
 
   async facts(): Promise<Facts> {
     const { keyspace, clock, call, freeBytes } = this.#options;
-    // Once the load has begun, it has taken a part of that room.
+    // Ignore `freeBytes` once loading has begun, because the copy already uses part of the space.
     const room = freeBytes !== undefined && isServing(await this.state()) ? freeBytes : undefined;
     const sentAtMs = clock.wallMs();
     const { time, quotaBytes } = await keyspace.call({ kind: "status" }, call);
@@ -109,7 +109,7 @@ export class Store implements Source, Target {
     try {
       return (await keyspace.call({ kind: "authShow", of }, call)).names.length;
     } catch (error) {
-      // The plan has reported them before the close.
+      // A closed store refuses this call. The plan counted users and roles before the close.
       if (QuorateError.is(error, "MOVED")) return 0;
       throw error;
     }

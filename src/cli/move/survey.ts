@@ -13,7 +13,10 @@ import type { KeyValue } from "../../contract/requests.ts";
 import { carry, sessionTtlOf } from "./carry.ts";
 import type { Batch, Row, SideKind, Table } from "./side.ts";
 
-/** An idempotency key that expires this soon is copied but not compared: one read may lack it. */
+/**
+ * An idempotency key that expires within this time is copied but not compared, because it may
+ * expire between the reads of the source and the target.
+ */
 const EXPIRING_MS = 3_600_000;
 
 export class Survey {
@@ -27,7 +30,7 @@ export class Survey {
   largest: { readonly key: Bytes; readonly bytes: number } = { key: EMPTY, bytes: 0 };
   /** The longest TTL of a session that holds something. */
   sessionTtlMs = 0;
-  /** The keys of longer leases. */
+  /** The number of keys whose lease is too long to count as a session. */
   leasedKeys = 0;
   /** Deadlines that run with limited permissions. */
   scopedDeadlines = 0;

@@ -4,8 +4,9 @@
  * Invariants:
  * - I1 Rows are inserted under the commit lock, and only while the store is loading the move. So a
  *   late command cannot bring back a staged call that the target has already run.
- * - I2 A transaction id means nothing on another server. So each prepared change whose transaction
- *   has rolled back gets the row that undoes it. In a closed store, all those transactions have ended.
+ * - I2 A transaction id is meaningless on another server. The copy therefore adds an `onRollback`
+ *   row to `staged` for each prepared change whose transaction has rolled back. In a closed store,
+ *   the transactions of all prepared changes have ended.
  */
 import { FLUSH_SQL, lockSql } from "../../backends/postgres/commit-sql.ts";
 import { Connection, DATA } from "../../backends/postgres/connection.ts";
@@ -28,11 +29,11 @@ import {
   TABLES,
 } from "./side.ts";
 
-/** A page of guards must also fit into a page of keys. */
+/** Other backends store guards as keys, so a page of rows must still fit after that conversion. */
 const PAGE_BYTES = MOVE_PAGE_BYTES / 2;
 
 export class Tables {
-  /** A copy of the database has the same id, so this includes the database's name. */
+  /** Covers the store's id and the database's name, because a copied database has the same id. */
   identity = "";
   readonly #connection: Connection;
   readonly #schema: string;

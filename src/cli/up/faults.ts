@@ -17,7 +17,7 @@ export interface Fault {
   /** The members that it hits. 0 is the leader, and the followers count from 1. */
   readonly ranks: readonly number[];
   readonly forMs: number;
-  /** The traffic of the member that a partition blocks. */
+  /** The direction of the member's traffic that a partition blocks. */
   readonly blocks?: "both" | "incoming" | "outgoing";
 }
 

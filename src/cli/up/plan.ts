@@ -14,7 +14,7 @@ export interface MemberPlan {
   readonly clientPort: number;
   readonly peerPort: number;
   readonly dataDir: string;
-  /** Set if a proxy has `peerPort`. The member then listens for its peers on this port. */
+  /** The port on which the member listens for peers if a proxy listens on `peerPort`. */
   readonly proxiedPort?: number;
   /** Whether the member serves the etcd API in this run. It is not saved. */
   readonly etcdApi?: boolean;

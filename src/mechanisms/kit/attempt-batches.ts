@@ -4,8 +4,9 @@
  * Invariants:
  * - I1 An attempt starts when its batch does. Until then it has no timeout, and can be given back.
  * - I2 A worker claims work only while it may start another batch.
- * - I3 A batch starts only at the end of a turn, so it obeys a pause that came while it filled.
- * - I4 A task whose claim counts as its start does not wait. The next batch fills in the backend.
+ * - I3 A batch starts only at the end of a turn, so a pause requested while it filled applies.
+ * - I4 A task with `claimIsStart` does not wait for its batch to fill. After a short batch, the
+ *   worker stops claiming for a while, so that work accumulates in the backend.
  */
 import type { Attempt } from "./attempt.ts";
 import { callBatch, isError } from "./batch-results.ts";
@@ -22,7 +23,10 @@ export interface Batching<J> {
   readonly handler: (batch: readonly J[]) => unknown;
 }
 
-/** A resting worker sees no backlog. A longer rest would leave part of a rate per second unused. */
+/**
+ * The longest pause in claiming after a short batch (I4). The worker notices no backlog meanwhile,
+ * so a longer pause would leave part of a per-second rate limit unused.
+ */
 const REST_MS_MAX = 1_000;
 
 export class AttemptBatches<T extends Task, J, D> {
@@ -42,7 +46,7 @@ export class AttemptBatches<T extends Task, J, D> {
     return this.#isFree ? Math.max(0, this.#batching.size - waiting) : 0;
   }
 
-  /** Returns the monotonic time from which the next batch waits for no more work. */
+  /** Returns the monotonic time at which the next batch may start, even if it is not full. */
   dueAt(waiting: ReadonlySet<Attempt<T, J, D>>, mustDrain = false): number {
     const [[first], { size, waitMs }] = [waiting, this.#batching];
     if (first === undefined || !this.#isFree) return Infinity;
@@ -50,7 +54,7 @@ export class AttemptBatches<T extends Task, J, D> {
     return isDue ? 0 : first.claimedAt + waitMs;
   }
 
-  /** Takes a batch out of `waiting` and starts it, if it is due. `hasMore`: more work may be ready. */
+  /** Starts a batch from `waiting` if one is due. `hasMore` means that more work may be ready. */
   startIfDue(
     waiting: Set<Attempt<T, J, D>>,
     claim: Claim,
@@ -87,7 +91,8 @@ export class AttemptBatches<T extends Task, J, D> {
           return result;
         } catch (thrown) {
           // A batch that stops because one job was aborted costs the others no attempt.
-          if (batch.some((each) => each.hasInterrupted(attempt.task, thrown))) attempt.end({ is: "release" });
+          if (batch.some((each) => each.hasInterrupted(attempt.task, thrown)))
+            attempt.end({ is: "release" });
           throw thrown;
         }
       });
@@ -103,7 +108,7 @@ function cannotWait({ task }: { readonly task: Task }): boolean {
   return task.claimIsStart === true || task.aloneMs !== undefined;
 }
 
-/** A task that runs alone says nothing about how much work is ready. */
+/** Reports whether I4's pause applies. A task that runs alone is no sign of a lack of work. */
 function fillsInBackend({ task }: { readonly task: Task }): boolean {
   return task.claimIsStart === true && task.aloneMs === undefined;
 }

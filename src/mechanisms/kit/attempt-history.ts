@@ -13,7 +13,7 @@ import * as is from "./schema.ts";
 export const LOST_BEFORE_ALONE = 2;
 export const LOST_ERROR =
   "the worker stopped reporting: its process died, was cut off, or blocked its event loop";
-/** Work whose payload workers refuse waits this long for one that accepts it. Then it fails. */
+/** If workers refuse a payload, the work waits this long for another worker, and then fails. */
 export const REFUSED_MS = 3_600_000;
 export const REFUSED_RETRY_MS = 5_000;
 const HISTORY_MAX = 10;
@@ -57,7 +57,7 @@ export function withAttempt(
   return [...(history.length < HISTORY_MAX ? history : history.toSpliced(1, 1)), ended];
 }
 
-/** Work may lose as many claims as it has attempts, and it always gets one attempt alone. */
+/** Work fails once it has lost `attempts` claims, but only after it has run alone once. */
 export function hasLostTooMany(lost: number, attempts: number): boolean {
   return lost > LOST_BEFORE_ALONE && lost >= attempts;
 }

@@ -33,7 +33,7 @@ export interface AttemptContext<T extends Task, J, D> {
   readonly source: Pick<WorkSource<T, J, D>, "prepare">;
   readonly handler: (work: J) => unknown;
   readonly onError: ErrorListener<J> | undefined;
-  /** Set if the backend confirms each failure for good. The error of a last attempt waits for that. */
+  /** Set if the backend confirms final failures. `onError` gets them only after that. */
   readonly storesFailures?: boolean | undefined;
   readonly onEnd: (attempt: Attempt<T, J, D>) => void;
 }
@@ -172,7 +172,7 @@ export class Attempt<T extends Task, J, D> {
     await this.#tell(Object.assign(new Error(error), { stack: "" }), true, this.task.label);
   }
 
-  /** Reports a last attempt's error as not final, because the backend has not confirmed a final failure. */
+  /** Reports a last attempt's error as not final, because the backend has not confirmed it. */
   tellUnconfirmed(): void {
     if (this.#untold !== undefined) void this.#tell(this.#untold.thrown, false);
     this.#untold = undefined;
@@ -230,7 +230,7 @@ export class Attempt<T extends Task, J, D> {
     channels?.attempt.publish({ ...subjectOf(on), outcome, durationMs, waitedMs });
   }
 
-  /** A process that dies cannot report that, so the worker that follows it does. */
+  /** A process cannot log its own crash, so the next worker logs the lost claims. */
   #logLostClaims(): void {
     const [{ on }, { label, lost = 0, isLastClaim }] = [this.#context, this.task];
     if (lost === 0) return;
@@ -251,7 +251,7 @@ export class Attempt<T extends Task, J, D> {
     const { reason } = this.#signal;
     if (reason === undefined) return undefined;
     if (reason.code === "SHUTDOWN" && isOwnRejection(reason, thrown)) return undefined;
-    // During a shutdown the handler's own resources close too, so any other error may be its result.
+    // A shutdown also closes the handler's resources, so it may have caused any other error.
     if (reason.code !== "LOST") return "release";
     if (!isCausedBy(reason, thrown)) return undefined;
     return this.#isReclaimed ? "release" : "lost";
@@ -275,7 +275,7 @@ export class Attempt<T extends Task, J, D> {
     });
   }
 
-  /** Validating the result gets a second timeout. It fails the work without a retry, as the work is done. */
+  /** Gives result validation its own timeout. That failure is final: the handler has succeeded. */
   #limitValidation(timeoutMs: number): void {
     this.#cancelTimeout = this.#context.on.layer.clock.after(timeoutMs, () =>
       this.fail(unstorableResult(`a schema took longer than ${timeoutMs} ms`)),
@@ -289,7 +289,10 @@ function isOwnRejection(reason: QuorateError, thrown: unknown): boolean {
   return !isAbortBy(reason, thrown) && !isAbortBy(reason, (thrown as Error).cause);
 }
 
-/** Libraries such as axios report an abort with an error of their own. A final `JobError` stands. */
+/**
+ * Reports whether the abort caused `thrown`. Libraries such as axios throw their own abort errors,
+ * so this also checks the error's text, except for a final `JobError`.
+ */
 function isCausedBy(reason: QuorateError, thrown: unknown): boolean {
   const { error = "", final } = failureOf(thrown);
   return isAbortBy(reason, thrown) || (final !== true && /abort|cancel/i.test(error));

@@ -2,9 +2,9 @@
  * Matches what a batch handler returns with its jobs or events.
  *
  * Invariants:
- * - I1 A position names an item only if there is one result per item, and the handler has not
- *   changed its array.
- * - I2 No returned error is ignored. One that names no item counts as a throw.
+ * - I1 Results are matched to items by index only if there is one result per item, and the handler
+ *   has not modified the array of items.
+ * - I2 No returned error is ignored. An error that matches no item fails the whole batch.
  */
 import { errorText } from "./error-text.ts";
 import { failureOf } from "./outcome.ts";

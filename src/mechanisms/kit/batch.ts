@@ -1,7 +1,7 @@
 /**
  * Combines concurrent calls to a procedure into one request. Each caller contributes one step. One
- * request per procedure, connection and namespace is in flight. A server gets a second one if the
- * two have no key in common, so that it works while this process does.
+ * request per procedure, connection and namespace is in flight. A server may get a second request
+ * if the two have no key in common, so that server and client work in parallel.
  *
  * Invariants:
  * - I1 Steps run in the order in which they were submitted. With `keysOf`, that holds for the steps
@@ -25,11 +25,11 @@ import { json, list, type Schema } from "./schema.ts";
 
 /** The maximum number of calls that are combined into one request. */
 const STEPS_MAX = 128;
-/** A request that is too large wastes the backend's work, so this many keep the smaller size. */
+/** Oversized requests waste backend work, so the size stays reduced for this many batches. */
 const STEADY_BATCHES = 8;
-/** In a backlog, hot keys let the others pass this often. */
+/** During a backlog, the calls on hot keys move to the end of the queue at this interval. */
 const TURN_MS = 250;
-/** A key is hot above this share of a batch. Postponing other keys would only make their calls late. */
+/** A key is hot above this share of a batch. Postponing rarer keys would only add latency. */
 const HOT_SHARE = 1 / 16;
 /** Each step is checked separately, so that an invalid one does not fail the others. */
 const ANY_STEPS = list(json, BATCH_KEYS_MAX);
@@ -122,7 +122,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
   #batchSize = STEPS_MAX;
   #steadyBatches = 0;
   #turnBeganAt = this.layer.clock.monotonicMs();
-  /** Set while the callers of one of two batches get their results, and send their next calls. */
+  /** Set while the callers of one of two concurrent batches get their results and call again. */
   #handingOut: Promise<void> | undefined;
 
   constructor(layer: CommitmentLayer, procedure: BatchProcedure<S, R>, busy: Map<string, unknown>) {
@@ -160,7 +160,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     return this.#countBeside(this.inFlight[0]?.calls ?? [], waiting) > 0;
   }
 
-  /** Returns how many of the first calls of `later` can form a request beside that of `sent`. */
+  /** Returns how many calls at the start of `later` can be sent while `sent` is in flight. */
   #countBeside(sent: readonly Call<S, R>[], later: readonly Call<S, R>[]): number {
     const { keysOf } = this.#procedure;
     const most = Math.min(later.length, this.#batchSize);
@@ -182,7 +182,10 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     return splits ? half : this.#batchSize;
   }
 
-  /** Lets the next request leave before the other reply is handed out. Otherwise both would travel together. */
+  /**
+   * Holds back the other batch's results until this batch's callers have sent their next request.
+   * Otherwise both requests would be sent together, and server and client would take turns.
+   */
   async #handOutAlone(): Promise<void> {
     const { clock } = this.layer;
     await new Promise<void>((resolve) => clock.soon(() => clock.soon(resolve)));
@@ -202,7 +205,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     if (behind.size === 0) return;
     this.postpone((step) => {
       if (!keysOf(step).some((key) => behind.has(key))) return false;
-      // Later steps of its other keys must stay behind it (I1).
+      // Postpone later steps on this step's other keys too, to keep their order (I1).
       for (const key of keysOf(step)) behind.add(key);
       return true;
     });
@@ -230,7 +233,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
       });
     } catch (error) {
       const isDefinite = QuorateError.is(error) && error.outcome === "definite";
-      // This step caused the splits, so the others need no smaller size.
+      // This step alone caused any splits, so the batch size may grow again at once.
       if (calls.length === 1) this.#steadyBatches = 0;
       if (calls.length === 1 || !isDefinite || !shouldSplit(error)) throw error;
       // No step was applied. Halve the batch until it fits or the offending step is isolated.

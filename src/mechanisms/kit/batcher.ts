@@ -20,7 +20,7 @@ import { BatchLimit, totalBulk } from "../../contract/send-window.ts";
 import { Shedding, shedFailure, toFront, urgentFirst } from "../../contract/shedding.ts";
 import { asIndefinite } from "./retry-waiting.ts";
 
-/** Fewer calls do not pay for a second request. */
+/** With fewer calls than this, a second concurrent request costs more than it saves. */
 export const OVERLAP_CALLS_MIN = 16;
 /** The batchers of a connection share its link, and so its limit. */
 const LIMITS = new WeakMap<Keyspace, BatchLimit>();
@@ -128,7 +128,7 @@ export abstract class Batcher<Item, Result> {
   /** Reports whether the first calls of `waiting` may be sent beside the batch in flight. */
   protected mayOverlap?(waiting: readonly Call<Item, Result>[]): boolean;
 
-  /** Waits for more calls to join the next batch. By default, those of the same tick do. */
+  /** Waits for more calls to join the next batch. By default, only calls of the same tick join. */
   protected gather(): Promise<void> | undefined {
     return undefined;
   }
@@ -202,7 +202,7 @@ export abstract class Batcher<Item, Result> {
     this.#hasWithdrawn = true;
     const { batch } = call;
     if (batch === undefined) return;
-    // Calls time out in their order, so the search begins at the end.
+    // The oldest calls time out first, so search for a pending call from the end.
     const hasCallers = batch.calls.findLast((each) => !each.isSettled) !== undefined;
     if (!hasCallers) batch.aborting.abort();
   }

@@ -4,7 +4,10 @@ import type { Sha256 } from "../../base/ports/digest.ts";
 import { fingerprint } from "./fingerprint.ts";
 
 const KEY_BYTES_MAX = 256;
-/** At four bytes per character, this still leaves room for the hash. It splits no escape of `keyPart`. */
+/**
+ * Matches the start of a key, without splitting an escape sequence of `keyPart`. Even at four bytes
+ * per character, the match leaves room for the hash.
+ */
 const HEAD = /^.{46,48}(?<!%2?)/su;
 
 /**

@@ -1,4 +1,4 @@
-/** Changes many items of an object, and deletes the records that are kept after their end. */
+/** Changes many items of an object, and deletes the records of items that have ended. */
 import type { Bytes } from "../../base/bytes.ts";
 import { requireCallback, requireCallOptions } from "../../contract/call-options.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
@@ -39,7 +39,7 @@ export async function changeAll(
   return changed;
 }
 
-/** Records that are kept after their end. Nothing else may refer to such a record. */
+/** Records that remain after their items have ended. Nothing else may refer to such a record. */
 export interface EndedRecords {
   hasEnded(kv: KeyValue): boolean;
   /** The keys that are deleted together with the record at `key`. */

@@ -5,8 +5,8 @@
  * - I1 A call with `tx` waits only for the calls of its transaction. Any other call waits only for
  *   those of its object and connection.
  * - I2 A schema that hangs holds up later calls only until its own call times out.
- * - I3 A call with `tx` throws only after the concurrent calls have sent their statements. Otherwise
- *   those could follow the rollback, and commit by themselves.
+ * - I3 A call with `tx` throws only after the concurrent calls have sent their statements.
+ *   Otherwise those statements could run after the rollback, and commit outside the transaction.
  */
 import { fail } from "../../base/errors.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
@@ -28,7 +28,7 @@ export interface OrderedCall<P, R> {
   ) => Promise<R>;
 }
 
-/** By transaction or connection, and then by object. Resolves when all its calls have been sent. */
+/** Keyed by transaction or connection, then by object. Each resolves once its calls are sent. */
 const UNSENT = new WeakMap<object, Map<string, Promise<void>>>();
 
 export async function inCallOrder<P, R>(
@@ -55,12 +55,12 @@ export async function inCallOrder<P, R>(
       ? withinLimits(on, [prepared], {}).finally(() => before)
       : withinLimits(on, [prepared, before], { signal, timeoutMs });
     const joining = isInTx ? joinAndWait(on, options, ready) : undefined;
-    // An invalid argument is reported first, and nobody then awaits this.
+    // If an argument is invalid, `ready` throws first and nobody awaits `joining`.
     joining?.catch(() => {});
     const left = await ready;
     return await send(await prepared, onSent, left, joining).finally(onSent);
   } catch (error) {
-    // Wait first, so that the later calls of this tick have joined.
+    // Yield first, so that `unsent` includes the later calls of this tick (I3).
     await Promise.resolve().then(onSent);
     if (isInTx) await unsent.get(name);
     throw error;

@@ -5,7 +5,7 @@ import { prefixEnd } from "./name.ts";
 import type { PrimitiveObject } from "./object.ts";
 import { asIndefinite } from "./retry-waiting.ts";
 
-/** A page also has room for what remains of a topic: two keys for each partition. */
+/** Large enough to delete the last keys of a topic, two per partition, in one transaction. */
 const KEYS_PER_PAGE = 2_500;
 
 /** The keys in [key, end), with their namespace. */
@@ -55,8 +55,9 @@ export async function deletePages(
 
 /**
  * Deletes all keys of an object, even unreadable ones, and reports whether there were any. A small
- * object is deleted in one step. A large one first loses the ranges of `bulk`, in that order, until it
- * is small. So name the ranges that can grow, and whose loss leaves a valid object.
+ * object is deleted in one step. For a large object, the ranges in `bulk` are deleted first, in
+ * order, until it is small. List the ranges that can grow, and whose deletion leaves a valid
+ * object.
  */
 export async function deleteObject(
   on: PrimitiveObject,
@@ -66,7 +67,7 @@ export async function deleteObject(
   const countKeys = (): Promise<number> => on.count(on.prefix, prefixEnd(on.prefix), options);
   let deleted = 0;
   try {
-    // Writers may add keys meanwhile. A round that deletes nothing has only foreign keys left.
+    // Writers may add keys meanwhile. Repeat until the object is small or `bulk` is empty.
     for (let before = -1; deleted > before;) {
       before = deleted;
       const excess = (await countKeys()) - KEYS_PER_PAGE;

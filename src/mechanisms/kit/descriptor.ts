@@ -20,13 +20,16 @@ export type Mechanism =
 
 export type Rows = readonly Readonly<Record<string, string | number | undefined>>[];
 
-/** What one object has under an id. */
+/** An item or hold that `q.find` has found in one object. */
 export interface Match {
   /** The id that the object's `get` takes. Absent for a lock, and for a job that is no longer kept. */
   readonly id?: string | undefined;
   /** As `get` returns it, such as `running`. A lock is `held`. */
   readonly state: string;
-  /** When it ended, or else when it began. A hold has only its beginning, and a key only its end. */
+  /**
+   * When it ended, or else when it began. A hold has only a start time, and an idempotency key has
+   * only an end time.
+   */
   readonly at?: Date | undefined;
   /** The start of its error, or what it does or waits for. */
   readonly detail?: string | undefined;

@@ -22,7 +22,7 @@ export function errorText(value: unknown, causesLeft: number = CAUSES_MAX): stri
   }
 }
 
-/** Cuts between characters, because strict JSON parsers and `jsonb` refuse half of an emoji. */
+/** Truncates without splitting a surrogate pair, as strict JSON parsers and `jsonb` require. */
 export function shorten(text: string, lengthMax: number): string {
   return text.slice(0, (text.codePointAt(lengthMax - 1) ?? 0) > 0xffff ? lengthMax - 1 : lengthMax);
 }

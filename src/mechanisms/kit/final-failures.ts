@@ -2,14 +2,14 @@
  * Passes the failures that the backend has stored to a worker's listener.
  *
  * Invariants:
- * - I1 A listener hears that work has failed for good only after the backend has stored that.
- * - I2 The backend keeps a failure until a worker confirms that its listener has had it.
+ * - I1 The listener is called for a final failure only after the backend has stored the failure.
+ * - I2 The backend keeps a failure until a worker confirms that its listener has handled it.
  */
 import { idle, sleep } from "../../base/ports/clock.ts";
 import { Attempt, type AttemptContext } from "./attempt.ts";
 import type { StoredFailure, Task } from "./work-source.ts";
 
-/** A listener that hangs counts as told after this time. */
+/** If the listener hangs, the failure counts as handled after this time. */
 const LISTENER_MS_MAX = 60_000;
 
 export class FinalFailures<T extends Task, J, D> {
@@ -33,7 +33,7 @@ export class FinalFailures<T extends Task, J, D> {
     return [...this.#told].slice(0, limit);
   }
 
-  /** Takes the reply to a turn that has confirmed `told`, and reported the attempts `sent`. */
+  /** Handles the reply to a turn that confirmed `told` and reported the attempts in `sent`. */
   accept(
     told: readonly string[],
     sent: readonly Attempt<T, J, D>[],

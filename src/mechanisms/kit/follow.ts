@@ -139,7 +139,7 @@ export async function* readAndWatch<S extends { readonly revision: number }>(
   }
 }
 
-/** Ends the watch if the backend has lost revisions. It would otherwise wait for them in silence. */
+/** Ends the watch if the backend's revision goes back (I3). It would otherwise miss changes. */
 async function* watchUntilRewound(
   { layer }: PrimitiveObject,
   request: WatchRequest & { readonly startRevision: number },
@@ -153,7 +153,7 @@ async function* watchUntilRewound(
     if ((await layer.keyspace.call(read, { signal })).revision < known) rewound.abort();
   };
   const stopObserving = layer.keyspace.observe((state) => {
-    // If the read fails, the connection is usually lost again, and the next return checks.
+    // A failed read usually means another disconnect. The next reconnect repeats the check.
     if (state === "connected" && wasAway) check(seen).catch(() => {});
     wasAway = state !== "connected";
   });

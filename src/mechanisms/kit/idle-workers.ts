@@ -8,7 +8,8 @@
  *
  * Invariants:
  * - I1 The worker that has been idle longest is woken first, so work spreads over all workers.
- * - I2 If the awaited worker is `WAKE_TIMEOUT_MS` late, all idle workers are woken until one comes.
+ * - I2 If the awaited worker is `WAKE_TIMEOUT_MS` late, the idle workers are woken page by page
+ *   until one takes a turn.
  * - I3 A key is never deleted by the transaction that created it, because no watch would see that.
  *
  * Source: the spinning threads of Go's scheduler (runtime/proc.go, "Worker thread parking").
@@ -26,7 +27,7 @@ export const WAKE_TIMEOUT_MS = 1_000;
 const PAGE = 32;
 
 const awaitedSchema = is.shape({
-  /** Absent once the worker has come. The record stays until its check, which later waits reuse. */
+  /** Absent after the worker's turn. The record stays, so later waits can reuse its deadline. */
   worker: is.optional(is.bytes),
   /** When the worker counts as late. */
   lateAt: is.number,
@@ -53,18 +54,18 @@ export class IdleWorkers {
   wakeAnother(): void {
     const [first, second] = this.#oldest(2);
     if (first === undefined) return;
-    // This transaction created the key. Await a name that no worker has, so that the check wakes
-    // this worker after the commit.
+    // This transaction created the key, so it must not delete it (I3). Await a name that no worker
+    // has, so that `checkAwaited` wakes this worker after the commit.
     if (first.createRevision === 0) return this.#await("", this.#tx.now);
     this.#tx.delete(first.key);
-    // If this was the only idle worker, a check could wake nobody in its place.
+    // Schedule a check only if there is another idle worker for the check to wake.
     if (second !== undefined)
       this.#await(first.key.slice(this.#prefix.length + 1), this.#tx.now + WAKE_TIMEOUT_MS);
   }
 
   /**
-   * Awaits a worker that comes back by itself at `atMs`, when the waiting work may start. Returns
-   * false if it need not come, because another worker is awaited by then.
+   * Awaits a worker that will poll at `atMs`, when the waiting work may start. Returns false if it
+   * need not poll, because another worker is already expected by that time.
    */
   expect(worker: string, atMs: number): boolean {
     const [awaited, lateAt] = [this.#awaited(), atMs + WAKE_TIMEOUT_MS];
@@ -84,8 +85,9 @@ export class IdleWorkers {
   /**
    * Marks a worker as idle. Returns `idleSince` for the reply to its turn.
    *
-   * `limits` is any text that describes the options by which the worker limits its claims. If they
-   * hold it back from waiting work, this wakes a worker with other limits that is not held back.
+   * `limits` is any text that describes the options by which the worker limits its claims.
+   * `isHeldBack` means that these limits keep it from claiming waiting work. In that case, this
+   * wakes a worker that has different limits and is not held back.
    */
   add(worker: string, limits: string, isHeldBack: boolean): number {
     const [key, own] = [this.#keyOf(worker), utf8(`limits ${limits}`)];
@@ -115,7 +117,7 @@ export class IdleWorkers {
     else this.#tx.delete(this.#prefix);
   }
 
-  /** Replaces the awaited worker. The earlier time stays, so that dead workers cannot add up. */
+  /** Replaces the awaited worker. Keeps the earlier `lateAt`, so that timeouts do not add up. */
   #await(worker: string, until: number): void {
     const before = this.#awaited();
     const lateAt = Math.min(until, before?.worker === undefined ? Infinity : before.lateAt);

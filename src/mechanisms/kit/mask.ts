@@ -1,4 +1,4 @@
-/** The text that stands for a redacted value, and its removal from a value that a person has edited. */
+/** Defines the mask for redacted values, and restores those values after a person's edit. */
 import { fail } from "../../base/errors.ts";
 import { canonicalJson } from "./fingerprint.ts";
 
@@ -8,7 +8,7 @@ export function hasMask(value: unknown): boolean {
   return JSON.stringify(value ?? null).includes(MASK);
 }
 
-/** Replaces each mask by the stored value at its path. Throws INVALID if that may be another value. */
+/** Replaces each mask by the stored value at its path. Throws INVALID if the match is unclear. */
 export function unmask(edited: unknown, stored: unknown, root = "payload"): unknown {
   let masks = 0;
   const visit = (value: unknown, old: unknown, path: string): unknown => {

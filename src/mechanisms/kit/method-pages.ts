@@ -19,7 +19,7 @@ export const PAGE_ITEMS = 100;
 /** `scanPage` stops after it has passed over this many items, or has read this much JSON. */
 const SKIPPED_MAX = 512;
 const SCANNED_LENGTH_MAX = 1_000_000;
-/** On a slow backend it stops after this time. It always passes over `SKIPPED_MIN` items first. */
+/** `scanPage` also stops after this time, but only once it has skipped `SKIPPED_MIN` items. */
 const SCAN_MS = 150;
 const SKIPPED_MIN = 32;
 /** A caller passes these fields to other methods, so they are never cut. */

@@ -22,7 +22,7 @@ export interface Target extends OnCommitment {
   readonly name: string;
   /** Pass these on to the handle. `signal` aborts when the caller has gone. */
   readonly options: CallOptions;
-  /** True if the caller has a quota. Work that runs without it must then store a bounded amount. */
+  /** True if the caller has a quota. Its background work must then store a bounded amount. */
   readonly isTenant?: boolean | undefined;
   /** Receives the number of items that a bulk method has changed so far. */
   readonly onProgress?: ((count: number) => void) | undefined;
@@ -62,8 +62,8 @@ interface Traits<Field extends string> {
   /** True if the method works page by page and reports to `onProgress`. */
   readonly bulk?: true | undefined;
   /**
-   * A read method that shows what this method would change, or `explain`. It gets those fields of
-   * the input that it has too. The CLI and the console show its result, and then ask.
+   * A read method that shows what this method would change, or `explain`. It gets the input fields
+   * that both methods share. The CLI and the console show its result, and ask to confirm.
    */
   readonly preview?: string | undefined;
 }
@@ -164,7 +164,7 @@ export function bulkDeletion(
   });
 }
 
-/** Describes `stats`. `input` has the fields besides `by`. */
+/** Declares a primitive's `stats` method. Its input is the field `by` plus those in `input`. */
 export function statsMethod(
   handle: (target: Target) => { stats(options: StatsOptions): Promise<PeriodStats[]> },
   input: z.ZodRawShape = {},

@@ -89,13 +89,13 @@ export class PrimitiveObject {
     this.#givenName = name;
   }
 
-  /** The same object, whose requests do not wait for staged calls. It is meant for a worker's turns. */
+  /** A copy of this object whose requests do not wait for staged calls. Workers' turns use it. */
   get unordered(): PrimitiveObject {
     if (!this.#waitsForStaged) return this;
     return (this.#unordered ??= this.#copy({ ...this.#kind, isStaged: false }, this.isUrgent));
   }
 
-  /** The same object, whose procedures renew or finish begun work. See `RunOptions.isUrgent`. */
+  /** A copy for procedures that renew or finish work in progress. See `RunOptions.isUrgent`. */
   get urgent(): PrimitiveObject {
     return (this.#urgent ??= this.#copy(this.#kind, true));
   }

@@ -18,7 +18,10 @@ export type Outcome<D> =
 
 export const UNSTARTED: Outcome<never> = { is: "release", isUnstarted: true };
 
-/** The ESM and CommonJS builds each have their own `JobError` class, and a subclass may set `name`. */
+/**
+ * Identifies a `JobError`. `instanceof` fails across the ESM and CommonJS builds, which each have
+ * their own class. `name` is unreliable too, because a subclass may change it.
+ */
 const BRAND = Symbol.for("quorate.job-error");
 
 /** An error that a handler can throw to override the retry policy. */
@@ -39,7 +42,7 @@ export class JobError extends Error {
   }
 }
 
-/** Returns the error for a handler that succeeded. It is final, because a retry repeats the effect. */
+/** Returns a final error for a result that cannot be stored. A retry would repeat the effects. */
 export function unstorableResult(problem: string): JobError {
   const what = `the handler succeeded, but its result cannot be stored: ${problem}`;
   return Object.assign(new JobError(what, { retry: false }), { hasSucceeded: true });

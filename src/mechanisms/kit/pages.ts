@@ -10,7 +10,7 @@ export interface Paging {
   readonly limit: number;
   /** Reads all pages at the revision of the first page. A slow reader may then get COMPACTED. */
   readonly isSnapshot: boolean;
-  /** The revision of a snapshot, if it is not to be that of the first page. */
+  /** The revision of the snapshot. Default: the revision of the first page. */
   readonly revision?: number | undefined;
   /** Leaves out the values. */
   readonly keysOnly?: boolean | undefined;

@@ -113,7 +113,7 @@ export class PendingOutcomes<A extends Ended> {
     }
     if (!isRefused || first === undefined) return false;
     const hasData = first.outcome?.is === "done" && first.outcome.data !== undefined;
-    // A permission is missing for this outcome alone if other turns have succeeded meanwhile.
+    // If other turns have succeeded since its last refusal, only this outcome lacks a permission.
     const isForbidden =
       code === "PERMISSION_DENIED" && this.#successes > (this.#deferred.get(first) ?? Infinity);
     this.#remove(first);

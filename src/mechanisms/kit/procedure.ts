@@ -13,7 +13,7 @@ import { after, type Bytes } from "../../base/bytes.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 
 /**
- * A deadline leaves further records to its next transaction once it has handled this many bytes. No
+ * After this many bytes, a deadline procedure leaves the remaining records to its next run. No
  * caller can split its work, so it must stay far below the size limits of a transaction.
  */
 export const PAGE_BYTES = 262_144;

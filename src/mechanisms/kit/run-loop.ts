@@ -4,7 +4,7 @@
  * Invariants:
  * - I1 The caller's signal, `closeOn` and closing the connection each stop the loop.
  * - I2 The process stays alive until `done` settles, which is at most `drainMs` plus 2 s after a stop.
- * - I3 The loop and its watches outlive `done` if a handler hangs, so that its end still counts.
+ * - I3 If a handler hangs, the loop and its watches outlive `done` to store its late outcome.
  */
 import { Backoff } from "../../base/ports/backoff.ts";
 import { idle } from "../../base/ports/clock.ts";
@@ -24,7 +24,7 @@ interface Loop {
   /** Aborts when `stop` is called, or when the loop stops by itself. */
   readonly stopping: AbortSignal;
   run(): Promise<void>;
-  /** Called when a watch finds that the store is gone. A step gets the same error, and reports it. */
+  /** Called when a watch finds that the store is gone. The loop's next request reports it. */
   onGone(): void;
   stop(): void;
   /** Follows `stop` when the connection closes. Handlers should not finish what they have begun. */
@@ -75,7 +75,10 @@ export async function runLoop(
   await done;
 }
 
-/** Restarts `watch` whenever it ends, until `signal` aborts. The loop's steps report the errors. */
+/**
+ * Restarts `watch` whenever it ends, until `signal` aborts. Ignores its errors, because the loop's
+ * own requests report them.
+ */
 export async function keepWatching(layer: Layer, watch: Watch, signal: AbortSignal): Promise<void> {
   const backoff = new Backoff({ clock: idle(layer.clock), entropy: layer.entropy });
   while (!signal.aborted) {

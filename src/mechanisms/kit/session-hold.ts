@@ -112,8 +112,8 @@ export class Held implements AsyncDisposable {
   }
 
   /**
-   * Returns `held.signal.aborted` without creating the signal. A signal needs listeners, and an
-   * error with a stack at the release.
+   * Returns `held.signal.aborted` without creating the signal. A signal is costly: it needs
+   * listeners, and the release must create an error with a stack trace for it.
    */
   static isAborted(held: Held): boolean {
     const { session, layer } = held.#init;

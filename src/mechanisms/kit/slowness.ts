@@ -2,7 +2,7 @@
 import { invalidValue } from "../../contract/call-options.ts";
 import { isDuration } from "../../contract/retry-options.ts";
 
-/** The option `slowMs` replaces the first two. */
+/** The default thresholds. The option `slowMs` overrides `work` and `waiter`. */
 export const SLOW_MS = {
   /** A due job, message or step that has not begun, or an event that is not handled. */
   work: 900_000,

@@ -64,7 +64,7 @@ export async function joinAndWait(
   return await joining;
 }
 
-/** Adds the object's committed calls that were set aside to the trouble of `explanation`. */
+/** Adds to `explanation` the object's calls with `tx` that were refused after their commit. */
 export async function withRefusals<E extends Explanation>(
   on: PrimitiveObject,
   explanation: E,

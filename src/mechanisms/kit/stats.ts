@@ -2,15 +2,16 @@
  * Stores what an object has done: by the minute for 6 hours, and by the hour for 7 days.
  *
  * Keys, after the `base` that the primitive chooses. Each value has one line for each period.
- * - `c<lane>`: the latest minutes of one lane, newest first, and after a tab its note. Most often it has
- *   one minute. Writers that must not conflict use different lanes.
- * - `m<slot>`: the earlier minutes of one hour. `h<slot>`: the hours of one day. Slots are reused.
+ * - `c<lane>`: the latest minutes of one lane, newest first, followed by a tab and a note. A lane
+ *   usually holds one minute. Writers that must not conflict use different lanes.
+ * - `m<slot>` and `h<slot>`: the pages. An `m` page has the earlier minutes of one hour, and an `h`
+ *   page has the hours of one day. Slots are reused.
  *
  * Invariants:
  * - I1 A count commits with the change that it counts. Nothing here sets a deadline.
  * - I2 A minute is in its lane or in the pages, never in both.
  * - I3 The size is bounded. An unreadable line counts as absent.
- * - I4 While room is scarce, nothing is counted. The store then deletes these keys (`object-history.ts`).
+ * - I4 A nearly full store counts nothing, and deletes these keys (`object-history.ts`).
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { requireCallOptions } from "../../contract/call-options.ts";
@@ -78,16 +79,16 @@ const SCALES = {
 } as const;
 type Scale = (typeof SCALES)[keyof typeof SCALES];
 const [RATE_MINUTES, SHOWN_MINUTES] = [5, 30];
-/** A lane that only brief steps write has a line for each of 360 minutes and 168 hours. */
+/** If all its writers set `isBrief`, a lane has lines for up to 360 minutes and 168 hours. */
 const LINES_MAX = 600;
 
 /** The minute at which a period starts, and then its `FIELDS`. */
 type Line = readonly [minute: number, ...counts: number[]];
 
 interface LaneOptions {
-  /** Set if the transaction may be near its limit of keys. The lane then keeps its earlier minutes. */
+  /** Set if the transaction may be near its key limit. Only the lane is written, and no pages. */
   readonly isBrief?: boolean | undefined;
-  /** Changes a short text of the caller, which is stored with the lane and so costs no key. */
+  /** Updates the note: a short text that the caller stores in the lane's value to save a key. */
   readonly note?: ((before: string) => string) | undefined;
 }
 
@@ -132,7 +133,7 @@ function moveToPages(tx: Tx, base: string, now: number, earlier: string): string
   return textOf(lines.filter((line) => !moves(line)));
 }
 
-/** Bounds a lane without the pages: it adds up the minutes that only the scale of hours still shows. */
+/** Bounds a lane's size without writing pages: sums the minutes older than 6 hours by the hour. */
 function withOldMinutesAsHours(now: number, earlier: string): string {
   const lines = linesOf(earlier);
   const isOld = ([minute]: Line): boolean => minute <= now - SCALES.minute.pages * 60;
@@ -244,7 +245,10 @@ function merged({ period, page, pages }: Scale, now: number, lines: readonly Lin
   return [...sums.values()].toSorted((a, b) => a[0] - b[0]);
 }
 
-/** The waits of a group that replays old events can exceed a safe integer, which would void the line. */
+/**
+ * Caps the sum, because `lineOf` rejects unsafe integers. The total wait of a consumer group that
+ * replays old events can grow that large.
+ */
 function plus(a: number, b = 0): number {
   return Math.min(a + b, Number.MAX_SAFE_INTEGER);
 }

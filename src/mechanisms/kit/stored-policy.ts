@@ -1,11 +1,11 @@
 /**
  * The policy that an object stores, and the order of its definitions during a deployment. Only the
- * policy in force is stored in full. A process that brings an earlier one back has its data.
+ * policy in force is stored in full. A process that restores an earlier policy sends it again.
  *
  * Invariants:
- * - I1 A worker's definition comes into force unless one that first appeared later is alive.
+ * - I1 A worker's definition comes into force unless a newer one, by first appearance, is alive.
  * - I2 A restarted worker does not make its definition the newest. The order outlives all workers.
- * - I3 Only a worker's own request, or `set`, replaces a policy. So it stays if no worker is alive.
+ * - I3 Only a worker's request or `set` replaces a policy, so a policy outlives its workers.
  * - I4 A definition that was set is alive until it gets a worker, or a new definition appears.
  * - I5 Nothing is written while the same workers keep working.
  */
@@ -20,11 +20,11 @@ import type { PrimitiveObject } from "./object.ts";
 import { record, type RecordOf } from "./record.ts";
 import * as is from "./schema.ts";
 
-/** A definition that has appeared. Its primitive may count its workers, or give it a time, or both. */
+/** A definition that the object has seen. `workers`, `aliveUntil` or both keep it alive. */
 export interface Appeared {
   readonly id: string;
   workers?: number | undefined;
-  /** It is alive until then, even without workers. */
+  /** The definition is alive until this time, even without workers. */
   aliveUntil?: number | undefined;
   isSet?: boolean | undefined;
 }
@@ -41,7 +41,7 @@ export const definitionsSchema: is.Schema<readonly Appeared[]> = is.list(
   DEFINITIONS_MAX,
 );
 
-/** Returns a short id that equal JSON data shares. */
+/** Returns a short id. Equal JSON data has the same id. */
 export function definitionId(data: unknown): string {
   const hash = hashKey("a definition", canonicalJson(data));
   return (hash[0] >>> 0).toString(36) + (hash[1] >>> 0).toString(36);
@@ -66,7 +66,7 @@ export class Definitions<D extends Appeared = Appeared> {
     return this.all.find((each) => each.id === id);
   }
 
-  /** Notes a request of a worker, and returns the entry of its definition. That is `fresh` if it is new. */
+  /** Records a worker's request and returns its definition's entry. Adds `fresh` if it is new. */
   arrive(fresh: D): D {
     const own = this.find(fresh.id) ?? this.#append(fresh);
     own.isSet = undefined;
@@ -85,7 +85,7 @@ export class Definitions<D extends Appeared = Appeared> {
     return this.all.slice(this.all.findIndex((each) => each.id === id) + 1).filter(this.#isAlive);
   }
 
-  /** Counts a worker that was registered with the definition `before`, and now is with `after`. */
+  /** Moves one worker from the count of the definition `before` to that of `after`. */
   count(before: string | undefined, after: string | undefined): void {
     const [left, joined] = [this.find(before), this.find(after)];
     if (left !== undefined) left.workers = Math.max(0, (left.workers ?? 0) - 1);
@@ -95,7 +95,7 @@ export class Definitions<D extends Appeared = Appeared> {
   #append(added: D): D {
     const { all } = this;
     for (const each of all) each.isSet = undefined;
-    // A definition that is dropped while it is alive would return as the newest.
+    // Prefer to drop a dead definition. A live one would reappear and count as the newest.
     const unused = (): number => all.findIndex((each) => !this.#isAlive(each));
     if (all.length >= DEFINITIONS_MAX) all.splice(Math.max(0, unused()), 1);
     all.push(added);
@@ -150,14 +150,17 @@ export class StoredPolicy<P extends object> {
     return this.isInForce(own) ? undefined : this.policy;
   }
 
-  /** Reports whether a definition has yet to appear. A policy that was set goes before it. */
+  /**
+   * Reports whether `own` is newer than all stored definitions, because it is not among them yet.
+   * Returns false if no policy is stored, or while a definition has `isSet`.
+   */
   isAhead(own: P): boolean {
     if (this.policy === undefined || this.isInForce(own)) return false;
     const id = definitionId(own);
     return !this.record.definitions?.some((each) => each.isSet || each.id === id);
   }
 
-  /** Stores the policy of a producer if there is none, unless it is empty. */
+  /** Stores a producer's non-empty policy, unless the object already has a policy. */
   offer(policy: P | undefined): void {
     if (policy && this.policy === undefined && Object.keys(policy).length > 0) this.arrive(policy);
   }
@@ -175,7 +178,7 @@ export class StoredPolicy<P extends object> {
   /** Brings a policy into force, whichever workers are alive. */
   set(policy: P): void {
     this.change((definitions) => {
-      // Policies that no worker ever had must not push the releases out of the list.
+      // If the list is full, evict a policy that never had a worker, to keep the deployed ones.
       const spare = definitions.all.findLastIndex(({ workers }) => workers === undefined);
       if (spare >= 0 && definitions.all.length >= DEFINITIONS_MAX) definitions.all.splice(spare, 1);
       definitions.set({ id: definitionId(policy) });

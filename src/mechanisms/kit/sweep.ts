@@ -38,7 +38,7 @@ type SweepState = is.Read<typeof sweepState>;
 const PAGE = 64;
 /** A full page of entries up to this size is half of what a transaction may read. */
 const SMALL_BYTES = 131_072;
-/** A sweep is brought forward only this long after the previous one, per entry that it kept. */
+/** A sweep that is brought forward still waits this long per entry that the last sweep kept. */
 const PAUSE_MS_PER_ENTRY = 1;
 /** A sweep is brought forward only if that divides its delay by more than this. */
 const EARLIER_FACTOR = 4;

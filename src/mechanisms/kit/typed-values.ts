@@ -13,8 +13,9 @@ import type { PrimitiveObject } from "./object.ts";
 import { type Checked, type StandardSchema, validateWithSchema } from "./standard-schema.ts";
 
 /**
- * A schema beside the type argument `T`. TypeScript infers all type arguments or none, so it would
- * ignore the type of a schema whose argument is left out. The text appears in the compiler's error.
+ * The type of a schema option for the type argument `T`. TypeScript infers all type arguments or
+ * none, so it would ignore a schema whose type argument is omitted. In that case this type is a
+ * message, which appears in the compiler's error.
  */
 export type SchemaFor<T, Schema = StandardSchema<unknown, JsonOf<T>>> = unknown extends T
   ? "give a type argument for each schema, or give no type arguments"

@@ -3,7 +3,7 @@
  * the deletions of its own key. On PostgreSQL, such a watch needs no reads.
  *
  * Invariants:
- * - I1 A deletion wakes the worker only if no turn has seen it. Otherwise that turn would be empty.
+ * - I1 A deletion that precedes the worker's latest turn does not wake it. It would find no work.
  * - I2 A watch that starts or restarts counts as a deletion, because it may have missed one.
  * - I3 A server's hint wakes an idle worker before the deletion is committed. Its turn sees the new
  *   work, and the reply waits for both commits.
@@ -50,7 +50,7 @@ export class WakeUps {
 
   #deleted(revision: number): void {
     this.#deletedAt = Math.max(this.#deletedAt, revision);
-    // One commit can hold a turn and, after it, the deletion.
+    // Equal revisions count, because one commit can contain a turn and a later deletion.
     if (this.#deletedAt >= this.#idleSince) this.#wake();
   }
 }

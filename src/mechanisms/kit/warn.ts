@@ -30,9 +30,9 @@ export function warn(
 }
 
 /**
- * Returns a function that warns why a loop waits for the backend, once for each reason in a row.
- * Without a logger, a store that is gone is reported on standard error, because only the user can end
- * that wait.
+ * Returns a function that warns why a loop waits for the backend, each time the reason changes.
+ * Without a logger, a store that is gone is reported on standard error, because only the user can
+ * end that wait.
  */
 export function waitWarner(on: PrimitiveObject, who: string): (error?: QuorateError) => void {
   let last: string | undefined;

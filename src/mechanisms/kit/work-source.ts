@@ -26,7 +26,7 @@ export interface Task extends Traceable, Bulky {
   readonly timeoutMs?: number | undefined;
   /** The task runs alone for this long. A source gives such a task to no busy worker. */
   readonly aloneMs?: number | undefined;
-  /** True if the claim counts as the start, for a rate or an order. The task must not wait then. */
+  /** True if a rate limit or an ordering counts the claim as the start, so the task cannot wait. */
   readonly claimIsStart?: boolean | undefined;
   /** The reason, if the work was cancelled before the worker received it. */
   readonly cancelled?: string | undefined;
@@ -50,7 +50,7 @@ export interface TurnRequest<T, D> {
   readonly reports: readonly { readonly task: T; readonly outcome: Outcome<D> }[];
   /** Returns all tasks that the worker believes it holds, including those in `reports`. */
   readonly held: () => readonly T[];
-  /** The ids of the stored failures that the listener has had. */
+  /** The ids of the stored failures that `onError` or the logger has handled. */
   readonly told: readonly string[];
   /** True if the worker takes stored failures other than those that `reports` cause. */
   readonly wantsFailures: boolean;
@@ -58,12 +58,12 @@ export interface TurnRequest<T, D> {
   readonly want: number;
   /**
    * The number of items that fit into one request, by the worker's estimate. If it is 1, a source
-   * must send nothing about other tasks beside an outcome, because a refusal counts against that.
+   * must send an outcome without data of other tasks, because a refusal is blamed on the outcome.
    */
   readonly limit: number;
   /** A source claims no further task once their payloads have about this many bytes. */
   readonly bulkMax: number;
-  /** The age of the youngest attempt outside `reports`, if there is one and the worker goes on. */
+  /** The age of the newest attempt outside `reports`, if any. Undefined after a stop. */
   readonly busyMs: number | undefined;
   /** True if the worker is stopping and holds nothing. */
   readonly leaves: boolean;
@@ -113,7 +113,7 @@ export interface Prepared<J, D> {
 }
 
 export interface WorkSource<T extends Task, J, D> {
-  /** A turn may change it. The backend must not shorten a claim for that. */
+  /** How long a claim lasts. A turn may change this, but must not shorten an existing claim. */
   readonly claimMs: number;
   /** Stores outcomes, renews claims and claims new work. The worker takes one turn at a time. */
   turn(request: TurnRequest<T, D>): Promise<TurnReply<T>>;

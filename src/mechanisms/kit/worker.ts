@@ -5,7 +5,8 @@
  * Invariants:
  * - I1 The signals of running handlers abort before their claims can expire.
  * - I2 An outcome is kept and sent again until the backend has answered, even if its claim is lost.
- * - I3 The event loop turns between two handlers, and a turn follows at most `SLICE_MS` of them.
+ * - I3 The worker yields to the event loop after starting each handler. After `SLICE_MS` of
+ *   starting handlers, it takes any turn that is due.
  * - I4 Once a turn has succeeded, only a stop ends the worker.
  */
 import { fail, QuorateError } from "../../base/errors.ts";
@@ -46,9 +47,10 @@ export interface WorkOptions<J = unknown> {
    */
   readonly drainMs?: number | undefined;
   /**
-   * Receives the error of each failed attempt, instead of the logger. Each failure for good reaches
-   * one worker at least once, even if no handler threw. Without both, it is printed to standard error.
-   * If the payload is gone or the worker's schema refuses it, the logger gets the failure instead.
+   * Receives the error of each failed attempt, instead of the logger. Each final failure reaches
+   * one worker at least once, even if no handler threw. With neither `onError` nor a logger, a
+   * final failure is printed to standard error. If the payload is gone or the worker's schema
+   * refuses it, the logger gets the failure instead.
    */
   readonly onError?: ErrorListener<J> | undefined;
 }
@@ -71,11 +73,11 @@ export const WORK_OPTIONS: OptionNames<WorkOptions> = {
 
 const DRAIN_MS = 25_000;
 const TIMER_MS_MAX = 0x7fff_ffff;
-/** A short claim does not make each request time out on a slow backend. */
+/** The minimum request timeout. On a slow backend, a short `claimMs` would fail every request. */
 const REQUEST_MS_MIN = 1_000;
 /** Even with short claims, the pause between failed turns grows to this. */
 const PAUSE_MS_MIN = 500;
-/** A turn follows at most this many ms of starting handlers. */
+/** The worker starts handlers for at most this long before it checks whether a turn is due. */
 const SLICE_MS = 50;
 /** A worker claims only as many tasks as it can start within this time. */
 const START_MS = 250;
@@ -209,7 +211,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   async #loop(): Promise<void> {
     const stopping = this.#stopping.signal;
     const ports = { clock: this.#clock, entropy: this.#on.layer.entropy };
-    // Return from an outage well before its grace time ends.
+    // Cap the backoff, so that the worker retries well within the grace time after an outage.
     const maxMs = (): number =>
       Math.max(PAUSE_MS_MIN, outageGraceMs(this.#context.source.claimMs) * RENEW_SHARE);
     let backoff: Backoff | undefined;
@@ -310,7 +312,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     this.#accept(reply, sentAt);
     this.#failures.accept(told, sent, reply.failures);
     this.#wakeUps.turnEnded(reply.idleSince);
-    // Without capacity the worker did not ask for work, so it asks as soon as it has some.
+    // If this turn asked for no work, poll as soon as the worker has capacity again.
     const now = this.#clock.monotonicMs();
     this.#pollAt = Math.min(this.#pollAt, want === 0 ? 0 : now + reply.pollInMs);
     if (this.#attempts.size > 0)

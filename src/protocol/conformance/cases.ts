@@ -6,7 +6,7 @@ export interface Step {
   /** The path below `/v1/`. A step has `get`, `post` or `await`. */
   readonly get?: string;
   readonly post?: string;
-  /** Takes the response of the step that had this `background`. */
+  /** Waits for the response of the earlier step whose `background` has this value. */
   readonly await?: string;
   readonly query?: Readonly<Record<string, unknown>>;
   readonly headers?: Readonly<Record<string, string>>;
@@ -18,7 +18,7 @@ export interface Step {
   readonly save?: string;
   /** Repeats the request until the response matches. */
   readonly eventually?: boolean;
-  /** Sends the request and goes on. */
+  /** Sends the request without waiting. A later step can `await` the response by this name. */
   readonly background?: string;
 }
 

@@ -31,7 +31,7 @@ interface Reply {
 }
 
 const NAMESPACE = "conformance";
-/** The name has characters that a path would lose. */
+/** An object name with characters that URL path normalization would change. */
 const NAME = "a/../b c%2F";
 const EVENTUALLY_MS = 20_000;
 const POLL_MS = 50;

@@ -30,7 +30,7 @@ const sagaWorker: Setup = async (q, name, signal) => {
       },
     });
   const { done } = q.saga(definition).work(list, { signal, onError: () => {} });
-  // If the worker fails, so do the steps of the case.
+  // Ignore the error. If the worker fails, the steps of the case fail and report that.
   done.catch(() => {});
 };
 

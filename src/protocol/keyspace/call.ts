@@ -129,7 +129,8 @@ export class ConfinedCall {
         (await this.perform(read)) as contract.RangeResponse;
       return await runReadOnly({ status: () => this.#status(), range }, procedure, args, below);
     }
-    // A procedure gets a lease only from this argument (R6), and refuses any other form of it.
+    // A procedure takes a lease only from the `lease` argument (R6), and only in the form that
+    // `leaseId` reads. This ownership check therefore covers every procedure.
     const lease = leaseId.read((args as { readonly lease?: unknown } | null | undefined)?.lease);
     if (lease !== undefined) await this.#leases.require(BigInt(lease));
     const prefix = (commitment.prefix + below) as Bytes;
@@ -151,7 +152,10 @@ function leasesOf(operation: contract.TxnOperation): readonly bigint[] {
   return [...operation.success, ...operation.failure].flatMap(leasesOf);
 }
 
-/** A response is measured only when it is in memory, so it must not multiply what is stored. */
+/**
+ * Limits overlapping reads. A response's size is checked only once it is in memory, and reading the
+ * same keys repeatedly could make it many times larger than the stored data.
+ */
 function refuseRepeatedReads(operation: contract.TxnOperation): void {
   const reads = readsOf(operation).toSorted((a, b) => (a.key < b.key ? -1 : Number(a.key > b.key)));
   let [overlaps, reached, isOpen] = [0, EMPTY, false];
@@ -171,7 +175,7 @@ function readsOf(operation: contract.TxnOperation): readonly contract.RangeReque
   return [...operation.success, ...operation.failure].flatMap(readsOf);
 }
 
-/** Stops each read just after the limits of a response. */
+/** Caps each read just above the response limits, so that an oversized result is detected. */
 function bounded(operation: contract.TxnOperation): contract.TxnOperation {
   if (operation.kind === "txn") {
     const { success, failure } = operation;

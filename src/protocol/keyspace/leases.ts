@@ -3,10 +3,10 @@
  * namespaces, and the handler keeps no state, so the proof of ownership is a key.
  *
  * Invariants:
- * - I1 A lease belongs to a namespace if its marker key there is attached to it.
+ * - I1 A lease belongs to a namespace if that namespace has a marker key attached to the lease.
  * - I2 Only `grant` attaches a key to a lease without that proof. A caller cannot forge a marker.
- * - I3 The backend chooses each id. Any other lease looks like one that does not exist.
- * - I4 A caller of the whole store needs no markers.
+ * - I3 The backend chooses each id. A lease that the caller does not own appears not to exist.
+ * - I4 A caller with access to the whole store needs no markers.
  *
  * Cost: one more write to grant a lease, and one more read for each request that names it.
  */
@@ -79,7 +79,7 @@ export class Leases {
     return kvs[0]?.lease === id ? undefined : revision;
   }
 
-  /** The key of a lock's holder ends with its lease id. The last segment rules out such a key. */
+  /** A lock holder's key ends with its lease id. The `/owner` suffix keeps markers distinct. */
   #markerOf(id: bigint): Bytes {
     return `${this.#layer.prefix}lease/${BigInt.asUintN(64, id).toString(16)}/owner` as Bytes;
   }

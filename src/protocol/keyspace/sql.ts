@@ -55,7 +55,7 @@ export async function performSql(
       const found = await sql.peek(own(call.of), call.keys, options);
       if (found === undefined) return undefined;
       const namespaceId = idOfNamespace(found, own(call.of).prefix, sha256);
-      // The id of the store would reveal those of other namespaces.
+      // Hide the store's id, because a caller could derive the ids of other namespaces from it.
       return {
         values: found.values.map((each) => each ?? null),
         now: found.now,

@@ -51,7 +51,7 @@ async function* changesOf(
   request: WatchRequest,
   signal: AbortSignal,
 ): AsyncGenerator<ServerMessage, void> {
-  // Progress moves the point at which a client resumes, so that compaction does not overtake it.
+  // Progress notifications advance the client's resume revision, keeping it ahead of compaction.
   const own = { ...rangeWithin(prefix, request), progress: true, fragment: false };
   const watch = keyspace.watch(own, { signal });
   yield { kind: "started", revision: await watch.ready };

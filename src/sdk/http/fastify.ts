@@ -85,7 +85,7 @@ export function idempotent<R = FastifyRequest>(
     const { raw, method, url, body } = request;
     if (isSafe(method)) return begin(attemptWithoutKey());
     const start = (run: HandlerRun): void => {
-      // Fastify runs no handler after a response.
+      // Fastify skips the handler if a response was already sent, so free the key.
       if (reply.raw.writableEnded) return run.once.forget();
       // Fastify passes a thrown error and its own timeout to `send`, which makes a response of them.
       const original = reply.send.bind(reply);

@@ -16,7 +16,7 @@ import {
 
 // Captured at import, so that fake timers in a user's tests do not affect this module.
 const { setTimeout } = globalThis;
-/** Without a client, a source that never waits would block the event loop. */
+/** After a disconnect, yield after this many chunks, so that the event loop is not blocked. */
 const UNSENT_CHUNKS_PER_TURN = 256;
 
 /**
@@ -106,8 +106,8 @@ interface Recording {
 }
 
 /**
- * Reads `source` to its end, also after the client has left, because the handler's work may run in
- * it. Beyond the size that is stored, it reads at the client's pace. Without a client, it then
+ * Reads `source` to its end, even after a disconnect, because the handler's work may run in the
+ * stream. Beyond `BODY_BYTES_MAX`, it reads at the client's pace. If the client is gone by then, it
  * cancels `source` and fails after `UNSENT_BYTES_MAX`, or when the attempt's signal aborts.
  */
 function recordBody(source: ReadableStream<Uint8Array | string>, run: HandlerRun): Recording {

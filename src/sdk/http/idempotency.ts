@@ -130,8 +130,9 @@ interface Slot {
 const slots = new WeakMap<object, Map<string, Slot>>();
 
 /**
- * A request that passes `idempotent` again must not wait for its own key. `context` must belong to
- * one pass through the application. A Fetch `Request` does not, because it can be sent twice.
+ * Returns the slot for a request's attempt. A request that passes `idempotent` twice reuses that
+ * attempt instead of waiting for its own key. `context` must belong to one pass through the
+ * application. A Fetch `Request` does not, because it can be sent twice.
  */
 export function slotOf(context: object, once: OnceHandle, scope: Scope): Slot {
   const id = JSON.stringify([once.name, String(scope)]);

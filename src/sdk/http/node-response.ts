@@ -233,7 +233,7 @@ class ResponseRecorder {
     return Reflect.apply(this.#original[method], this.#res, args);
   }
 
-  /** Without a connection, a handler may return and never end its response. */
+  /** Hides the disconnect. Allows `resolve`, because the handler may never end its response. */
   #onDisconnect(): void {
     this.#isDisconnected = true;
     this.#setOpenFlags(true);
@@ -252,8 +252,9 @@ class ResponseRecorder {
   }
 
   /**
-   * A retry does not run the handler, so work that waits for "finish" must run even without a client.
-   * Node's own listener throws if the event comes twice, or if the response has no socket.
+   * Emits "finish" before "close" even after a disconnect. Work that waits for "finish" must run
+   * now, because a retry does not run the handler. Node's own listener throws if the event comes
+   * twice, or if the response has no socket.
    */
   #finishBeforeClose(): void {
     let isOver = false;
@@ -358,7 +359,7 @@ class ResponseRecorder {
   #destroySocket(socket: Socket, args: readonly unknown[]): unknown {
     // Before the response has begun, this is a disconnect. The handler may still run and respond.
     if (this.#res.headersSent) this.#onInterrupted();
-    // Without the recorder, a complete response would have been sent by now.
+    // If the handler has ended the response, send it first, as Node would without the recorder.
     if (this.#hasEnded) this.#res.once("finish", () => socket.destroy(...args));
     else socket.destroy(...args);
     return socket;
@@ -418,7 +419,7 @@ class ResponseRecorder {
     // The head of a complete response is sent with its body, once that is stored.
     if (this.#hasEnded) return this.#res;
     if (this.#stream?.closed === true) {
-      // A reset stream takes no head. But a later error must still interrupt the response.
+      // A reset stream rejects headers. Mark them sent, so a later error interrupts the response.
       this.#override(this.#res, "headersSent", () => true);
       return this.#res;
     }

@@ -278,7 +278,8 @@ export class Head {
     this.trim();
     for (const change of changes)
       if (change.key.startsWith(DEADLINE_PREFIX)) this.onDeadline(change);
-    // A watch is checked against the committed permissions, so they must be the latest ones.
+    // A hint tells watches about a change before it commits. Watches are checked against the
+    // committed permissions, so send no hint while a change to users or roles is uncommitted.
     const mayHint = command.kind === "run" && this.#overlay.users.state === this.#base.users.state;
     return { reply, wrote: true, hinted: mayHint ? changes : undefined };
   }

@@ -183,7 +183,8 @@ function rangeWithin(
   const source = past ? scope.at(request.revision) : scope.scratch;
   const work = rangeWork(source, request, revisionOf(scope), scope.resultBytesMax - returned.total);
   let step = work.next();
-  // Only sorts and reads of the history pause. All other scans spend for each key.
+  // Charge the work budget each time `rangeWork` yields. It yields only when it sorts or reads a
+  // past revision. All other scans charge the budget themselves, with `spendOnKey`.
   for (; step.done !== true; step = work.next()) spend(PAUSE_STEPS);
   const bytes = step.value.kvs.reduce((sum, kv) => sum + resultBytes(kv), 0);
   returned.total += bytes;

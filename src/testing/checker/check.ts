@@ -79,7 +79,7 @@ export function check(history: History, options: CheckOptions = {}): Report {
   return { result: worst(verdicts, options.only !== undefined), verdicts };
 }
 
-/** Like a model, a named check of registers does not apply to a run that has tested nothing. */
+/** If `only` names this check and the run tested nothing, it is not applicable, as for a model. */
 function registerVerdict(
   history: History,
   stepsMax: number,

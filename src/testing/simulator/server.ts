@@ -201,7 +201,7 @@ export class SimServer {
   restart(): void {
     const { machine, network } = this.#parts;
     if (machine.isOn || this.#isLost) return;
-    // An injected error excuses only the process that received it.
+    // Reset the flag, so that an earlier injected error cannot hide a failure after the restart.
     this.#disk.hasFailed = false;
     machine.turnOn();
     network.machineUp(machine);

@@ -1,7 +1,7 @@
 /** A rule violation found during a run. */
 export interface Violation {
   /**
-   * The short name of the rule. The minimiser treats violations of the same rule as the same bug.
+   * The short name of the rule. The minimiser uses it to recognise the same bug (`failureKey`).
    */
   readonly rule: string;
   /** Virtual time since the simulation began, in ms. */

@@ -183,7 +183,7 @@ export class SimWorld {
     return this.calm.signal.aborted ? 0 : Math.max(0, this.plan.faultsMs - this.queue.nowMs);
   }
 
-  /** Notes a fault that lasts for `forMs`. */
+  /** Records when a server's fault will end, for `healingLeftMs`. Ignores other machines. */
   expectHealing(machine: Machine, forMs: number): void {
     if (this.servers.some((each) => each.machine === machine))
       this.#serversHealAtMs = Math.max(this.#serversHealAtMs, this.queue.nowMs + forMs);

@@ -1,10 +1,11 @@
 /**
  * Joins users' transactions while a lazy connection is still opening. These transactions may hold
- * every connection of the pool, so a call must not wait until it has opened.
+ * every connection of the pool, so a call must not wait for the lazy connection.
  *
  * A call needs only the identity of the store. One short connection outside the pool reads it, and
- * creates the schema if it is missing. Behind a pooler, even that connection may get no turn. The
- * transaction itself then tells the identity, if its database has the configured name.
+ * creates the schema if it is missing. Behind a pooler, even that connection may be blocked. The
+ * call then reads the identity through the user's transaction, if its database has the configured
+ * name.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { type Clock, sleep } from "../../../base/ports/clock.ts";
@@ -18,7 +19,7 @@ import { existsSql, LAYOUT } from "../schema.ts";
 import { join, type JoinedBackend } from "./join.ts";
 import { executeOn, requireTransaction } from "./libraries.ts";
 
-/** How long calls wait for the connection outside the pool, before they ask their transaction. */
+/** How long a call waits for the connection outside the pool before it reads through `tx`. */
 const PATIENCE_MS = 500;
 
 interface EarlyOptions {

@@ -44,7 +44,7 @@ interface Library {
   readonly remedy: string;
   send(handle: Handle, sql: string, values: Values): Result;
   isTransaction(handle: Handle): boolean | Promise<boolean>;
-  /** Reports whether the next statement could run after the transaction. Most libraries refuse it. */
+  /** Reports whether a statement could run after the transaction ends. Most libraries refuse to. */
   mayOutlive?(handle: Handle): boolean;
   /** Reports whether the user has sent a rollback, whose reply has not come yet. */
   isRollingBack?(handle: Handle): boolean;
@@ -167,7 +167,7 @@ export async function requireTransaction(object: string, given: unknown): Promis
   let began: string | undefined;
   const select: OpenTransaction["select"] = async (expression, values) => {
     const sql = `select ${expression} as reply, ${BEGAN} as began`;
-    // A rollback to a savepoint keeps the start time, so the statement itself cannot tell.
+    // A rollback to a savepoint keeps the start time, so comparing `BEGAN` cannot detect it.
     requireNoRollback();
     const [row] = await (began === undefined
       ? execute(sql, values)
@@ -235,7 +235,7 @@ function isPostgresJs3(handle: Handle | undefined): boolean {
 /** A bulk transaction can queue thousands of statements. A rollback is among the last. */
 const QUEUE_TAIL = 16;
 
-/** pg has no public way to tell. Without its private fields, this returns false. */
+/** Reads pg's private fields, because no public API shows this. Returns false without them. */
 function hasQueuedRollback(client: Partial<Handle> = {}): boolean {
   const [active, queued = []] =
     "_queryQueue" in client
@@ -246,7 +246,7 @@ function hasQueuedRollback(client: Partial<Handle> = {}): boolean {
   );
 }
 
-/** Drizzle hands a statement to pg a few microtasks late, so an earlier rollback shows only then. */
+/** Waits a few microtasks, until Drizzle has passed any earlier rollback on to pg. */
 async function afterHandOver(): Promise<void> {
   for (let left = 10; left > 0; left--) await Promise.resolve();
 }

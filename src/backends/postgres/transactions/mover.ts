@@ -12,8 +12,10 @@
  * - I4 The mover rolls back a prepared change only if the user's transaction has ended and left no
  *   staged row. Both facts must come from the same snapshot.
  * - I5 Waiting for new rows does not keep the process alive.
- * - I6 During a backlog of tenants, every second page has the oldest rows of each lane instead. A row
- *   never passes one with the same mark, or one without a lane. The other pages keep I1.
+ * - I6 A lane is the rows of one tenant in one object. The marks of such a row are hashes of its
+ *   tenant, id and key. While a backlog has lanes, every second page reads the oldest rows of each
+ *   lane, and the other pages follow I1. A row never overtakes a row of its object that shares a
+ *   mark with it or has no lane.
  *
  * Cost: one read every 50 ms while this client stages or moves calls, otherwise two per second.
  * None while the client is idle.
@@ -44,7 +46,10 @@ const ROWS_MAX = 96;
 /** After a slower commit, the next has half as many rows. This leaves time for the calls of workers. */
 const SLOW_MOVE_MS = 500;
 const COMMIT_ROWS_MIN = 16;
-/** A loser pauses for this many times as long as its attempt took. Losers could otherwise fill a slow executor. */
+/**
+ * If another mover took the rows first, this mover pauses for `factor` times the duration of its
+ * attempt. Failed attempts could otherwise overload a slow executor.
+ */
 const LOSER_PAUSE = { factor: 10, maxMs: 5_000 };
 /** No more rows are added to a page once it reaches this size. */
 const PAGE_BYTES = 1 << 20;
@@ -123,7 +128,7 @@ export class Mover {
     this.#busyUntil = now + BUSY_MS;
   }
 
-  /** Moves rows until `signal` aborts. Calls `onMoved` whenever no full page was left. */
+  /** Moves rows until `signal` aborts. Calls `onMoved` before each pause, even after an error. */
   async run(signal: AbortSignal, onMoved: () => void): Promise<void> {
     const backoff = new Backoff(this.#options, AFTER_ERROR);
     while (!signal.aborted) {
@@ -281,7 +286,7 @@ export function pageSql(schema: string, release: number, by: Turns, isAfterData:
     `least(${indexes.map((rows) => `(select ${by} from ${rows} ${bound} order by ${by} limit 1)`).join()})`;
   const oldest = (rows: string): string => `(select * from ${rows} and ${by} between name and name
     order by ${by}, id limit ${ROWS_MAX + 1} - (select count(*) from owners))`;
-  // The nearest earlier row is enough. If it is in the same lane, it gets this test too.
+  // Check only the nearest earlier row. If that row is in the same lane, it is checked in turn.
   const follows = (column: string, index = `${column} <> ''`): string =>
     `(select lane is distinct from page.lane from ${movable} and ${index} and ${column} >= page.${column}
       and (${column}, id) < (page.${column}, page.id) order by ${column} desc, id desc limit 1)`;

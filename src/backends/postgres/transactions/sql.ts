@@ -1,6 +1,6 @@
 /**
- * The tables and functions that run in users' transactions. They take no keyspace lock. They also
- * send no notifications, because PostgreSQL commits notifying transactions one at a time.
+ * The tables and functions that run in users' transactions. They never take the commit lock. They
+ * also send no notifications, because PostgreSQL commits notifying transactions one at a time.
  */
 import { REFUSALS_MAX } from "../../../contract/sql.ts";
 import { settingsSql } from "../read-sql.ts";
@@ -110,7 +110,7 @@ function stagedSql(schema: string, requireStore: string): string {
     mark: string,
   ): string => `(select id from staged where ${mark} <> '' and ${mark} >= hash
     and (${mark}, id) <= (hash, up_to) and ${isMovable} order by ${mark} desc, id desc limit 1)`;
-  // A collision only keeps two calls in order.
+  // A hash collision is harmless: it only makes two unrelated calls run in order.
   const hashOf = (owner: string, mark: string): string =>
     `left(encode(sha256(convert_to(${owner} || ' ', 'UTF8') || decode(${mark}, 'escape')), 'hex'), 16)`;
   return `
@@ -160,8 +160,9 @@ end $$;
 }
 
 /**
- * A select could miss a change since the snapshot. At the serializable level, it would also make
- * transactions with neighbouring keys fail. An upsert has neither fault, so it is used as a read.
+ * Under repeatable read or serializable, a current read is an upsert that is rolled back. A select
+ * could miss a change made since the snapshot. At the serializable level, it would also make
+ * transactions with neighbouring keys fail.
  */
 function readsSql(schema: string, requireStore: string): string {
   return `

@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - I1 An entry is an ordinary row, but these writes take no revision and leave no history.
- * - I2 Each entry has a time in SWEEPS. The sweep then deletes it, or notes its later expiry.
+ * - I2 SWEEPS has a time for each entry. At that time, the sweep deletes or reschedules the entry.
  * - I3 `meta.sweepAt` is 0 only if SWEEPS is empty. A store without limits pays nothing.
  */
 import { TAGS } from "../../../mechanisms/aggregation/limit/entry.ts";

@@ -5,7 +5,7 @@
  * Invariants:
  * - I1 A message counts at most once. Its reply is stored with its writes.
  * - I2 All writes come last, because Redis does not undo a script that fails.
- * - I3 A full Redis still counts the keys that it knows.
+ * - I3 When Redis is full, it still counts the calls for keys that already have an entry.
  */
 import {
   ROUNDS_MAX,
@@ -23,7 +23,10 @@ import { STATE_LUA } from "../lua/state.ts";
 import { ALGORITHMS_LUA } from "./algorithms.ts";
 import { ENTRIES_LUA } from "./entries.ts";
 
-/** Limits the bytes of entries that are read. Above it, a batch fails, and the script skips its remaining batches. */
+/**
+ * A batch fails if it reads more bytes of entries than this. Once all batches together have read
+ * this much, the script skips the remaining ones.
+ */
 const BYTES_MAX = 256 << 10;
 const VISIT_BYTES = 100;
 

@@ -4,7 +4,7 @@
  * Invariants:
  * - I1 Nothing here writes. Redis does not undo a failed script, so all checks come first.
  * - I2 A command that passes visits at most `SCANNED_MAX` keys of ranges.
- * - I3 A revision that a change of server has lost counts as compacted.
+ * - I3 A revision that was lost in a restart or failover counts as compacted.
  */
 import type { Purpose } from "../../../contract/quota-tx.ts";
 import { DELETED_MAX } from "../../commands/dialect.ts";
@@ -15,12 +15,12 @@ export const TOO_MANY_KEYS = -1;
 export const NO_ROOM = -2;
 
 /**
- * What each purpose may add to a full Redis, in the order in which they are refused. A reserve counts
- * from the last commit for which the one before it had room. So a commit that exceeds one reserve
- * takes nothing from the next.
+ * The bytes that each purpose may add to a full Redis, in the order in which the reserves run out.
+ * Each reserve is measured from the last commit at which the previous reserve still had room. A
+ * commit that overshoots one reserve therefore does not shrink the next.
  */
 const RESERVE_BYTES = { work: 12 << 20, locks: 4 << 20, deadlines: 2 << 20 };
-/** The number of each purpose. It may add data while `reserve` in the script is not above that. */
+/** The rank of each purpose. A purpose may add data if its rank is at least `reserve` in Lua. */
 export const RESERVES: Readonly<Record<Purpose, number>> = {
   data: 0,
   work: 1,

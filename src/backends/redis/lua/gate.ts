@@ -2,8 +2,8 @@
 import { LAYOUT } from "./state.ts";
 
 /**
- * `hello` checks that the user may run these commands, because a refusal would end a script halfway.
- * Each has a valid number of arguments after its key.
+ * `hello` checks that the user may run these commands, because a refusal would end a script
+ * halfway. Each number is a valid count of arguments after the key, which the check needs.
  */
 const COMMANDS = `HSET = 2, HDEL = 1, HGET = 1, HEXISTS = 1, HKEYS = 0, HLEN = 0, XADD = 3, XTRIM = 2, XRANGE = 2,
     ZADD = 2, ZREM = 1, ZPOPMIN = 0, ZREMRANGEBYSCORE = 2, ZRANGE = 2, ZSCORE = 1, ZCARD = 0, ZCOUNT = 2, ZLEXCOUNT = 2`;

@@ -17,7 +17,7 @@ export const HISTORY_BYTES_MAX: number = 16 << 20;
 const HISTORY_STEP_BYTES = 256 << 10;
 /** The memory that a row or an entry of the history takes besides its bytes, roughly. */
 const OVERHEAD_BYTES = 100;
-/** Redis can only return a whole row, so the revisions of a larger one are also stored apart. */
+/** A larger row is also stored in HEADS without its value, because Redis reads only whole rows. */
 const LARGE_BYTES = 4 << 10;
 const ENDED_KEYS_MAX = 1_000;
 const ENDED_LEASES_MAX = 200;

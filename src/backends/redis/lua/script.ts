@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - I1 Every request passes the checks in `main` before anything is written.
- * - I2 A client works only on the store that it first met, and only while that store is complete.
+ * - I2 A client uses only the store that it first connected to, and only while that is complete.
  * - I3 After a change of server, `hello` skips the revisions that the old server may have given out.
  *   No revision is then used twice, and tokens grow.
  * - I4 Redis refuses the whole script on a replica, because it is not marked `no-writes`.
@@ -126,7 +126,7 @@ export const BODY: string = [
   CALLERS_LUA,
   RESERVE_LUA,
   ROUNDS_LUA,
-  // Each request creates the functions anew, so a round or a post skips those that it cannot need.
+  // Lua defines the functions again for each request, so rounds and posts skip these parts.
   "if not operations[request.op] then",
   CHECKS_LUA,
   COMMANDS_LUA,

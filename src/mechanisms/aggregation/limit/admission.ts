@@ -16,7 +16,7 @@ export interface TakeRequest {
   readonly afterMs?: number | undefined;
   /** Extra capacity to take in advance, if plenty is available. */
   readonly ahead?: number | undefined;
-  /** If true, the reply has the marks that a refund needs. */
+  /** If true, the reply includes each policy's `mark`: the data that a refund needs. */
   readonly mayRefund?: boolean | undefined;
   /** Unused capacity to refund, from earlier replies. */
   readonly back?: readonly Pick<Reply, "taken" | "left">[] | undefined;
@@ -62,7 +62,7 @@ function fitsAt(states: readonly State[], request: TakeRequest, from: number): n
   let at = from;
   // `fitting` counts the policies in a row that accept `at`.
   for (let turn = 0, fitting = 0; fitting < policies.length; turn++) {
-    // No call counts once the entries have expired.
+    // Stop searching. Any call fits once the usage in all states has expired.
     if (turn === 2 * ROUNDS_MAX) return Math.max(at, ...states.map(([end = 0]) => end));
     const i = turn % policies.length;
     const policy = policies[i] as Policy;
@@ -94,7 +94,7 @@ function overflows(
     const [size, room] = [rules.size(state), (i + 1) * STATE_MAX - total];
     total += size;
     if (size + 4 <= room) return false;
-    // A stored state still has the turns that have passed, so measure the state after the call.
+    // Measure the state after `take`, because `take` drops the bookings that are in the past.
     return rules.size(rules.take(state, now, policy, request.cost, at)) > Math.max(room, size);
   });
 }
@@ -150,14 +150,14 @@ export function decide(found: readonly State[], request: TakeRequest, backendNow
   return { reply, states: hasChanged ? states : undefined, exceedsOwn: ownAt - now > waitMs };
 }
 
-/** Reports whether a call was refused only because its turn would exceed `STATE_MAX`. */
+/** Reports whether a call was refused only because the state would grow beyond `STATE_MAX`. */
 export function isQueueFull({ ok, blockedMs, delayMs }: Reply, { waitMs }: TakeRequest): boolean {
   return !ok && blockedMs === 0 && delayMs <= waitMs;
 }
 
 /**
  * A reply as it is sent and logged: `ok`, `delayMs`, `refusedBy`, and `taken` or, for a refusal,
- * `blockedMs`. Each policy then has a count, and that many numbers: `free`, `resetMs` and its mark.
+ * `blockedMs`. For each policy, a length-prefixed list follows: `free`, `resetMs` and the mark.
  */
 export type PackedReply = readonly number[];
 

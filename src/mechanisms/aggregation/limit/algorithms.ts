@@ -29,7 +29,10 @@ function add(state: State, now: number, changes: readonly Usage[]): State {
  * for at most `periods` before that time.
  */
 function windowRules(until: (at: number, periodMs: number) => number, periods = 1): Rules {
-  /** Finds the earliest time from `from` at which a new call overlaps a usage of at most `most`. */
+  /**
+   * Finds the earliest time from `from` at which a new call can run. Other calls must use no more
+   * than `most` for as long as the new call counts.
+   */
   const search = (state: State, from: number, { periodMs }: Policy, most: number) => {
     const all = usageFrom(state, from);
     let [at, used, peak, ended] = [from, 0, 0, 0];

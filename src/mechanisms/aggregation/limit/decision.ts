@@ -18,12 +18,12 @@ const TIMEOUT_MS = 1_000;
 /** A program may have a limit for each customer. The log names at most this many per outage. */
 const LOGGED_MAX = 100;
 
-/** During an outage, a `wait` asks again this often. It keeps its local slot meanwhile. */
+/** How often `wait` retries the backend in an outage. It keeps its local slot meanwhile. */
 export const ASK_AGAIN_MS = 1_000;
 
 export type Decision = readonly [reply: Reply, isOutage: boolean];
 
-/** A caller that asks again during an outage. */
+/** A `wait` call, which retries the backend during an outage. */
 interface Waiter {
   /** True if the caller already has a local slot. The `onOutage` policy then gives it no second one. */
   readonly hasSlot: boolean;
@@ -75,7 +75,7 @@ export async function decideCall(
   const outcome = await detector.send(on, step, timeoutMs, signal, onLate);
   if (outcome.is === "reply") {
     refusals.record(on.layer, step, outcome.reply);
-    // A full store can still refuse calls. Only an admission shows that it counts them again.
+    // A full store still replies with refusals, so only an admission shows that it has recovered.
     if (outcome.reply.ok && logged.size > 0) {
       for (const [event, each] of logged)
         if (event.startsWith("outage")) warn(each, "the backend is back", "calls count again");

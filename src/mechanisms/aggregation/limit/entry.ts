@@ -43,7 +43,7 @@ export function mayHoldEntries(key: Bytes, end: Bytes): boolean {
   );
 }
 
-/** Returns a key that is that of an entry if `prefix` belongs to one limit. */
+/** Returns a sample entry key under a limit's `prefix`, for checking access to its entries. */
 export function entryKeyUnder(prefix: string): Bytes {
   return `${prefix}t1/` as Bytes;
 }

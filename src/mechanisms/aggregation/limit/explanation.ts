@@ -49,7 +49,7 @@ export interface LimitExplanation extends Explanation<"limit"> {
 
 export const ALGORITHMS = Object.keys(RULES) as Algorithm[];
 const SHOWN = 20;
-/** An entry with many waiters can have 32 kB, so a page is sized by the entries before it. */
+/** An entry can reach 32 kB, so the page size adapts to the sizes of the entries already read. */
 const PAGE = { first: 16, most: 512, bytes: 128 << 10 };
 /** `explain` stops when it has read this much. */
 const EXPLAINED = { keys: 1_000, bytes: 256 << 10 };
@@ -126,7 +126,7 @@ function nextPageSize(kvs: readonly KeyValue[]): number {
   return Math.min(PAGE.most, Math.ceil((PAGE.bytes * kvs.length) / bytesOf(kvs)) || 1);
 }
 
-/** Returns undefined for anything but an entry that a call would count. */
+/** Describes a stored key. Returns undefined unless it is a valid entry. */
 function keyOf(on: PrimitiveObject, kv: KeyValue, time: number): LimitKey | undefined {
   const rest = text(kv.key.slice(on.withNamespace(on.prefix).length) as Bytes);
   const [, letter = "?", seconds, path = ""] = /^(\w)([1-9]\d{0,7})\/(.*)$/s.exec(rest) ?? [];

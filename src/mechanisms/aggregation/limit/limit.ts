@@ -43,8 +43,8 @@ export const LIMIT: Kind = {
 };
 
 /**
- * After this many missed turns, a wait accepts a reply despite a stall. Otherwise a process that
- * often stalls would never get a turn.
+ * After this many missed turns, `wait` accepts a reply even if the event loop stalled during the
+ * request. Otherwise a process that often stalls would never get a turn.
  */
 const MISSES_MAX = 3;
 
@@ -185,7 +185,7 @@ class Limit implements LimitHandle {
     overflow: Overflow,
   ): Promise<Reservation | NotAdmitted | NoRoom> {
     const step = { ...this.#step(key, call), mayRefund: true };
-    // A refusal of a call that has already waited starts no block. The key has kept to its rate.
+    // A call that has already waited has respected the rate, so its refusal must not block the key.
     if (waiting.hasMissed || overflow.hasWaited) step.blockMs = undefined;
     const noRoom = ({ refusedBy, delayMs }: Reply, isRefused: boolean): NoRoom => ({
       key: step.keys[refusedBy] ?? "",
@@ -201,7 +201,7 @@ class Limit implements LimitHandle {
     }
     const decision = await this.#book(step, waiting, call);
     const [reply, isOutage] = decision;
-    // A block that began later does not end a wait.
+    // If the key was blocked while this call waited for room, the call keeps waiting.
     const judged = overflow.hasWaited ? { ...reply, blockedMs: 0 } : reply;
     if (!isOutage && isQueueFull(judged, step)) return noRoom(reply, true);
     return this.#reservation(key, step, decision, call.signal);
@@ -234,7 +234,7 @@ class Limit implements LimitHandle {
     const leftMs = (): number => Math.max(0, endsAt - layer.clock.monotonicMs());
     const stalls = stallsOf(layer, this.#policies);
     const following = layer.anySignal([signal, layer.closing]);
-    // A connection that closes waits for this call, and so for its refund.
+    // Makes `close()` wait for this call, so that its refund is still sent.
     const untrack = layer.trackCallback(this.#object.object);
     const limits = { signal: following.signal, timeoutMs: call?.timeoutMs, leftMs };
     const overflow = new Overflow(layer);
@@ -257,7 +257,8 @@ class Limit implements LimitHandle {
           if (following.signal.aborted) throw interruptionError(this.#object, signal);
           continue;
         }
-        // The delay counts from the backend's decision, which may have been before the stall.
+        // Book again. The delay counts from the backend's decision, so a stall may have outdated
+        // it.
         if (result.ok && !result.outage && hasStalled && misses < MISSES_MAX) {
           void result.cancel();
           misses++;

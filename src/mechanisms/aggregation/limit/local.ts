@@ -25,7 +25,8 @@ export function decideLocally(
   const held = step.keys.map((key) =>
     lru(keyspace, `limit outage ${prefix}${key}`, { state: [] as State, cost: 1 }),
   );
-  // A costly call raises the burst until the state expires. A smaller burst would undercount it.
+  // A call that costs more than the local burst raises the burst until the state expires. Lowering
+  // the burst sooner would undercount that call.
   const costs = held.map((old) => Math.max(step.cost, (old.state[0] ?? 0) > now ? old.cost : 1));
   const policies = step.policies.map((policy, i) => {
     const burst = Math.max(costs[i] ?? 1, Math.floor(policy.burst * OUTAGE_SHARE));

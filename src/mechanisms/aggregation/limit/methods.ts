@@ -78,7 +78,7 @@ const keyInUse = {
 const handle = (at: Target, options: Omit<LimitOptions, "onOutage">): LimitHandle =>
   limit(at, at.name, { ...options, onOutage: "closed" });
 
-/** The SDK applies `onOutage` after 1 s. Here a timeout is an error, so the usual one applies. */
+/** Replaces the limit's 1 s timeout with the general default, because here a timeout throws. */
 const patient = ({ options }: Target): Target["options"] => ({
   ...options,
   timeoutMs: options.timeoutMs ?? TIMEOUT_MS,

@@ -13,10 +13,12 @@
  * - I1 A reply to any call ends the silence for all calls. So does a passed health check.
  * - I2 A blocked event loop adds at most two ticks to the silence, however long it is blocked. This
  *   holds for the first `BLOCKS_EXCUSED` blocks of one silence.
- * - I3 The detector forgets an outage when no call or probe is pending, because it could not see the end.
+ * - I3 The detector forgets an outage when no call or probe is pending, because it would not notice
+ *   a recovery.
  * - I4 At most one probe is in flight. Probing stops when no more calls arrive.
  * - I5 At most one health check is in flight. A backend that replies promptly gets none.
- * - I6 A request that was turned away is sent again. It neither ends the silence nor begins an outage.
+ * - I6 A request is resent after a definite OVERLOADED or CONTENTION error. Such an error neither
+ *   ends the silence nor begins an outage.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
@@ -32,8 +34,8 @@ import { take, type TakeStep } from "./procedures.ts";
 
 const TICK_MS = 10;
 /**
- * Replies are read between blocks of the event loop, and a call needs only a few round trips. If
- * nothing arrives across this many blocks, the backend is the cause.
+ * The process reads replies whenever the event loop unblocks, and a call needs only a few round
+ * trips. If the loop has unblocked this often without a reply, the backend is the cause.
  */
 const BLOCKS_EXCUSED = 10;
 /** How much longer than its `timeoutMs` a call may wait for this process or for another one. */
@@ -88,8 +90,8 @@ export class OutageDetector {
 
   /**
    * Sends `step`, and waits until the backend replies or has been silent for `timeoutMs`. Sends
-   * nothing if it has already been silent for that long. Throws errors that are not an outage.
-   * With `onLate`, silence does not cancel the request, and its reply goes there.
+   * nothing if it has already been silent for that long. Throws errors that are not an outage. With
+   * `onLate`, silence does not cancel the request, and `onLate` receives a late reply.
    */
   async send(
     on: PrimitiveObject,
@@ -137,7 +139,7 @@ export class OutageDetector {
         return await this.send(on, step, timeoutMs, signal, onLate, { beganAt, backoff });
       }
       if (!isOutage(error)) throw attachObjectName(on, error);
-      // The store has replied. A full one still counts the keys that it knows.
+      // This error is a reply, so it ends the silence. A full store still serves existing keys.
       if (isRefusal(error)) this.#endSilence();
       return { is: "outage", cause: `${error.code}: ${error.failure.what}` };
     } finally {

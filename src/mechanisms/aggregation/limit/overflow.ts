@@ -10,9 +10,9 @@ import { sleep } from "../../../base/ports/clock.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 
-/** These share requests. A single wait would book only one turn per round trip. */
+/** Waits that poll together share a request. One alone would book one turn per round trip. */
 const POLLING_MAX = 64;
-/** After this fraction of its delay, a queue has room for many waits and is far from empty. */
+/** A wait pauses for this fraction of its delay. By then the queue has room, but is not empty. */
 const PAUSE_SHARE = 1 / 4;
 const PAUSE_MS_MIN = 50;
 

@@ -178,12 +178,12 @@ function entryOf(kv: KeyValue | undefined, now: number): Entry {
   return (entry.state[1] ?? Infinity) <= now + CLOCK_SKEW_MS_MAX ? entry : NO_ENTRY;
 }
 
-/** The deadline of a sweep holds the prefix three times as JSON, and one key. */
+/** A sweep's deadline must have room for three JSON copies of the prefix, plus one key. */
 const PREFIX_BYTES_MAX = DEADLINE_BYTES_MAX / 4;
 
 /** Throws TOO_LARGE if no sweep could delete the entries under `prefix`, which includes the namespace. */
 export function requireSweepable(prefix: string): void {
-  // JSON takes at most 6 bytes for one.
+  // Skip encoding a short prefix: JSON escapes one byte to at most 6.
   if (
     6 * prefix.length < PREFIX_BYTES_MAX ||
     utf8(JSON.stringify(prefix)).length <= PREFIX_BYTES_MAX
@@ -199,8 +199,8 @@ const sweepEntries = sweepProcedure("aggregation/limit/sweep@2", (kv) => {
 });
 
 /**
- * On Redis, a script sweeps the entries, and procedures cannot read them. If a move has copied this
- * deadline to Redis, it only deletes its marker.
+ * Deletes expired entries. On Redis, a script does that, and procedures cannot read entries. If a
+ * move has copied a sweep's deadline to Redis, this procedure deletes only the sweep's marker.
  */
 export const sweep: typeof sweepEntries = {
   ...sweepEntries,

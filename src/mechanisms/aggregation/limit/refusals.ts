@@ -1,8 +1,8 @@
 /**
  * Remembers the keys that the backend has refused, so that an outage does not admit them early.
  *
- * Only an outage consults this memory. A backend that replies knows better, because another process
- * may have reset the key or cancelled a reservation.
+ * These refusals are used only during an outage. They can be stale, because another process may
+ * have reset the key or cancelled a reservation.
  */
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";

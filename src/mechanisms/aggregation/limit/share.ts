@@ -52,7 +52,7 @@ class Share {
     const mayRetry = this.#ahead > 0 && !isRetry;
     const [reply, isOutage] = await backend.take(step);
     if (reply.ok || isOutage || !mayRetry) return [reply, isOutage];
-    // The reply to the renewal may have arrived in the same batch.
+    // Yield before the retry, so that a renewal's reply in the same batch is processed first.
     await new Promise<void>((resolve) => clock.soon(resolve));
     return await this.decide(step, backend, true);
   }

@@ -55,7 +55,7 @@ function takenAt(level: Level, at: number, policy: Policy): number {
   return Math.max(0, level.taken - tokensIn(at - level.at, policy));
 }
 
-/** Adds the cost of a booking, up to the burst. Its calls were admitted, so they cannot exceed it. */
+/** Adds a booking's cost to `taken`, capped at the burst, which admitted calls cannot exceed. */
 function plus(taken: number, { from, to, cost, times }: Booking, policy: Policy): number {
   const add = (a: number, b: number): number => Math.max(a, Math.min(policy.burst, a + b));
   const first = add(taken, cost);
@@ -72,7 +72,10 @@ function partOf(series: Booking, start: number, end: number): Booking {
   return { from, to, cost: series.cost, times: end - start };
 }
 
-/** Takes the last call that is not after `at` out of its series. Returns the index of its booking. */
+/**
+ * Finds the last call at or before `at`, and splits its series so that the call has its own
+ * booking. Returns the index of that booking, or -1 if there is no such call.
+ */
 function isolate(bookings: Booking[], at: number): number {
   const i = bookings.findLastIndex(({ from }) => from <= at);
   const series = bookings[i];
@@ -181,7 +184,7 @@ export const tokenBucket: Rules = {
     if (bucket.bookings.length === 0) return refilledAt(bucket.level, from, policy, cost);
     const needs = needsOf(bucket.bookings, policy);
     const most = policy.burst + toleranceOf(policy);
-    // A call that does not fit at the first time in a gap does not fit later in it.
+    // Try only the earliest time in a gap. A call that does not fit then does not fit later either.
     const between = (before: Level, need: Level | undefined): number | undefined => {
       const fits = (at: number): boolean =>
         need === undefined ||

@@ -2,9 +2,10 @@
  * Decides whether a wait may still use its turn.
  *
  * - A wait misses its turn if it wakes more than the tolerance late.
- * - Turns can come in clumps. Each waiter then wakes only after the work of those before it. That time
- *   does not count as lateness, because it would cost most of the clump their turns.
- * - A stall while the request is in flight shifts the turn, so the wait must ask again.
+ * - Turns that are due at nearly the same time form a clump. Each of its waiters wakes only after
+ *   the earlier ones have done their work. That delay does not count as lateness, because most of
+ *   these waiters would otherwise miss their turns.
+ * - If the event loop stalls during the request, the reply's delay is stale. The wait books again.
  */
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
@@ -12,7 +13,7 @@ import { lru } from "../../kit/lru.ts";
 import type { Policy } from "./rules.ts";
 
 const TOLERANCE_MS_MIN = 250;
-/** Fractions of a burst's refill time. The first limits lateness, and the second one waiter's work. */
+/** The limits for lateness and for one waiter's work, as fractions of a burst's refill time. */
 const [TOLERANCE_SHARE, WORK_SHARE] = [0.05, 0.5];
 /** A turn belongs to a clump if it comes at most this long after the clump woke. */
 const CLUMP_MS = 250;
@@ -47,7 +48,7 @@ export function takeTurn(clock: Clock, turnAt: number, policies: readonly Policy
   if (now - turnAt > toleranceMs) {
     const lateMs = Math.max(clump.wokeAt - turnAt, now - clump.busyUntil);
     if (turnAt > clump.wokeAt + CLUMP_MS || lateMs > toleranceMs) return false;
-    // After such a block, the rest of the clump would run too close to the next one.
+    // If one waiter has worked this long, the remaining ones would run too close to the next clump.
     if (clump.longestMs > shareOfRefillMs(policies, WORK_SHARE)) return false;
   } else if (turnAt > clump.wokeAt) [clump.wokeAt, clump.longestMs] = [now, 0];
   [clump.usedAt, clump.busyUntil] = [now, Infinity];

@@ -30,8 +30,9 @@ const SAGA_GUARD: Kind = { name: "saga guard", requires: ONCE.requires };
 
 export interface SagaGuardOptions {
   /**
-   * How long a key is remembered after its step. It must exceed the longest run, including the time
-   * that it needs attention. After that, a step runs again and a compensation does nothing.
+   * How long a key is remembered after its step. It must exceed the longest run, including any time
+   * in which the run needs attention. Once the key has expired, a repeated step runs again and a
+   * compensation does nothing.
    */
   readonly keepMs: number;
   /** Without `tx`: how long a compensation waits for an unresponsive step. Default: 10,000. */
@@ -75,8 +76,8 @@ export interface SagaGuardHandle<T = unknown> {
    * began or is undone already. Without `tx`, `result` is undefined if the step threw or died, so it
    * may have had any part of its effect.
    *
-   * Rethrows any error from `undo`, and the next call runs it again. A definite error means that this
-   * call has not run `undo`. It may have barred the step.
+   * Rethrows any error from `undo`, and the next call runs `undo` again. A definite error means
+   * that this call has not run `undo`. The guard may still refuse the step from then on.
    *
    * Cost: three round trips and two flushes, or four statements in `tx`.
    */
@@ -155,8 +156,9 @@ class SagaGuard implements SagaGuardHandle {
   }
 
   /**
-   * Returns the fate of a step. The first claim decides it with `first`. A later claim means that the
-   * first has failed, so the fate is unknown. Returns undefined if this call has lost its claim.
+   * Returns a step's outcome. The first claim on its record calls `first` to produce it. A later
+   * claim means that the first has failed, so the outcome is "unknown". Returns undefined if this
+   * call has lost its claim.
    */
   async #decide(
     key: string,
@@ -177,7 +179,7 @@ class SagaGuard implements SagaGuardHandle {
     return !isFree;
   }
 
-  /** Returns the result in a record. `work` makes it, if the record has none. */
+  /** Returns a record's result. If it has none, runs `work` and stores what that returns. */
   async #record(
     key: string,
     work: (claim: OnceAttempt<unknown>) => unknown,

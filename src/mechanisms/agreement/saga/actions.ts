@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - I1 A worker refuses an action for which it has no code, no data or a conflict. The action then waits.
- * - I2 A compensation that a run has recorded is never replaced by doing nothing.
+ * - I2 If a run has recorded a compensation, a worker without its code never treats it as a no-op.
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
@@ -95,7 +95,7 @@ export class Actions {
         return { ...action, context: contextOf(assignment, NO_DATA) };
       if (assignment.conflict !== undefined) return { problem: assignment.conflict };
       const data = await this.#dataOf(assignment, signal).catch((error: unknown) =>
-        // An operator may have skipped the step because of this data. The check does not read it.
+        // Invalid data may be the reason for the skip, and checking the skip's result needs none.
         needsCode && assignment.action === "skip" ? NO_DATA : Promise.reject(error),
       );
       await action.accept?.(data);
@@ -155,7 +155,7 @@ export class Actions {
     };
   }
 
-  /** Computes the start of a child. The report of this action creates the run. */
+  /** Returns the action that computes a child's input. Reporting its result creates the child. */
   #starting({ saga, input }: NonNullable<StepCode["child"]>): Action {
     const code = async (context: StepContext): Promise<unknown> => {
       const [on, copy] = [this.#sagaNamed(saga.name), toJsonData(await input(context), "input")];
@@ -203,7 +203,8 @@ export class Actions {
       const stored = await this.#shared.get(`before ${nonce} ${step.name} ${rank}`, load, signal);
       return await this.#validate(stored, false);
     }
-    // The list often comes from the input, so a validation for each item would take quadratic time.
+    // Validate once for all items. The input often contains the list, so validating it for each
+    // item would take quadratic time.
     const loadFrozen = async (): Promise<[Data, number]> => {
       const [stored, bytes] = await load();
       const data = await this.#validate(stored, true);
@@ -242,8 +243,8 @@ export class Actions {
   }
 
   /**
-   * Only items and rounds share data, which is frozen. Any other step gets a copy, which it may
-   * change. So does a schema.
+   * Validates the input and signals, and collects earlier results. Items and rounds share frozen
+   * data (`isShared`). Other steps and all schemas get a copy, which they may change.
    */
   async #validate({ input: stored, nonce, earlier }: Stored, isShared: boolean): Promise<Data> {
     const read = (what: string, schema: StandardSchema | undefined, value: unknown) =>
@@ -285,7 +286,7 @@ function unfrozen(value: unknown): unknown {
   return isFrozen ? (JSON.parse(JSON.stringify(value)) as unknown) : value;
 }
 
-/** A deployment may turn a step into the pivot and back, because their functions are alike. */
+/** A plain step and a pivot count as one kind, so a deployment may change one into the other. */
 function isSameKind(
   { planned, child }: StepCode,
   { kind }: Assignment["step"],
@@ -310,7 +311,7 @@ function contextOf({ id, nonce, action, step, item, round }: Assignment, data: D
   };
 }
 
-/** Returns the output of a schema for a stored value that another worker may accept. */
+/** Returns a schema's output. On a mismatch, throws `Refusal`, so that another worker can try. */
 async function accepted(
   what: string,
   schema: StandardSchema | undefined,

@@ -2,11 +2,11 @@
  * The state machine of the items of an `each` or `child` step. An item is a job, or a child run.
  *
  * Invariants:
- * - I1 At most `concurrency` items are in progress. One that needs attention keeps its place.
- * - I2 After a final failure that is not collected, no worker begins a further item.
+ * - I1 At most `concurrency` items are in progress. An item that needs attention counts as one.
+ * - I2 Once an item has failed for good, no worker begins another, unless `onFailure` is "collect".
  * - I3 Compensation starts when no item is running. It reaches each item that may have begun.
  * - I4 One call changes a bounded number of items. If more are due, the fan-out wakes itself.
- * - I5 An item reads the state of its child only after the child has taken its latest command.
+ * - I5 An item reads its child's state only after the child has applied the item's latest command.
  */
 import type { End } from "../../assignment/queue/jobs.ts";
 import type { Tries } from "../../assignment/queue/layout.ts";
@@ -38,7 +38,7 @@ export interface FanOutEffects extends Pick<Effects, "cancelJob"> {
   wake(who: "fan-out" | "run" | RunRef): void;
 }
 
-/** A deadline has room to start or cancel the jobs of this many items. */
+/** One deadline's transaction can start or cancel the jobs of this many items. */
 const PAGE = 6;
 
 /** Reports whether a child needs attention after a skip. A repeated call must not skip that failure too. */
@@ -108,7 +108,7 @@ export class FanOut {
     return result;
   }
 
-  /** Makes the items compensate. `run` tells their children what has changed since they began. */
+  /** Makes the items compensate. Copies `run`'s current locks and `isForced` for the children. */
   undo(cause: string, run?: Run): void {
     const { record } = this;
     if (run !== undefined) [record.isForced, record.heldLocks] = [run.isForced, heldLocksOf(run)];
@@ -121,7 +121,7 @@ export class FanOut {
     this.#startSweep("retry");
   }
 
-  /** Skips the items that have failed or will fail, or else all that have not ended. */
+  /** "failed" skips the items that have failed or will fail. "all" skips every unfinished item. */
   skip(which: "failed" | "all"): void {
     this.record.skips = which;
     this.#startSweep("skip");
@@ -246,7 +246,7 @@ export class FanOut {
       if (!hasRoom || this.#isHalted || begun >= record.count) return undefined;
       return () => items.begin((item) => this.#start(item));
     }
-    // One item always gets a job, because a worker may have a compensation that is not recorded yet.
+    // Even if no compensation is recorded, one item gets a job: a newer worker may have added one.
     const hasAsked = Object.keys(record.counts).some((state) => state.startsWith("compensat"));
     if (undone >= begun || (hasAsked && !record.hasCompensation && !record.hasChildren))
       return undefined;
@@ -303,7 +303,10 @@ export class FanOut {
     else if (!this.record.hasChildren && RULES.mayHaveRun(item)) this.#start(item);
   }
 
-  /** The job or child of such an item may still run, so only an operator can have it compensated. */
+  /**
+   * Fails an item whose record is lost. Its job or child may still be running, so only an operator
+   * can start its compensation.
+   */
   #failLost(item: Item): void {
     if (this.record.cause !== undefined && item.claims) item.state = "compensating";
     const remedy = this.#canRepeat(item) ? "" : ". Do or undo its work by hand, and skip it";
@@ -340,7 +343,7 @@ export class FanOut {
     item.state = this.record.cause === undefined ? "waiting" : "compensating";
     if (item.child === undefined) return;
     this.#effects.wake(item.child);
-    // A child that is gone cannot answer.
+    // A missing child will never wake this item, so update the item now.
     if (this.#effects.readChild(item.child) === undefined) this.followChild(item);
   }
 
@@ -367,7 +370,7 @@ export class FanOut {
   /** Stores an item's result, or returns why it does not fit. */
   #setResult(item: Item, result: unknown): string | undefined {
     if (result === undefined) return undefined;
-    // `null` has no size, so that nobody has to read a list that has only this value.
+    // Count `null` as 0 bytes. If all results are `null`, readers then need not fetch the items.
     const [{ record }, bytes] = [this, jsonBytes(result ?? undefined)];
     if (record.resultBytes + bytes > RESULTS_BYTES_MAX)
       return `the results of all items are limited to ${RESULTS_BYTES_MAX} bytes`;

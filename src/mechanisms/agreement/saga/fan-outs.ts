@@ -62,7 +62,7 @@ export class FanOuts {
     for (const fanOut of this.#known.values()) fanOut?.items.store();
   }
 
-  /** Continues a fan-out, or with `index` lets an item follow its child. */
+  /** Continues a fan-out. With `index`, updates that item from the state of its child. */
   resume(ref: FanOutRef, index: number | undefined): void {
     const fanOut = this.get(ref);
     const needs = fanOut?.record.childPrefix;

@@ -56,10 +56,10 @@ export const itemRecord = record(
     state: is.oneOf(...ITEM_STATES),
     value: is.optional(is.json),
     job: is.optional(is.key),
-    /** As in a step. */
+    /** How often a worker was given the item to run. Above 0, it may have had an effect. */
     claims: count,
     result: is.optional(is.json),
-    /** Set if a step that collects has this item as a success. A compensation keeps it. */
+    /** With `onFailure: "collect"`: set if the item has succeeded. Compensation leaves it set. */
     isOk: flag,
     error: is.optional(is.text),
     stack: is.optional(is.text),
@@ -69,7 +69,7 @@ export const itemRecord = record(
     /** The latest command for the child, and how many there have been. */
     command: is.optional(is.oneOf("undo", "retry", "skip")),
     commands: count,
-    /** Set if an operator lets a child stand that is past its pivot. */
+    /** Set if an operator has chosen not to compensate a child that is past its pivot. */
     isKept: flag,
     /** Set if the item replaces a record that was missing or unreadable. */
     isLost: flag,

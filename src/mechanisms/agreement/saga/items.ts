@@ -23,7 +23,7 @@ import {
 } from "./item-layout.ts";
 import type { FanOutRef } from "./layout.ts";
 
-/** The largest list then has 31 pages, which one transaction can write. */
+/** In characters. The largest list takes 31 such pages, which one transaction can write. */
 const PAGE_LENGTH = 32_768;
 const pageSchema = is.list(is.json);
 
@@ -88,7 +88,7 @@ export class Items {
       .map(({ rest }) => ({ entry: rest, index: jobNumber(part === "o" ? rest.slice(1) : rest) }));
   }
 
-  /** Takes the next item of the list, and stores what `start` makes of it. */
+  /** Creates the next item of the list, applies `start` to it, and stores it. */
   begin(start: (item: Item) => void): void {
     const index = this.record.begun++;
     const item: Item = { index, state: "pending", value: this.#valueAt(index) };
@@ -103,7 +103,7 @@ export class Items {
     return this.#noteDamage(index);
   }
 
-  /** Sets the record of the first damaged item aside, and stores what `fail` makes of its replacement. */
+  /** Backs up the first damaged item's record. Stores a replacement, with `fail` applied to it. */
   replaceDamaged(fail: (item: Item) => void): void {
     const [[index = 0, ...others] = [], jobs] = [this.record.damaged, this.#jobs];
     this.record.damaged = others.length > 0 ? others : undefined;

@@ -84,7 +84,7 @@ export type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
 export interface Step extends PlannedStep {
   state: StepState;
-  /** Also set when a worker with a compensation claims the step. */
+  /** Copied from the plan, or set when a worker that has a compensation claims the step. */
   hasCompensation?: true | undefined;
   /** Set if a worker that treats this step as the pivot has claimed it. */
   isFinal?: true | undefined;
@@ -96,7 +96,7 @@ export interface Step extends PlannedStep {
   /** How often a worker was given the step to run. Above 0, the step may have had an effect. */
   claims?: number | undefined;
   result?: unknown;
-  /** The rounds of a `repeat` step that are done. `claims` then counts for the next round. */
+  /** How many rounds of a `repeat` step are done. `claims` counts only the round after them. */
   rounds?: number | undefined;
   /** A copy of the fan-out's progress. It may be stale. */
   items?: Progress | undefined;
@@ -155,7 +155,7 @@ export interface Run {
   isForced?: boolean | undefined;
   /** The size that counts against `DATA_BYTES_MAX`. */
   bytes: number;
-  /** Until a worker has claimed this job, the run has no steps. */
+  /** The run's first job. The run gets its steps from the worker that claims this job. */
   firstJob?: string | undefined;
   /** The rank of the version that gave the run its steps. See `versions.ts`. */
   rank?: number | undefined;
@@ -429,7 +429,7 @@ export function isWait({ kind }: Pick<PlannedStep, "kind">): boolean {
   return kind === "sleep" || kind === "signal" || kind === "lock";
 }
 
-/** Reports whether a step or an item goes on by itself. */
+/** Reports whether a step or an item is in progress. */
 export function isActive({ state }: { readonly state: string }): boolean {
   return state === "running" || state === "waiting" || state === "compensating";
 }

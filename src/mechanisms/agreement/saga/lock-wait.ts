@@ -12,7 +12,10 @@ import { type Wait, waitOf } from "../../kit/slowness.ts";
 import { LOCK_WAITS, locksSchema, runRefSchema, runText } from "./layout.ts";
 import { prefixOf } from "./locks.ts";
 
-/** A run that has got its lock stays in the index until a worker has woken it. */
+/**
+ * How many waiting runs to read. Some may already have their locks, because a run stays in the
+ * index until a worker wakes it.
+ */
 const RUNS_MAX = 32;
 
 /** Cost: three round trips. */

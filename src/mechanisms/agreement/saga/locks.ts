@@ -1,6 +1,6 @@
 /**
- * Semantic locks. A run holds one until it has finished, however many workers it outlives. All
- * sagas of a namespace share them.
+ * Semantic locks. A run holds its locks until it has finished, even if its workers die. All sagas
+ * of a namespace share the locks.
  *
  * Each holder or waiter has the key `saga-lock/<name>/<ticket>`, whose value names the run. Each
  * run lists its tickets in the key `L<id>` of its saga. While it waits, it also has a key in `W`.

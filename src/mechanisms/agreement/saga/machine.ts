@@ -64,8 +64,8 @@ export interface Effects {
 export type FanOutStatus = Exclude<StepState, "pending" | "skipped" | "cancelled">;
 
 /**
- * A family takes its locks in no fixed order, so two families can wait for each other. This default
- * time limit ends such a deadlock.
+ * A run and its descendants take their locks in no fixed order, so two such families can deadlock.
+ * This default timeout ends the deadlock.
  */
 const NESTED_LOCK_MS = 60_000;
 
@@ -354,7 +354,7 @@ export class Machine {
     if (timeoutMs !== undefined) this.#waitUntil(step, this.#effects.now + timeoutMs);
   }
 
-  /** Returns true if the run has all its locks. A new holder restarts the default timeout. */
+  /** Returns true if the run has all its locks. `NESTED_LOCK_MS` restarts with each new holder. */
   #acquire(step: Step): boolean {
     const { locks = [] } = this.run;
     const before = JSON.stringify(locks);
@@ -387,9 +387,9 @@ export class Machine {
   }
 
   /**
-   * Handles a `JobError` with `retry: false`. From the code of a pivot, it means that the attempt
-   * had no effect, so the claim is not counted. If the worker has the run's pivot as a plain step,
-   * the claim counts, and the step is compensated.
+   * Handles a `JobError` with `retry: false`. If the worker's code declares the step as the pivot,
+   * the attempt had no effect, so the claim is not counted. If that code declares the run's pivot
+   * as a plain step, the claim counts, and the step is compensated.
    */
   #rejected(step: Step, error: string): void {
     if (step.isFinal) return this.countClaim(step, -1);
@@ -427,7 +427,7 @@ export class Machine {
     const signal = step.kind === "signal" && run.signals?.find(({ name }) => name === step.name);
     if (signal) {
       [step.result, run.signals] = [signal.value, run.signals?.filter((each) => each !== signal)];
-      // A worker checks a signal before the next step. The last step needs a job of its own for that.
+      // The next step's worker validates the signal. If no step follows, a separate job does it.
       return this.#endWait(step, step.hasSchema && step === run.steps.at(-1) ? "pending" : "done");
     }
     if (step.kind === "lock" && this.#acquire(step)) return this.#endWait(step, "done");

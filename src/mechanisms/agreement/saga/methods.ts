@@ -147,7 +147,7 @@ const decisive = { ...one, destructive: true, preview: "get" } as const;
 
 const handle = (at: Target): SagaHandle => saga(at, at.name);
 
-/** A run that is passed over stays whole, so that `scanPage` counts all that was read. */
+/** Omits steps and history. Filtered-out runs keep them, so that `scanPage` counts their size. */
 async function* outlines(
   at: Target,
   options: RunListOptions,

@@ -44,7 +44,7 @@ import { type Assignment, BEGUN_PRIORITY, isNewData, type Runs } from "./runs.ts
 import { purgeSchema, type SagaDeadlines, Sagas } from "./sagas.ts";
 import { Versions, type WorkerVersion } from "./versions.ts";
 
-/** The wake-ups that run within a request, and further ones for each report of a turn. */
+/** How many wake-ups may run inside a request. A worker's turn gets more for each report. */
 const WAKE_UPS = 8;
 const WAKE_UPS_PER_REPORT = 2;
 
@@ -189,7 +189,7 @@ function purgeRuns(runs: Runs): void {
       const run = runs.read(id);
       jobs.delete(part + rest);
       if (run?.endedAt !== undefined && entryOf(id, run) === part + rest) {
-        // Doubling the time keeps the checks few, however long the ancestor stays open.
+        // Double the retention at each check, so that a long-lived ancestor causes few checks.
         const keepMs = Math.min(1e13, Math.ceil(2 * (tx.now - run.endedAt)) + 1_000);
         if (runs.sagas.ancestryOf(run).isOpen) runs.change(id, run, () => (run.keepMs = keepMs));
         else runs.forget(id, run);
@@ -201,7 +201,10 @@ function purgeRuns(runs: Runs): void {
     }
 }
 
-/** A deadline cannot be sent again in a smaller form, so it runs no further wake-ups. */
+/**
+ * Runs `work`, and then up to `wakeUps` wake-ups. A deadline runs none, because it cannot be
+ * retried as a smaller transaction.
+ */
 function withRuns<R>(
   tx: Tx,
   { prefix, defers }: QueueArgs & Deferring,

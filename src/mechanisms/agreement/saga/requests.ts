@@ -89,7 +89,7 @@ export const requestSchema = is.variants<
 );
 
 export type RunReply =
-  /** `policy` is the policy in force, if a start has brought another. */
+  /** `policy` is the policy in force. It is set if `start` has sent a different policy. */
   | {
       readonly is: "ok";
       readonly duplicate?: boolean | undefined;
@@ -127,7 +127,8 @@ export function applyRequest(runs: Runs, request: RunRef & RunRequest): RunReply
     return { is: "ok", policy: policy && runs.jobs.stored.otherThan(policy) };
   }
   if (run === undefined) return { is: "none" };
-  // The deletion of an unreadable run leaves its entry in the index, and its id may be reused.
+  // The tenant index can be stale. Deleting an unreadable run leaves its entry there, and another
+  // tenant may reuse the id.
   if (request.do === "retry" && run.tenant !== (request.tenant ?? run.tenant))
     return { is: "none" };
   if (request.do === "look") return { is: "found", ...look(runs, id, run) };
@@ -298,7 +299,7 @@ function correctItem(runs: Runs, machine: Machine, request: RunRef & Skip): RunR
   return { is: "ok" };
 }
 
-/** Starts a step again whose job, if it has one, can have had no effect. */
+/** Cancels a step's job, if any, and restarts the step. The job must not have had any effect. */
 function restart(runs: Runs, machine: Machine, step: Step): void {
   if (step.job !== undefined) runs.cancelJob(step.job, "");
   step.job = undefined;
@@ -432,7 +433,7 @@ function skipItem(fanOut: FanOut | undefined, { step, item: given, result }: Ski
   requireFits("saga", fanOut.skipItem(index, result));
 }
 
-/** Returns the steps in progress if none can run, because it is refused or its job is damaged. */
+/** Returns the steps whose jobs are refused or damaged, unless another step can still run. */
 function unrunnable(
   { jobs }: Runs,
   { steps }: Run,

@@ -109,7 +109,7 @@ export interface RunInfo<T = unknown> {
   readonly parent?:
     | (RunLink & { readonly step: string; readonly index?: number | undefined })
     | undefined;
-  /** True if this child is done, but is compensated if an ancestor compensates. */
+  /** True if this child is done, but will still be compensated if an ancestor compensates. */
   readonly isProvisional?: boolean | undefined;
   /** Why the run has begun to compensate. `step` is absent if no worker had begun the run. */
   readonly cause?: { readonly step?: string | undefined; readonly error: string } | undefined;

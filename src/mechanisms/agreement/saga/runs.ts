@@ -6,7 +6,8 @@
  * - I1 A run has a record and exactly one index entry.
  * - I2 The end of a job and the jobs that follow from it commit together.
  * - I3 An unreadable record is never rewritten. Only `delete` removes it.
- * - I4 A worker that claims forward work after an ancestor has begun to compensate gets it as cancelled.
+ * - I4 Once an ancestor has begun to compensate, a newly claimed step or item reaches its worker
+ *   marked as cancelled. This does not apply to compensations.
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
 import {
@@ -60,14 +61,14 @@ export const BEGUN_PRIORITY = 1;
 const PASSED_ON_PRIORITY = 2;
 /** After this many rounds or items, a step queues behind new runs, so that it cannot starve them. */
 const PREFERRED_MAX = 32;
-/** A step fails when it has lost this many claims. Its attempts are up to the worker's policy. */
+/** A step fails after this many lost claims. The worker's retry policy limits other failures. */
 const LOST_CLAIMS_MAX = 5;
 
-/** What a worker needs for one action. That of an item has neither `input` nor `earlier`. */
+/** What a worker needs for one action. For an item, `input` is absent and `earlier` is empty. */
 export interface Assignment extends Pick<Run, "input" | "nonce" | "traceparent" | "tracedAt"> {
   readonly id: string;
   readonly action: StepAction;
-  /** Set if the job only passes a wake-up on. With `problem`, this worker cannot do that. */
+  /** Set if the job only forwards a wake-up. `problem` says why this worker may not forward it. */
   readonly handOver?: { readonly problem?: string } | undefined;
   readonly step: Pick<Step, "name" | "kind" | "hasCompensation" | "result">;
   /** The steps of earlier stages that have a result, and a step whose own result is being checked. */
@@ -128,8 +129,8 @@ export class Runs implements JobOwner {
   }
 
   /**
-   * Returns a copy of a run without its data. It exists only for finished runs with a parent and
-   * children. Parsing 8 full runs would exceed a request's budget.
+   * Returns a run's outline: a copy without its data. Only a finished run with a parent and
+   * children has one. `ancestryOf` reads outlines, as 8 full runs would exceed a request's budget.
    */
   outlineOf(nonce: string): Run | undefined {
     const kv = this.jobs.get(fanOutsPart(nonce));
@@ -179,7 +180,7 @@ export class Runs implements JobOwner {
     if (!this.handsOver(target, [target.prefix])) this.sagas.wake(target);
   }
 
-  /** Leaves a wake-up to this saga's workers, unless the caller may write all of `prefixes`. */
+  /** Adds a job for the wake-up and returns true, unless the caller may write all `prefixes`. */
   handsOver(target: Target, prefixes: readonly string[]): boolean {
     const needs = prefixes.find((prefix) => !this.jobs.tx.may("write", prefix as Bytes));
     if (needs !== undefined) this.addJob({ target, needs }, {}, 0);
@@ -298,7 +299,7 @@ export class Runs implements JobOwner {
     if (run.tenant) this.jobs.delete(tenantPart(run.tenant) + id);
     this.#endTimeLimit(id, run);
     const last = run.steps.findLast(({ items, state }) => items && state.endsWith("failed"));
-    // A child that goes on must not start the next item.
+    // Delete the fan-out now, so that a child that finishes later does not start the next item.
     if (last !== undefined) this.jobs.delete(fanOutPart({ nonce: run.nonce, step: last.name }));
     if (run.steps.some(({ items }) => items)) this.purgeItems(run.nonce);
   }
@@ -320,7 +321,7 @@ export class Runs implements JobOwner {
     return this.fanOuts.get({ prefix: this.jobs.prefix, id, nonce, step: name });
   }
 
-  /** Adds the first job of a run, or one of the round or item with this number. */
+  /** Adds a job. `number` is that of its round or item, or "first" for the first job of a run. */
   addJob(
     payload: string | ItemRef | HandOver,
     { tenant, weight }: Tenant,
@@ -408,7 +409,7 @@ export class Runs implements JobOwner {
     if (above !== undefined) machine.turnBack(parentText(parent, above));
   }
 
-  /** Lets a child do what the item of its parent asks for. */
+  /** Applies the parent's latest command (undo, retry or skip) to a child run. */
   #takeCommand(id: string, machine: Machine): void {
     const [{ run }, { parent }] = [machine, machine.run];
     const fanOut = parent && this.sagas.ifAllowed("read", parent)?.fanOuts.get(parent);

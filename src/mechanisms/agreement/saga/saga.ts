@@ -182,9 +182,9 @@ export interface SagaHandle<
   result(id: string, options?: WaitOptions): Promise<SagaRunResult<StepResults<S, Results>>>;
   /**
    * Sends a signal. It is stored until the run reaches the step with its name. Throws INVALID or
-   * TOO_LARGE (both definite) for a value that cannot be stored. A second value replaces one that no
-   * step has seen, if the schema of this handle or of a worker refuses that one. While a worker
-   * checks the refused value again, the call waits for up to 2 s.
+   * TOO_LARGE (both definite) for a value that cannot be stored. A new value replaces the stored
+   * value if no step has seen it and the schema of this handle or of a worker refuses it. While a
+   * worker checks the refused value again, the call waits for up to 2 s.
    */
   signal<N extends keyof S & string>(
     id: string,
@@ -220,7 +220,10 @@ export interface SagaHandle<
       Index
     >,
   ): Promise<RunResolved>;
-  /** Compensates a run that needs attention, even after its pivot. The pivots of it and its children stay. */
+  /**
+   * Compensates a run that needs attention, even after its pivot. This does not undo the pivot of
+   * the run, or the pivots of its children.
+   */
   compensate(id: string, options?: ReasonOptions): Promise<RunResolved>;
   /** Deletes a run that has finished, needs attention or is unreadable. It compensates nothing. A child stays while an ancestor is open. */
   delete(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
@@ -245,9 +248,9 @@ export interface SagaHandle<
    */
   follow(id: string, options?: CallOptions): AsyncGenerator<RunInfo<Out>, void>;
   /**
-   * Returns the counts of each minute or hour in which anything has happened, oldest first. They count runs,
-   * and the attempts of their steps. A compensated run has failed, unless `cancel` or its parent turned it
-   * back. A run that needs attention has not ended. A nearly full store drops the counts.
+   * Returns the counts of runs and step attempts for each minute or hour with any activity, oldest
+   * first. A compensated run counts as failed, unless `cancel` or its parent caused the
+   * compensation. A run that needs attention has not ended. A nearly full store drops the counts.
    */
   stats(options?: StatsOptions): Promise<PeriodStats[]>;
   /** Counts the runs in each state, and the workers. Cost: two round trips, and up to seven with a backlog. */
@@ -315,7 +318,7 @@ class Saga extends PolicyCalls implements SagaHandle {
       joining,
     ) => {
       const request = { do: "start", ...run, nonce, policy, traceparent } as const;
-      // A run that has started without `tx` is not among the staged calls.
+      // Without `tx`, the start was not staged, so `result` need not wait for staged calls.
       const result: StartedRun["result"] = (wait) =>
         this.#result(id, wait, run, joining === undefined ? on.unordered : on);
       if (joining === undefined) {
@@ -479,7 +482,8 @@ class Saga extends PolicyCalls implements SagaHandle {
     if (item !== undefined && !(Number.isSafeInteger(item) && item >= 0))
       throw this.#on.invalidValue("item", item, "Give the index of an item, from 0.");
     const { signals, results } = this.#definition;
-    // A skipped compensation has no result, so only a worker can tell that one is missing.
+    // Leave the check of a missing result to the worker. This client cannot tell whether it skips a
+    // compensation, which needs no result.
     const schema =
       given === undefined || item !== undefined
         ? undefined

@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - I1 A wake-up carries no data, so it is harmless if it comes late, twice or out of order.
- * - I2 Each wake-up runs in this transaction, or is stored by it as a deadline or a hand-over.
+ * - I2 The transaction runs each wake-up, or stores it as a deadline or as a job (`HandOver`).
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
@@ -14,7 +14,7 @@ import { definitionId } from "../../kit/stored-policy.ts";
 import { DEPTH_MAX, type ItemRef, type Run, runPart, type Target } from "./layout.ts";
 import { Runs } from "./runs.ts";
 
-/** With `nonce`, `purge` deletes the items of that run instead. */
+/** `purge` deletes expired runs. With `nonce`, it deletes the items of that run instead. */
 export const purgeSchema = is.shape({ prefix: is.prefix, nonce: is.optional(is.shortText) });
 
 export interface SagaDeadlines extends Deadlines {
@@ -30,7 +30,7 @@ export interface Ancestry {
   readonly mayUndo: boolean;
 }
 
-/** A large fan-out could otherwise fill a transaction by itself. */
+/** Limits the wake-ups of one target, so that a large fan-out cannot fill a transaction alone. */
 const REPEATS_MAX = 3;
 
 export class Sagas {
@@ -97,8 +97,9 @@ export class Sagas {
   }
 
   /**
-   * Returns why an ancestor has begun to compensate, if that will reach the child of the item `parent`. Each
-   * claim calls this, because a cancellation takes many transactions to reach all descendants.
+   * Returns the cause of an ancestor's compensation, if the child of the item `parent` must
+   * compensate too. Each claim checks this, because a cancellation takes many transactions to reach
+   * all descendants.
    */
   causeAbove(parent: ItemRef | undefined): string | undefined {
     for (let [at, depth] = [parent, 0]; at !== undefined && depth < DEPTH_MAX; depth++) {

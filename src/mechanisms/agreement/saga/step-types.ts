@@ -116,8 +116,8 @@ interface Listing<I, R, Item, F> extends Conditional<I, R> {
   /** How many items, or their compensations, are in progress at once. Up to 1,000. Default: 16. */
   readonly concurrency?: number | undefined;
   /**
-   * What an item that fails for good does. With "collect", the others go on, and each result is an
-   * `ItemOutcome`. Default: "fail-step".
+   * What happens when an item fails for good. With "collect", the other items continue, and each
+   * result is an `ItemOutcome`. Default: "fail-step".
    */
   readonly onFailure?: F | undefined;
 }
@@ -232,8 +232,8 @@ export interface Steps<
   ): Steps<I, With<R, N, JsonOf<T> | undefined>, S, Results>;
   /**
    * Adds the step that cannot be undone. If its first attempt throws a `JobError` with
-   * `retry: false`, the run is compensated. After any other failure it may have happened, so the
-   * run needs attention. The same holds for any failure of a later step.
+   * `retry: false`, the run is compensated. After any other failure the step may have had an
+   * effect, so the run needs attention. It also needs attention if a later step fails for good.
    */
   pivot<N extends string, T extends Returns<Results, N>>(
     name: N,

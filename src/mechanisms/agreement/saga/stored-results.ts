@@ -98,7 +98,7 @@ export class SharedData {
     load: () => Promise<readonly [T, number]>,
     signal?: AbortSignal,
   ): Promise<T> {
-    // After lost writes, a step may have run again with another result.
+    // Include the epoch: if the backend has lost writes, a step may have rerun with a new result.
     const [cache, key] = [this.#cache, `${epochOf(this.#on.layer)} ${name}`];
     const entry = cache.get(key) ?? { bytes: 0 };
     cache.delete(key);

@@ -29,11 +29,11 @@ interface Version extends Appeared {
   readonly rank?: number | undefined;
   /** While a run waits for this version: when one of its workers must have taken a turn. */
   dueAt?: number | undefined;
-  /** Set if none did. */
+  /** Set if none of its workers took a turn by `dueAt`. */
   isSilent?: boolean | undefined;
 }
 
-/** The name under which a newer worker is awaited. */
+/** The placeholder name in `jobs.idle` for any worker of a newer version. */
 const ANY_WORKER = "";
 const versionsSchema = is.list(
   is.struct<Version>({
@@ -87,15 +87,17 @@ export class Versions {
     [own.dueAt, own.isSilent] = [undefined, undefined];
     for (const newer of this.#versions.newerThan(own.id)) {
       const lateMs = this.#jobs.tx.now - (newer.dueAt ?? Infinity);
-      // Older workers take a turn at `dueAt`. If this one is late, assume an outage of the backend.
+      // Older workers take a turn at `dueAt`. If this turn is much later, assume that the backend
+      // had an outage, and do not mark the newer version as silent.
       if (lateMs >= 0) [newer.dueAt, newer.isSilent] = [undefined, lateMs <= OUTAGE_MS];
     }
     return own.id;
   }
 
   /**
-   * Notes that a worker of `version` has left a run to newer ones. Until one of those takes a
-   * turn, all idle workers are woken once a second: newer ones to answer, older ones to take over.
+   * Records that a worker of `version` has left a run to newer workers. Until a newer worker takes
+   * a turn, all idle workers are woken once a second. Newer workers can then show that they are
+   * alive, and older ones can take over if they do not.
    */
   awaitNewerThan(version: string): void {
     const { idle, tx, policy } = this.#jobs;

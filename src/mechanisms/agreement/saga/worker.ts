@@ -62,7 +62,7 @@ class SagaSource extends JobSource<Call> {
       { ...step, prefix: this.#on.prefix, plan: this.#plan },
     ];
     return on.step(sagaTurns, given, options).catch((error: unknown) => {
-      // The worker loop splits a turn with more reports.
+      // If the turn has several reports, rethrow: the worker loop then splits it.
       if (given.do !== "turn" || given.reports.length > 1 || !exceedsLimit(error)) throw error;
       const want = given.reports.length === 0 ? given.want : 0;
       return on.step(sagaTurns, { ...given, want, defers: true }, options);
@@ -98,7 +98,7 @@ class SagaSource extends JobSource<Call> {
     const assignment = job.payload as Assignment | undefined;
     if (assignment === undefined) return { problem: "its run is missing or unreadable" };
     if (assignment.lacksRoom) return { problem: "the store is full, so no further item begins" };
-    // A stored failure has no claim. It goes to the listener, which needs no code of its step.
+    // Claim 0 marks a stored failure. It goes only to `onError`, so the step's code is not needed.
     const found = await this.#actions.prepare(assignment, job.claim !== 0, signal());
     if ("problem" in found) return found;
     const context = {

@@ -28,7 +28,7 @@ import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 const FIELDS = { payload: 0, ...JOB_OPTIONS, id: 0, replace: 0 };
 const REMEDY = "Give a list of { payload }.";
 const PAGE_BYTES = 256 << 10;
-/** The event loop turns after this many jobs are checked, so that heartbeats can leave. */
+/** Validation yields to the event loop after this many jobs, so that heartbeats can be sent. */
 const SLICE_JOBS = 1_000;
 
 /** The results so far, and the number of jobs in the page that has no reply. */
@@ -57,8 +57,8 @@ export async function addMany(
     hasSchema: false,
     prepare,
     send: async (first, onSent, _left, joining) => {
-      // Without `tx`, later calls go now, because they would time out behind a long list.
-      // Calls in a transaction have no timeout, so they wait.
+      // Without `tx`, let later calls proceed now. They would time out behind a long list. Calls in
+      // a transaction have no timeout, so they wait.
       if (joining === undefined) onSent();
       const joined = await joining;
       const [additions, calls]: [Addition[], DeferredCall[]] = [[], []];
@@ -127,7 +127,7 @@ async function sendPages(
   }
 }
 
-/** Returns `error` with the jobs that were added. It is definite only if there are none. */
+/** Attaches the progress to `error`. It stays definite only if no job can have been added. */
 function withProgress(error: unknown, progress: Progress, total: number): unknown {
   if (!QuorateError.is(error)) return error;
   const added = progress.added.length;

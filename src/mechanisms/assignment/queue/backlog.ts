@@ -60,7 +60,7 @@ export class Backlog {
     this.#jobs.scheduleReview();
   }
 
-  /** Call this when the limit appears or goes. */
+  /** Call this when `maxWaiting` is added to the policy or removed from it. */
   reset(): void {
     this.#counter = undefined;
     this.#jobs.delete(keys.waiting);
@@ -112,7 +112,7 @@ export class Backlog {
     return this.#jobs.policy[tenant ? "tenantMaxWaiting" : "maxWaiting"];
   }
 
-  /** Throws INVALID instead if this step alone exceeds the limit, because no retry could succeed. */
+  /** Throws OVERLOADED at the limit, or INVALID if this step alone exceeds it and can never fit. */
   #admit(waiting: number, maxWaiting: number, tenant = ""): void {
     const own = (this.#added ??= new Map<string, number>()).get(tenant) ?? 0;
     this.#added.set(tenant, own + 1);
@@ -134,7 +134,7 @@ export class Backlog {
     });
   }
 
-  /** A missing or damaged counter starts again. */
+  /** If the counter is missing or damaged, counting restarts from 0. */
   #read(): readonly [count: number, cursor: string] {
     if (this.#counter !== undefined) return this.#counter;
     const stored = this.#jobs.get(keys.waiting)?.value ?? "";

@@ -40,8 +40,8 @@ export interface BatchOptions<T = unknown> extends WorkOptions<RunningJob<T>> {
   readonly size: number;
   /**
    * How long to wait for a batch to fill after its first job arrives. Default: 50. With a rate or
-   * `perKey.concurrency`, a batch starts at once. After one that was not full, the worker waits this
-   * long, but at most 1 s.
+   * `perKey.concurrency`, a batch starts at once. If that batch was not full, the worker then waits
+   * this long, but at most 1 s.
    */
   readonly waitMs?: number | undefined;
 }

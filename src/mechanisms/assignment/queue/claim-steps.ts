@@ -131,7 +131,7 @@ export function claimEnd(
 export function claim(jobs: Jobs, step: ClaimStep): Taken {
   const [{ tx }, { by, waits }] = [jobs, step];
   const waiter = CALLER_SIGN + step.waiter;
-  // As in a turn: without claims, a store that is full of jobs could not drain.
+  // Claims may use the store's reserve. Otherwise a store that is full of jobs could not drain.
   tx.useReserve("locks");
   const yields = step.policy && jobs.stored.otherThan(step.policy) && hasDefinedLoop(jobs);
   const definition = yields ? undefined : arrive(jobs, step.policy);
@@ -206,7 +206,7 @@ export function renew(jobs: Jobs, step: RenewStep): Renewed {
   return { is: "renewed", until };
 }
 
-/** Fails the attempt of a claim by id whose deadline is that of its job's time limit. */
+/** If `worker` is a claim by id that has reached its job's `timeoutMs`, fails that attempt. */
 export function timeOutHolder(jobs: Jobs, worker: string): void {
   const name = jobOfHolder(worker);
   if (name === undefined) return;

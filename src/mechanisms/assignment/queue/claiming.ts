@@ -34,7 +34,10 @@ export interface ClaimedJob extends Pick<
   /** The number of earlier claims that were lost. */
   readonly lost?: number | undefined;
   readonly aloneMs?: number | undefined;
-  /** Set if the job has its own rate, or its key has several slots whose jobs must start in order. */
+  /**
+   * Set if the job must start when it is claimed. That applies if it has its own rate, or if its
+   * key has several slots whose jobs must start in order.
+   */
   readonly claimIsStart?: true | undefined;
   readonly attempts: number;
   /** Set if the job's result is stored. */

@@ -63,9 +63,9 @@ import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 
 /** The maximum number of jobs that one call claims. */
 export const CLAIM_LIMIT_MAX = 100;
-/** A claim or an outcome waits for this many staged calls of its queue. */
+/** A claim or an outcome waits for at most this many of its queue's oldest staged calls. */
 const STAGED_MAX = 1_000;
-/** An outcome waits no longer than this, because its claim runs out meanwhile. */
+/** An outcome waits at most this long for staged calls, because its claim can expire meanwhile. */
 const STAGED_MS_MAX = 500;
 /** A waiting call asks for no jobs in the last tenth of its `timeoutMs`, up to this long. */
 const REPLY_MS_MAX = 250;
@@ -248,7 +248,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     return (await Promise.all(claims)).flat();
   }
 
-  /** A claim that cannot be released expires. That costs its job no attempt either. */
+  /** If a release fails, the claim expires instead. Neither uses up an attempt. */
   async #releaseAll(jobs: readonly JobClaim<T>[]): Promise<void> {
     const releases = jobs.map(({ claimId }) => this.release(claimId));
     await waitBounded(this.#on.layer.clock, Promise.allSettled(releases));
@@ -317,8 +317,8 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
 }
 
 /**
- * Reports whether a ready job may be behind a step that gave the caller nothing. Adds the step's
- * jobs to `refused`. The search ends when one of them is claimed again. Otherwise it could loop forever.
+ * Reports whether more jobs may be ready, although this step gave the caller none. Adds the step's
+ * jobs to `refused`. Returns false if one is already there, so that the search cannot loop forever.
  */
 function mayHideMore({ jobs, isCutShort }: Taken, refused: Set<string>): boolean {
   if (jobs.length === 0) return isCutShort === true;

@@ -90,7 +90,7 @@ export interface QueueOptions<T> {
   readonly claimMs?: number | undefined;
   /** If a due job waits for longer, `explain` reports trouble. Default: 15 minutes. */
   readonly slowMs?: number | undefined;
-  /** How long `result` knows that a job is done, cancelled or replaced. Default: 0 (not kept). */
+  /** How long `result` can report a done, cancelled or replaced job. Default: 0 (not kept). */
   readonly keepResultMs?: number | undefined;
   /** How long a permanently failed job is kept. Default: 14 days. */
   readonly keepFailedMs?: number | undefined;

@@ -18,7 +18,7 @@ export async function deleteQueue(on: PrimitiveObject, call: CallOptions): Promi
     throw on.invalid(`delete removes all ${on.itemName}s, and takes no id`, remedy);
   }
   requireCallOptions(on.object, call, {});
-  // Only this request waits for staged calls. Later ones belong to the queue that remains.
+  // Only this request waits for staged calls. Jobs that are staged later may outlive the deletion.
   if ((await on.count(on.prefix, prefixEnd(on.prefix), call)) === 0) return notFound(on.object);
   for (;;) if (await sweepAll(on.unordered, call)) return { ok: true };
 }

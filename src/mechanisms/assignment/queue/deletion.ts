@@ -18,7 +18,7 @@ import { confirmNotices } from "./notices.ts";
 import { dropWorker } from "./worker-records.ts";
 
 export interface SweepStep {
-  /** Absent in the first step, which returns it. */
+  /** Identifies the deletion (I2). Absent in the first step, which creates and returns the mark. */
   readonly mark?: string | undefined;
   /** The range that the caller is listing, and what follows it in the key. Absent in the last step. */
   readonly range?: string | undefined;
@@ -113,7 +113,7 @@ function finish(jobs: Jobs, isUnused: boolean, kept: readonly string[]): void {
   for (const key of [keys.paused, ...(isUnused ? COUNTERS : [])]) jobs.delete(key);
   if (isUnused) jobs.history.delete();
   if (kept.includes(keys.paused)) jobs.put(keys.paused, "");
-  // The policy's record counts the workers that have registered again.
+  // Keep the policy's record if workers have registered again, because it counts them.
   if (isUnused && !kept.includes(keys.policy) && jobs.scan(ranges.workers, 1).length === 0)
     jobs.delete(keys.policy);
   jobs.wakeIfReady();

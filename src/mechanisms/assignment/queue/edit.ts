@@ -4,9 +4,9 @@ import { freeSlot } from "./key-slots.ts";
 import { jobRecord, type JobRequest, keys, requireRoom } from "./layout.ts";
 import { keepNoticeThroughRetry } from "./notices.ts";
 
-/** A correction helps a full store to drain. A job that grows by more than this is new data. */
+/** An edit that adds up to this many bytes may use the reserve, to help a full store drain. */
 const CORRECTION_BYTES = 1_024;
-/** The room for `editedAt`, which the caller has not chosen. */
+/** Extra allowance for the `editedAt` field, which the backend adds. */
 const STAMP_BYTES = 32;
 
 /** Stores and returns the edited job. The caller has deleted its state entry, and adds the next one. */

@@ -31,7 +31,7 @@ export function endingOf(jobs: Jobs, name: string): Ending | undefined {
 export function storeEnding(jobs: Jobs, name: string, job: Job, how: HowEnded): boolean {
   const { id, addedAt, keep } = job;
   const until = how.endedAt + Math.max(ENDING_MS, how.is === "failed" ? 0 : (keep[0] ?? 0));
-  // An owner records the ends of its jobs itself.
+  // A `JobOwner`, such as a saga, keeps its own record of how its jobs ended.
   if (jobs.owner !== undefined || jobs.isDeleting || until <= jobs.tx.now) return false;
   const why = how.why && shorten(how.why, WHY_LENGTH_MAX);
   jobs.putJson(keys.ending(name), { ...how, why, id, addedAt } satisfies Ending);

@@ -251,7 +251,7 @@ function summaryOf({
   return { id, state, addedAt, dueAt, ...(startedAt && { startedAt, by }) };
 }
 
-/** An outbox retries without limit, so its messages would never show up as failed. */
+/** Describes a job that keeps failing. By default, an outbox retries such a message forever. */
 function describeStuck(
   { itemName }: PrimitiveObject,
   { entries }: Found,

@@ -30,7 +30,7 @@ export function findJobs(
       const last = ends[0]?.endedAt ?? addedAt;
       matches.push({ id, state, at: endedAt ?? (last > addedAt ? last : addedAt), detail: error });
     }
-    // An id leads only to its latest job. Of earlier ones that have failed, the queue knows the count.
+    // `get` finds only the latest job with an id. For earlier failed jobs, read the stored count.
     const shown = matches.filter(({ state }) => state === "failed").length;
     const others = Number(failed.kv?.value.split(" ", 1)[0]) - shown;
     if (others > 0) {

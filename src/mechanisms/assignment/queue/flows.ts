@@ -117,7 +117,10 @@ export const partSchema: is.Schema<FlowPart> = is.either(
 const OPEN_MS = 30_000;
 /** The number of ancestors that a claim checks. Each costs a read, and etcd allows few. */
 const ANCESTORS_MAX = 16;
-/** How often a deleted parent checks I7. The workers of its ancestors may have no access to it. */
+/**
+ * How often the `Family` of a deleted parent is checked for removal (I7). This needs polling,
+ * because the workers of its ancestors may have no access to its queue.
+ */
 const LEFTOVERS_CHECK_MS = 3_600_000;
 
 /**
@@ -190,7 +193,7 @@ export function cancelledAncestorTest(jobs: Jobs): (job: Job) => boolean {
   };
 }
 
-/** A worker need not have access to the queues of all ancestors. */
+/** Returns undefined without read permission, which a worker may lack for an ancestor's queue. */
 function readableFamily(jobs: Jobs, { prefix, name }: JobRef): Family | undefined {
   if (!jobs.tx.may("read", (prefix + keys.family(name)) as Bytes)) return undefined;
   return jobs.other(prefix).getJson(keys.family(name), familySchema);

@@ -67,7 +67,7 @@ export class History {
 
   count(name: keyof Counts, by = 1): void {
     if (this.#counts === undefined) {
-      // A deadline must leave room for the lane.
+      // Count the final history update now, so that a deadline stays within its key limit.
       this.#jobs.used.reads++;
       this.#jobs.used.writes++;
       this.#counts = {};
@@ -101,7 +101,10 @@ export class History {
     this.#ends = `${JSON.stringify(end)}\n${this.#ends}`;
   }
 
-  /** Stores the history of `all` queues that a step has touched. A tight step cannot be split, so it must write few keys. */
+  /**
+   * Stores the history of `all` queues that a step has touched. `isTight` is true for a deadline,
+   * which cannot be split and so must write few keys.
+   */
   store(all: readonly Jobs[], isTight: boolean): void {
     this.#write(isTight, isTight);
     const others = all.filter(({ history }) => history !== this && history.#counts);
@@ -134,7 +137,10 @@ export class History {
   }
 }
 
-/** Returns the newest ends, and up to as many older ends of scheduled jobs. The schedules share those evenly. */
+/**
+ * Returns the newest `ENDS_MAX` lines, plus up to `ENDS_MAX` older lines of recurring jobs. The
+ * older lines are divided evenly among the schedules.
+ */
 function kept(lines: string): string {
   const [ends, ranks] = [newest(lines, ENDS_MAX), new Map<string, number>()];
   const turns: string[] = [];
@@ -157,7 +163,7 @@ function newest(lines: string, count: number): string {
   return lines.slice(0, end);
 }
 
-/** Returns the last ends whose ids `matches` selects. Those of one schedule include its older ones. */
+/** Returns the last ended jobs whose ids match, including older ones kept for schedules. */
 export async function readLastEnded(
   on: PrimitiveObject,
   call: CallOptions = {},

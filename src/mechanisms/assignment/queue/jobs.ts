@@ -257,7 +257,10 @@ export class Jobs {
     return policy;
   }
 
-  /** Returns the policy for the jobs of one caller. Its own options count if it is ahead of the workers. */
+  /**
+   * Returns the policy for the jobs of one caller. The caller's options override the stored policy
+   * if its definition is new to the queue, as during a deployment. See `StoredPolicy.isAhead`.
+   */
   policyFor(own: DefinedPolicy | undefined): QueuePolicy {
     const { stored, prefix } = this;
     return own && stored.isAhead(own) ? applyDefaults(prefix, stored.policy, own) : this.policy;
@@ -620,7 +623,7 @@ export class Jobs {
     const why = is === "failed" ? tries.error : (reason ?? end.reason);
     if (this.owner === undefined && job.end === undefined)
       this.history.ended(name, job, tries, end.isReplaced ? "replaced" : is, why);
-    // The replacement joins the jobs of its key before the slot is free, and so keeps its place.
+    // Admit the replacement before the key's slot is freed, so that later jobs cannot overtake it.
     this.#handOverId(name, job);
     if (tries.refusedAt !== undefined) this.delete(keys.refused(name));
     if (job.demotedAt !== undefined) this.delete(keys.demoted(job.demotedAt, name));
@@ -645,7 +648,7 @@ export class Jobs {
     else if (is === "failed") addNotice(this, name, job, tries);
   }
 
-  /** Lets the job start that has taken the id of this one. */
+  /** If a later job has taken this job's id and waits for it, admits that later job. */
   #handOverId(name: string, { id }: Job): void {
     const [latest = "", earlier] = this.holdersOf(id);
     if (earlier !== name) return;
@@ -707,7 +710,7 @@ export class Jobs {
    * entries.
    */
   scheduleRipen(kind: TimedKind | "rate", atMs: number): void {
-    // A later deadline would lower a rate. Its waits already share 16 deadlines in each period.
+    // Rounding up a rate wait would lower the rate. Such waits already share 16 deadlines a period.
     const stepMs = kind === "rate" ? 1 : DELAYED_STEP_MS;
     const isWait = kind === "rate" || kind === "delayed";
     const dueAt = isWait

@@ -176,7 +176,7 @@ function withStarts(stored: State, now: number, rate: State, by: number, atMs: n
   return stored;
 }
 
-/** The counts of other periods stay, for a rollback. */
+/** Updates the count of one period. Keeps other periods, in case a rollback restores their rate. */
 function withCount(stored: State, now: number, policy: Policy, by: number, atMs: number): State {
   const [end = 0, , ...pairs] = RULES[ALGORITHM].take(
     stateOf(stored, policy),

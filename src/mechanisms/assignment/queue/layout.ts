@@ -186,8 +186,8 @@ export interface Job {
   readonly tenant?: string | undefined;
   readonly weight?: number | undefined;
   /**
-   * The ordering key. `slots` limits how many jobs with this key run at once. `rate` replaces
-   * the policy's rate for each key. Only a producer that is ahead of the workers sets it.
+   * The ordering key. `slots` limits how many jobs with this key run at once. `rate` replaces the
+   * policy's per-key rate. It is set only if the producer's definition is new to the queue.
    */
   readonly key?: string | undefined;
   readonly slots?: number | undefined;
@@ -450,7 +450,7 @@ export function triesOf(value: Bytes): Tries {
   return typeof read === "number" ? { count: read } : read;
 }
 
-/** The key of a claim ends the worker with `/`. */
+/** A worker id cannot contain `/`, which separates it from the job in the key of a claim. */
 export const workerId: is.Schema<string> = is.where(
   is.key,
   "an id without /",
@@ -473,7 +473,7 @@ const workerSchema = is.shape({
   /** When the claims expire, and when the deadline that checks this fires next. */
   until: is.number,
   dueAt: is.number,
-  /** How long the claims are extended after an outage. 0 once that has happened. */
+  /** How long the claims are extended after an outage. Set to 0 once they have been extended. */
   graceMs: is.durationMs,
   /** Identifies the worker's code, for the owner of the jobs. */
   version: is.optional(is.shortText),
@@ -542,7 +542,7 @@ export function maxAttemptsOf(job: { attempts: number; lost?: number | undefined
   return Math.min(job.attempts + (job.lost ?? 0), Number.MAX_SAFE_INTEGER);
 }
 
-/** The time tells apart the jobs that get the same number after a restore, or in a copy of the store. */
+/** Includes `addedAt`, because job numbers can repeat after a restore or in a copy of the store. */
 export function effectKeyOf(job: {
   salt?: string | undefined;
   name: string;

@@ -62,7 +62,7 @@ export async function findLongestWait(
         both.map((each) => ({ key: each, revision: at })),
         call,
       );
-    // In a busy queue, the oldest job is gone a moment later.
+    // Read at the scan's revision, because in a busy queue the oldest job may already be gone.
     const { pages } = await readAt(revision).catch((error: unknown) =>
       QuorateError.is(error, "COMPACTED") ? readAt() : Promise.reject(error),
     );

@@ -65,7 +65,7 @@ export function addNotice(jobs: Jobs, name: string, job: Job, tries: Tries): voi
   const notice: Notice = { error, ...facts, copy, worker };
   const rest = encodeInstant(tx.now + keepMs) + name;
   jobs.putJson(NOTICES + rest, notice);
-  // Any other notice is deleted with its job.
+  // A notice that outlasts its job needs its own deadline. Other notices are deleted with the job.
   if (keepMs !== keep[1])
     tx.setDeadline(instantOf(rest), prefix + NOTICES + rest, jobs.deadlines.ripen, { prefix });
   if (reporter === undefined) jobs.idle.wake();
@@ -87,7 +87,10 @@ export function keepNotice(
   jobs.putJson(key, { ...notice, copy });
 }
 
-/** A retry may use the reserve, so its copy must not take the room that a full store needs to drain. */
+/**
+ * Like `keepNotice`, but copies the payload only if the store has ample room. A retry may use the
+ * reserve, and the copy must not take the space that a full store needs to drain.
+ */
 export function keepNoticeThroughRetry(
   jobs: Jobs,
   name: string,
@@ -107,8 +110,8 @@ export function confirmNotices(jobs: Jobs, told: readonly string[]): void {
 }
 
 /**
- * Gives a worker the notices that no other worker holds. It must have confirmed all that it knows.
- * `isLarge` is true if the reply has no room for the payloads of jobs.
+ * Gives a worker the notices that no other worker holds. The worker must first confirm all notices
+ * that it has received. `isLarge` is true if the reply has no room for the payloads of jobs.
  */
 export function takeNotices(
   jobs: Jobs,

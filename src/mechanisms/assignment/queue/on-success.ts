@@ -85,7 +85,10 @@ export class StagedChanges implements OnSuccess {
     });
   }
 
-  /** Waits until the added jobs cannot overtake a call with `tx`. It waits out an outage. */
+  /**
+   * Waits for the staged `tx` calls of each target queue, so that the added jobs cannot overtake
+   * them. Retries during an outage.
+   */
   async awaitCommitted(): Promise<void> {
     for (const target of this.#targets.values())
       while (await waitForStaged(target, {}, target.inSql).then(() => false, isTransient))

@@ -3,9 +3,9 @@
  *
  * Invariants:
  * - I1 Messages that fail without limit cannot take all handlers. Each failure lowers the priority.
- * - I2 A backlog of new messages cannot starve them. One at a time passes the new ones, in
- *   the order of their latest failures.
- * - I3 Those that pass and fail again take only a share of one handler's time.
+ * - I2 A backlog of new messages cannot starve failed messages. These overtake new messages one at
+ *   a time, in the order of their latest failures.
+ * - I3 Messages that overtake and fail again take only a share of one handler's time.
  */
 import { OUTBOX_PREFIX } from "./policy.ts";
 import type { FoundJob, Jobs } from "./jobs.ts";
@@ -34,7 +34,7 @@ export function demoteMessage(jobs: Jobs, name: string, failures: number, starte
     jobs.put(keys.promotion, String(startedAt + (jobs.tx.now - startedAt) / RETRY_SHARE));
 }
 
-/** Returns the failed message that may now pass the new ones, if any. */
+/** Returns the failed message that may now overtake new messages, if any. */
 export function promoteMessage(jobs: Jobs): FoundJob | undefined {
   if (!isOutbox(jobs)) return undefined;
   const [entry] = jobs.scan(ranges.demoted, 1);

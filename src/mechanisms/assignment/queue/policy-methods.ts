@@ -24,7 +24,7 @@ export const override = is
   .optional()
   .describe("replaces the limits of the policy");
 
-/** The options that all three kinds have. */
+/** The options that queues, outboxes and sagas share. */
 export const handlerPolicy = {
   retry: policyFields.retry,
   timeoutMs: policyFields.attemptTimeoutMs,

@@ -12,7 +12,7 @@ export type PolicyOf<Options> = {
   readonly [N in keyof Options]?: N extends FunctionName ? true | undefined : Options[N];
 };
 
-/** The options of all three kinds. Only a saga has the last two. */
+/** The options of queues, outboxes and sagas. Only a saga has `keepMs` and `runTimeoutMs`. */
 export type DefinedPolicy = PolicyOf<
   QueueOptions<never> & { keepMs?: number | undefined; runTimeoutMs?: number | undefined }
 >;
@@ -139,7 +139,7 @@ export function overlay(base: DefinedPolicy | undefined, over: DefinedPolicy): D
   return { ...base, ...over, ...Object.fromEntries(merged) };
 }
 
-/** Lays the fields of `own` over a retry policy. An inherited `maxMs` does not cap its `minMs`. */
+/** Overrides `base` with the fields of `own`. An inherited `maxMs` is raised to `own.minMs`. */
 export function withRetry(base: QueuePolicy["retry"], own?: RetryOptions): QueuePolicy["retry"] {
   if (!own) return base;
   const { attempts = base[0], minMs = base[1], maxMs = Math.max(base[2], own.minMs ?? 0) } = own;

@@ -109,7 +109,7 @@ interface AddStep extends Addition {
    * For a parent job, the first page of its descendants. Further pages follow in `extend` requests.
    */
   readonly parts?: readonly FlowPart[] | undefined;
-  /** These cover the later pages too. */
+  /** The job counts of the flow by queue, including its later pages. */
   readonly sizes?: readonly FlowSize[] | undefined;
 }
 
@@ -195,7 +195,10 @@ export interface PageReply {
   readonly replies: readonly QueueReply[];
 }
 
-/** `policy` is the policy in force. A producer gets it if its own differs, and `look` if it finds no job. */
+/**
+ * `policy` is the policy in force. It is set if a producer's own policy differs, or if `look` finds
+ * no job.
+ */
 export type QueueReply = StepReply & { readonly policy?: DefinedPolicy | undefined };
 
 type StepReply =
@@ -394,8 +397,8 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
 );
 
 /**
- * The same procedure under a second name, so that a turn never shares a transaction with an add.
- * That add could wake the worker only through a deadline, which a client must poll for.
+ * `queueSteps` under a second name, so that a turn never shares a transaction with an add. In a
+ * shared one, the add could wake the worker only through a deadline, which a client must poll for.
  */
 export const queueTurns: typeof queueSteps = {
   ...queueSteps,
@@ -483,7 +486,10 @@ function requireReadable(jobs: Jobs, name: string): void {
   if (kv !== undefined) jobRecord.decode(kv);
 }
 
-/** A flow that is not complete is no duplicate yet. It fails if its producer has stopped. */
+/**
+ * Throws CONTENTION if the flow is still being added. A second add must not count as a duplicate
+ * yet, because the flow fails if its producer has stopped.
+ */
 function requireComplete(jobs: Jobs, name: string): void {
   if (familyOf(jobs, name)?.openUntil === undefined) return;
   const what = "a flow with this id is still being added";

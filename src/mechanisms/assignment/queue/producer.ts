@@ -95,7 +95,7 @@ export const JOB_OPTIONS: OptionNames<Omit<JobOptions, "children">> = {
 const CHILD_NAMES = { queue: 0, payload: 0, onFailure: 0, ...JOB_OPTIONS, children: 0 };
 const DEPTH_MAX = 100;
 export const PARTS_MAX = 128;
-/** More than it costs to parse the fields that the backend adds to a job. */
+/** An upper bound on the cost of parsing the fields that the backend adds to a job. */
 const ADDED_STEPS = 1_000;
 
 /** Builds the job for an `add` step. Throws INVALID for an invalid payload or option. */

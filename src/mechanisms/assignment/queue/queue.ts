@@ -717,7 +717,10 @@ interface Looked extends Pick<QueueReply, "policy"> {
   readonly ending?: (Ending & { readonly name: string }) | undefined;
 }
 
-/** Another job gets the same number if the store has lost this one, or its queue was deleted. */
+/**
+ * Discards `looked` unless it is the job that was added at `addedAt`. A job number can be reused
+ * after the store has lost writes or the queue was deleted.
+ */
 function onlyOf(addedAt: number | undefined, looked: Looked): Looked {
   const other = looked.found?.job.addedAt ?? looked.ending?.addedAt;
   return other === (addedAt ?? other) ? looked : {};

@@ -4,8 +4,8 @@
  * Invariants:
  * - I1 Only a job with an id can be replaced. Before a turn may claim one, the worker waits for the
  *   staged replacements of its queue.
- * - I2 A turn also renews claims, so that wait is short. After it, turns go on without waiting until
- *   it has ended. A replacement then finds its job running, and runs after it.
+ * - I2 A turn also renews claims, so that wait has a short timeout. After a timeout, turns skip the
+ *   wait until the staged calls are applied. A replacement whose job has started runs after it.
  *
  * Cost: none until the worker meets a job with an id. Then one read before each turn that claims.
  */

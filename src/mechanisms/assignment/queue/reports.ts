@@ -48,7 +48,7 @@ export type Change =
 
 /** A transaction on etcd has room for this many added jobs, beside the end of one job. */
 export const CHANGES_MAX = 8;
-/** A job that has lost this many claims alone pauses before each further attempt. */
+/** After a job loses this many claims while it runs alone, each further attempt is delayed. */
 const LOST_ALONE_BEFORE_PAUSE = 3;
 
 const changeSchema = is.variants<Change, "do">(
@@ -198,7 +198,7 @@ function refuse(jobs: Jobs, job: Job, tries: Tries, { job: name, error }: Report
   jobs.put(keys.refused(name), "");
   const isEndless = isOutbox(jobs) && job.retry[0] === Number.MAX_SAFE_INTEGER;
   const isFinal = !isEndless && now - refusedAt >= REFUSED_MS;
-  // Idle workers take turns. After a fixed delay, a job could meet the same one every time.
+  // Add jitter. Idle workers take turns, so a fixed delay could pick the same worker every time.
   const waitedMs = now - (route?.isEndless ? job.addedAt : refusedAt);
   const delayMs = REFUSED_RETRY_MS * jitterOf(jobNumber(name) + waitedMs);
   endAttempt(jobs, name, job, { ...tries, error, refusedAt }, isFinal, now + Math.ceil(delayMs));
@@ -282,7 +282,8 @@ function pauseAfterLoss({ tx, owner }: Jobs, before: Tries, claims: number): num
 }
 
 /**
- * A job fails only for a claim that it has lost while it ran alone, or after its longest time alone.
+ * Reports whether a lost claim fails the job. The job must have lost too many claims. It must also
+ * have run alone, unless its time to run alone has reached `ALONE_MS_MAX`.
  */
 function isCulprit({ retry: [attempts = 1] }: Job, tries: Tries, claims: number): boolean {
   const { lost = 0 } = tries;

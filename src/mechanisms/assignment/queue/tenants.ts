@@ -29,7 +29,7 @@ const TICKETS_PER_JOB = 1_000_000;
  */
 const TICKET_DIGITS = 13;
 const TICKET_KEPT_MAX = 36 ** (TICKET_DIGITS - 1);
-/** A tenant moves in the index of sizes this often while its size doubles. */
+/** The index of the largest tenants has this many ranks for each doubling of a tenant's size. */
 const SIZES_PER_DOUBLING = 4;
 /** The index orders tenants only roughly, so this many of its entries are compared. */
 export const LARGEST_AMONG = 32;
@@ -65,7 +65,7 @@ interface NextTenant {
 
 export class Tenants {
   readonly #jobs: Jobs;
-  /** What was read or written, by tenant and by job. Repeated reads would count against the limit. */
+  /** Caches of tenant records and job states. Repeated reads would count against the read limit. */
   readonly #records = new Map<string, Tenant>();
   readonly #letters = new Map<string, string>();
 
@@ -201,7 +201,7 @@ export class Tenants {
     const asIdle = (first?.ticket ?? 0) + ticketsFor(1, tenant.weight);
     tenant.ticket = kept > 0 && kept < TICKET_KEPT_MAX ? kept : asIdle;
     if (first === undefined) return true;
-    // The other tickets have grown meanwhile. Raise an old one, so that it gains no extra turns.
+    // Other tickets have grown meanwhile. Raise a stale ticket, so the tenant gains no extra turns.
     const earliest = first.ticket - ticketsFor(1, first.weight);
     tenant.ticket = Math.min(asIdle, Math.max(earliest, tenant.ticket));
     return false;

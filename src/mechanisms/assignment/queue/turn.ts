@@ -60,7 +60,10 @@ export type TurnResult =
       readonly hasRate?: true | undefined;
       /** When to ask again, in ms, because the queue's rate limit then allows another job. */
       readonly pauseMs?: number | undefined;
-      /** If the worker has earlier claims: true in a paused queue, or else the paused tenants with claims. */
+      /**
+       * Set only if the worker holds claims from earlier turns. True if the queue is paused.
+       * Otherwise lists the paused tenants that have running jobs.
+       */
       readonly paused?: true | readonly string[] | undefined;
       /** Set if `stopsAtId` has stopped the turn. */
       readonly hasMetId?: true | undefined;
@@ -130,7 +133,7 @@ export const RULES: QueueRules = {
 export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   const { worker, by, turn, leaves, version } = step;
   const { tx } = jobs;
-  // Claims take little room, and without them a store that is full of jobs could not drain.
+  // Claims are small and may use the reserve. Otherwise a store full of jobs could not drain.
   if (step.reports.every((report) => report.is === "release")) tx.useReserve("locks");
   const before = workerOf(jobs.get(keys.worker(worker)));
   if (before === undefined ? turn !== 1 : before.turn >= turn) return { is: "lost" };
@@ -160,7 +163,7 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   if (isGone) removeWorker(jobs, worker, before);
   else {
     const idleMs = Math.max(claimMs, IDLE_MS, step.restMs ?? 0);
-    // If this reply is lost, the worker does not learn of a shorter `claimMs`.
+    // Never shorten existing claims. If this reply is lost, the worker keeps the old `claimMs`.
     const promised = before?.claims && claims > taken.length ? before.until : 0;
     const until = Math.max(promised, Math.ceil(tx.now + (claims === 0 ? idleMs : claimMs)));
     const graceMs = outageGraceMs(claimMs);

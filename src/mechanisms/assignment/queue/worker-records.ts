@@ -21,8 +21,8 @@ export const expireArgs: is.Schema<ExpireArgs> = is.struct({
 export const ENDED_PAGE = 3;
 
 /**
- * An outage can expire a live worker. So its definition stays alive until this long after a worker
- * with another definition reaches the backend.
+ * An outage can expire a worker that is still running. So its definition still counts as in use,
+ * until this long after a worker with another definition reaches the backend.
  */
 const RETURN_MS = 30_000;
 
@@ -45,7 +45,7 @@ export function countWorker(jobs: Jobs, before?: string, after?: string, mayRetu
       else if (each.id === before && mayReturn) each.aliveUntil = Number.MAX_SAFE_INTEGER;
       else if (after !== undefined)
         each.aliveUntil &&= Math.min(each.aliveUntil, jobs.tx.now + RETURN_MS);
-    // In a rollback, the turn of an older worker brings its policy back.
+    // In a rollback, wake an older worker, because its next turn restores its policy.
     const next = definitions.newerThan().at(-1);
     if (after === undefined && next !== undefined && next !== newest) jobs.idle.wakeAnother();
   });
@@ -75,7 +75,7 @@ export function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | 
   jobs.delete(keys.worker(worker));
 }
 
-/** Removes a worker that has not left. If it is alive, it registers again. Its deadline stays. */
+/** Removes a worker by force, but keeps its deadline. A worker that still runs registers again. */
 export function dropWorker(
   jobs: Jobs,
   worker: string,

@@ -34,7 +34,7 @@ export class Declaration {
   readonly plan: Plan;
   readonly id: string;
   readonly #on: PrimitiveObject;
-  /** Ends what a call of `addTo` keeps doing after it has returned. */
+  /** Stops the background loop (`keep`) that `addTo` leaves running. */
   readonly #stop = new AbortController();
   #reply: ScheduleReply | undefined;
   /** The definition that has superseded a call of `addTo`, while that call waits. */
@@ -124,7 +124,10 @@ export class Declaration {
     }
   }
 
-  /** A key keeps older definitions from returning. The oldest definition and one from an explicit call need no key. */
+  /**
+   * Whether this process must hold a session key, which stops older definitions from taking over.
+   * The oldest definition needs no key, and neither does one from an explicit call.
+   */
   get #needsKey(): boolean {
     const { definitions = [] } = this.#reply?.state ?? {};
     return definitions.findIndex(({ id, isSet }) => id === this.id && !isSet) > 0;
@@ -185,7 +188,7 @@ export class Declaration {
   }
 }
 
-/** Two plans may differ only in their payloads, which must not reach a log. */
+/** Describes a plan for the log. The id stands in for the payload, which must not be logged. */
 function describe(plan: Plan): object {
   return { ...policyOf(plan), queue: plan.target?.queue, id: idOfPlan(plan) };
 }

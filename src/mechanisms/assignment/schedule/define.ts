@@ -124,13 +124,16 @@ export function define(
   return { after: { ...after, installer, movedFrom, definitions: definitions.all } };
 }
 
-/** `explain` shows a delay as `at`. If that time replaced the delay, the next release would begin it again. */
+/**
+ * Keeps the stored `delayMs` if the given `at` is the same instant, as `explain` shows it. If `at`
+ * replaced the delay, the next deployment would restart the delay.
+ */
 function keepDelay(given: Plan, state: ScheduleState): Plan {
   const { plan, since, last } = state;
   const { at } = given.times;
   if (at === undefined || at !== oneShotTime(plan.times, since)) return given;
   const isOver = at <= last || wasMoved(state);
-  // Another job would restart a delay that is over, but the caller has asked for a fixed time.
+  // A new queue or payload would restart an elapsed delay, so use the caller's fixed time instead.
   const restarts = isOver && idOfPlan({ ...plan, target: given.target }) !== idOfPlan(plan);
   return restarts ? given : { ...given, times: plan.times };
 }

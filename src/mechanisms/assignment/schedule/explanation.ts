@@ -64,7 +64,7 @@ export async function explainSchedule(
   return { ...shared, since: dateOf(run.startedAt), holders, ...details };
 }
 
-/** Nobody may be watching a queue that the schedule no longer uses. */
+/** Reports skips caused by a job in the schedule's former queue, which might be unmonitored. */
 function formerJobTrouble(
   schedule: string,
   { added, plan, skipped }: ScheduleState,
@@ -83,7 +83,8 @@ function dueSince(state: ScheduleState, nextTime: NextTime): number {
     if (planned <= pausedUntil(state, planned))
       planned = nextTime(pausedUntil(state, planned)) ?? Infinity;
   const dueAt = run?.until ?? Math.min(planned, backfill?.requestedAt ?? Infinity);
-  // No job can be added while the previous one is open. But nobody may be watching a former queue.
+  // Waiting for the previous job is not lateness, unless that job is in a former queue. Such a
+  // queue might be unmonitored.
   const waitedAt = added?.queue === state.plan.target?.queue ? (state.waitedAt ?? 0) : 0;
   // A schedule that is catching up is making progress.
   return Math.max(dueAt, since, resumedAt, waitedAt, ended?.endedAt ?? 0, added?.addedAt ?? 0);

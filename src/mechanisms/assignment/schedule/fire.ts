@@ -98,7 +98,8 @@ function advance(
     return [{ ...state, last: decision.skipped.to, skipped: decision.skipped }, now];
   if (isBusy) {
     const pollMs = Math.min(Math.max(now - added.addedAt, POLL_MS_MIN), POLL_MS_MAX);
-    // A delayed job causes a skip only if it lasts a whole interval. Poll just before and at that time.
+    // A job that an extra run has delayed causes a skip only if it lasts a whole interval. So poll
+    // just before that interval ends, and again when it ends.
     const longAt = added.backfill ? Infinity : added.addedAt + decision.at - state.last;
     const checks = [now + pollMs, longAt - 1, longAt].filter((at) => at > now);
     return [{ ...state, waitedAt: now }, Math.min(...checks)];
@@ -114,7 +115,7 @@ function addJob(tx: Tx, { times }: Plan, target: Target, at: number, backfill: b
   const prefix = queuePrefix(target.queue);
   const job = {
     ...target.job,
-    // The schedule's copy of the policy may be many releases old. Only a queue without one gets it.
+    // The schedule's copy of the policy may be stale, so send it only if the queue has no policy.
     policy: jobsOf(tx, prefix).stored.policy ? undefined : target.job.policy,
     id: utf8(jobId(target, at)),
     plannedAt: at,

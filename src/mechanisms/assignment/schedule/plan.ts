@@ -81,7 +81,7 @@ export type ScheduleOptions = SchedulePolicy & {
   readonly claimMs?: number | undefined;
 };
 
-/** The start of 2970. Croner searches until the year 3000, and these years have every calendar. */
+/** The start of 2970. Croner searches until 3000, and those 30 years cover all 14 calendars. */
 const LAST_CYCLE_AT = 31_556_995_200_000;
 
 /** Throws INVALID if the expression or time zone is invalid, or the expression matches no date. */
@@ -122,7 +122,7 @@ export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
   const { cron, timeZone, everyMs, at, delayMs } = given as When & {
     readonly [N in "cron" | "timeZone" | "everyMs"]?: unknown;
   };
-  // No later time makes up for a single run that is skipped.
+  // A one-shot schedule defaults to "wait", because no later run would make up for a skip.
   const { overlap = (cron ?? everyMs) === undefined ? "wait" : "skip" } = options;
   if ([cron, everyMs, at, delayMs].filter((each) => each !== undefined).length !== 1)
     throw on.invalid(

@@ -217,7 +217,10 @@ function requireAddable(tx: Tx, target: Target, { plan, last }: ScheduleState): 
     });
 }
 
-/** The queue may have gained `key` or `tenant` since `addTo`. Only a process can compute their values. */
+/**
+ * Returns `key` or `tenant` if the queue's policy requires it and the schedule's job lacks it. The
+ * policy may have changed since `addTo`, and only a client can compute these values.
+ */
 function findLackingPart(
   tx: Tx,
   { plan: { target }, dueAt, paused }: ScheduleState,
@@ -443,7 +446,10 @@ function requestRun(now: number, state: ScheduleState): ScheduleState | undefine
   return isRunRequested(state) ? state : beginBackfill(now, state, now, now);
 }
 
-/** While a planned time waits for the previous job, only the next check notices the end of that job. */
+/**
+ * Reports whether the schedule was recently polling its previous job. That job counts as busy until
+ * a poll finds that it has ended.
+ */
 export function isWaitingForJob({ waitedAt = -Infinity }: ScheduleState, now: number): boolean {
   return now - waitedAt <= 2 * POLL_MS_MAX;
 }

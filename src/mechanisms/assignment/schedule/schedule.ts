@@ -87,10 +87,12 @@ export interface ScheduleHandle {
    * Stores a schedule that adds one job to `queue` at each planned time, even after this process
    * has exited. The job's `plannedAt` holds the time.
    *
-   * A new definition replaces the stored one. One that the schedule has had before is taken for that of
-   * an old pod, and is `superseded` unless you give `replace`. It still applies if this process outlives
-   * those with the later one. An identical call changes nothing, so it is safe to retry after any
-   * error. Throws INVALID (definite) if the times never occur or the payload is invalid. It also does
+   * A new definition replaces the stored one. A definition that was stored earlier is assumed to
+   * come from an old pod, so the call returns `superseded` unless you give `replace`. That
+   * definition still takes effect if this process outlives the processes with the later one.
+   * An identical call changes nothing, so it is safe to retry after any error.
+   *
+   * Throws INVALID (definite) if the times never occur or the payload is invalid. Also throws it
    * if the schedule's name begins with `#` or has over 487 bytes, because job ids contain it.
    * With `replace`, it throws INVALID if the queue or payload is new and `at` can no longer run.
    * After `delete`, it throws INVALID while an unfinished job has the same `at` and another payload.
@@ -147,9 +149,9 @@ export interface ScheduleHandle {
   /** Prevents new runs until `resume` is called. An attempt in progress continues, and a retry waits. */
   pause(options?: CallOptions): Promise<Accepted | Refused<"not-found">>;
   /**
-   * Resumes from the next planned time. Times that have already passed are skipped. With
-   * `misfire: "all"`, those that were due before the pause still run. Without a pause, it skips
-   * nothing, and the schedule adds its further jobs as the caller.
+   * Resumes from the next planned time. Times that have already passed are skipped. With `misfire:
+   * "all"`, those that were due before the pause still run. If the schedule is not paused, the call
+   * skips nothing, and later jobs are added with the caller's permissions.
    */
   resume(options?: CallOptions): Promise<Accepted | Refused<"not-found">>;
   /**
@@ -165,7 +167,7 @@ export interface ScheduleHandle {
   /**
    * Returns the last 20 runs that have succeeded and the last 20 that have failed, newest first. With
    * `addTo`, it returns the schedule's last jobs, and up to 20 that the queue keeps as failed. The
-   * recurring schedules of one queue share room for 50 ends.
+   * recurring schedules of one queue share a history of 50 ended jobs.
    *
    * Cost: one round trip, or about four with `addTo`.
    */

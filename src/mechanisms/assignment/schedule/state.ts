@@ -16,12 +16,13 @@ export const RETRY = { attempts: 3, minMs: 1_000, maxMs: 60_000 } as const;
 /** The maximum number of final failures that wait for `onError`. Several wait only if workers keep dying. */
 export const UNTOLD_MAX = 16;
 
-/** Each lookup of a planned time searches all former times, so there are few. */
+/** The maximum length of `former`. It is small because each lookup of a planned time scans it. */
 export const FORMER_MAX = 8;
 
 /** Exactly one of `cron`, `everyMs`, `at` and `delayMs` is set. */
 const timesSchema = is.shape({
-  // Parsed expressions are cached. One that lists every value has under 600 characters.
+  // The length is limited because parsed expressions are cached. Even an expression that lists
+  // every value has under 600 characters.
   cron: is.optional(is.shortText),
   timeZone: is.optional(is.shortText),
   everyMs: is.optional(is.positive),
@@ -115,7 +116,10 @@ export const scheduleState = record(
           since: is.optional(is.count),
           /** Only explicit calls have stored it. No pod declares it, so it is forgotten first. */
           isCall: is.optional(is.flag),
-          /** Stored by `setPolicy`, with the queue and payload of a release. A rollback of that release ends it. */
+          /**
+           * Set if `setPolicy` stored this definition and inherited the queue and payload of a
+           * deployment. A rollback of that deployment also ends this definition.
+           */
           inherits: is.optional(is.flag),
           /** The time of its single run when another definition replaced it. */
           at: is.optional(is.number),
@@ -127,7 +131,7 @@ export const scheduleState = record(
     movedFrom: is.optional(is.list(is.number, DEFINITIONS_MAX)),
     /** The connection whose `addTo` has stored the plan. */
     installer: is.optional(is.shortText),
-    /** Tells this schedule from a deleted one of the same name. */
+    /** Distinguishes this schedule from a deleted one of the same name. */
     createdAt: is.optional(is.number),
     /** When `plan.times` was first stored or last changed. */
     since: is.count,

@@ -23,7 +23,10 @@ type ReadCron = (cron: string, timeZone: string) => NextTime;
 
 /** A planned time is overdue after this long. With `misfire: "skip"`, it is then skipped. */
 export const LATE_MS = 60_000;
-/** Enough to search all dates. The bound ends the search even if the times do not increase. */
+/**
+ * The maximum number of binary search steps, which is enough for all dates. It ends the search even
+ * if the planned times do not increase.
+ */
 const HALVINGS_MAX = 64;
 /** Two busy periods with a gap of at most this length are stored as one. */
 const GAP_MS = 1_000;
@@ -109,7 +112,7 @@ export function endTimes(
     .filter((old) => oneShotTime(old.times, old.since) === undefined)
     // Without the parser, any period of a cron expression may contain a planned time.
     .filter((old) => (plainTimes(old.times, old.since)(old.from) ?? old.from + 1) <= old.to);
-  // After a burst of changes, the shortest period is the least likely to contain one.
+  // If there are too many periods, drop the shortest. It is least likely to contain a planned time.
   const lengths = former.map(({ from, to }) => to - from);
   const [dropped] = former.splice(
     lengths.indexOf(Math.min(...lengths)),
@@ -154,8 +157,8 @@ export function intervalStart(
 }
 
 /**
- * Returns the start of the interval or delay of a definition that returns. If no run has begun since
- * it was replaced, the start is one interval earlier, so that the latest time is due.
+ * Returns the start of the interval or delay of a definition that a rollback restores. If no run
+ * has begun since it was replaced, the start is one interval earlier, so the latest time is due.
  */
 export function resumedSince(
   { begun = 0 }: ScheduleState,

@@ -87,7 +87,10 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   #hasFailed = false;
   /** Until this monotonic time, the worker takes over no run, because an outage has just ended. */
   #graceUntil = 0;
-  /** The duration of the latest request if it found an expired claim, or 0. An equally slow one is no outage. */
+  /**
+   * The duration of the latest request if it found an expired claim, or else 0. If the next request
+   * is equally slow, that does not count as an outage.
+   */
   #usualMs = 0;
 
   constructor(
@@ -188,7 +191,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
       return await this.#take({ last, at: next.at, backfilled });
     }
     const reply = await this.#step({ do: "skip", last, skipped: next.skipped });
-    // Decide again at the same time. On a slow backend, each new time would bring another skip.
+    // Reuse `now` for the next decision. On a slow backend, a fresh time could cause endless skips.
     this.#seen = reply.ok ? { ...reply, now } : reply;
     return waitFor(0);
   }
@@ -262,7 +265,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     return reply;
   }
 
-  /** Timers miss a step of the wall clock, and the time in which the machine was suspended. */
+  /** Polls after the wall clock jumps or the machine wakes from suspend. Timers notice neither. */
   #watchClock(signal: AbortSignal): Promise<void> {
     const { clock } = this.#on.layer;
     let knownMs = clock.wallMs() - clock.monotonicMs();

@@ -7,7 +7,7 @@
  * - I2 A call that stops waiting leaves the queue. That request is retried until the backend
  *   confirms it or the session ends.
  * - I3 A join with an unknown outcome is undone, even if the backend applies it late.
- * - I4 A call holds only keys that one join has created. So a call that has yielded a lock joins all
+ * - I4 All keys of a hold come from the same join. So a call that has yielded a lock joins all
  *   queues again, and its token exceeds those of the calls that have passed it (MUL-7).
  *
  * Cost: one round trip and one flush to join, and the same to release. A waiter learns from
@@ -287,7 +287,7 @@ async function joinAndWait<H>(
     const { keys } = ticket;
     const acquired = { layer, object, session, keys, created, token, release, claim };
     const hold = await recipe.newHold(acquired, attempt);
-    // `detach` records when a lease began. A value shared with etcd programs has no such field.
+    // Skip leases, whose start `detach` records, and raw etcd values, which have no start time.
     if (hold instanceof Held && claim.raw === undefined)
       cancelStamp = stampLater(ticket, created, joinedAt);
     return hold;
@@ -311,9 +311,9 @@ async function checkSession({ ticket, session, signal, time }: Attempt): Promise
   if (lease !== undefined && lease.ttlMs < 0) session.markExpired();
 }
 
-/** After a shorter wait, the time of the join counts as the start of the hold. */
+/** If the wait was shorter than this, the time of the join counts as the start of the hold. */
 const LONG_WAIT_MS = 1_000;
-/** A shorter hold does not write its start time. This saves a write on busy locks. */
+/** A hold shorter than this does not record its start time, which saves a write on busy locks. */
 const LONG_HOLD_MS = 100;
 
 /**
@@ -418,7 +418,7 @@ async function yieldLocks(
   ]);
   if (position.state === "rejoins") return position;
   if (position.state !== "owns") return { ...position, at };
-  // A long wait suggests a slow holder and no deadlock. More patience then prevents starvation.
+  // A long wait suggests a slow holder, not a deadlock. Yield later next time, to avoid starvation.
   const addedMs = Math.min(patienceMs, layer.clock.monotonicMs() - yieldedAt);
   return {
     state: "rejoins",

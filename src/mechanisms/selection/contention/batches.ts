@@ -45,7 +45,7 @@ function trafficOf({ keyspace }: CommitmentLayer): Traffic {
   return traffic;
 }
 
-/** Runs `many.single`, in a batch if other locks have the same request in this tick. */
+/** Runs `many.single`. Calls to that procedure for other locks in this tick share one batch. */
 export function runBatched<A extends Step, R>(
   on: Queues,
   many: ManyLocks<A, R>,
@@ -91,8 +91,8 @@ export function runInOrder<A, R>(
 }
 
 /**
- * Runs `undo`, and again after the batches that are in flight. A batch goes on for its other
- * callers, so it can apply a join after the caller of that join has given up.
+ * Runs `undo` now, and again once the batches in flight have settled. A batch continues for its
+ * other callers, so it can apply a join after the caller of that join has given up.
  */
 export async function undoAroundBatches(on: Queues, undo: () => Promise<unknown>): Promise<void> {
   const batches = [...trafficOf(on.layer).batches];

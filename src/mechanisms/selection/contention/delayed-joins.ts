@@ -1,7 +1,7 @@
 /**
- * The joins that a line holds back while its lock changes hands quickly. They would wait behind the
- * line's waiters anyway. Sent together, they share the commit of a release, and each process that
- * follows the queue reads their records at once.
+ * The joins that a `Line` delays while its lock changes hands quickly. These calls would wait
+ * behind the line's waiters anyway. The joins are sent together, so they share one commit with a
+ * release. Each process that watches the queue then gets their records in one batch.
  *
  * Invariants:
  * - I1 Joins are sent in the order of their calls, after at most `DELAY_MS`.

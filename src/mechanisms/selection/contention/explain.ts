@@ -93,7 +93,7 @@ export async function explain(on: LockObject, options?: CallOptions): Promise<Lo
     describeHolders(on.primitive, holders[0], holding) +
     (first === undefined ? "" : describeOtherLocks(first.record, first.key)) +
     (permits === undefined || holding === 0 ? "" : ` (${taken} of ${permits} permits)`);
-  // The other candidates of an election stand by, for as long as the leader lives.
+  // An election's candidates are meant to wait while the leader lives, so no wait counts as slow.
   const waits = (on.primitive === "election" ? [] : standing.waiters).map(({ record }) => ({
     wait:
       record.since === undefined

@@ -57,7 +57,7 @@ export interface ContenderRecord {
   readonly expiresAt?: number | undefined;
   /** For `q.locks`: the prefixes of all locks in the call. */
   readonly with?: readonly string[] | undefined;
-  /** For a `q.locks` call that has yielded: the prefix of the lock at which its turn has come. */
+  /** For a `q.locks` call that has yielded: the prefix of the queue whose front it reached. */
   readonly turnAt?: string | undefined;
   /** For a call that has joined again: the revision of its first join. */
   readonly arrived?: number | undefined;

@@ -133,7 +133,7 @@ async function lease(
   if (result === undefined || (!result.ok && waitMs > 0))
     result = await contend(waitingLease(on, ttlMs), claim, { signal, waitMs }, time);
   if (!result.ok || signal?.aborted !== true) return result;
-  // The caller left just after the reply had arrived (I3).
+  // The caller aborted just after the reply arrived, so release the lease (I3).
   await waitBounded(clock, releaseUntilConfirmed(on, result.id, ttlMs));
   throw interruptionError(on, signal);
 }

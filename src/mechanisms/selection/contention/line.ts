@@ -6,8 +6,8 @@
  * - I1 The copy is the queue at one revision. It advances only by watches of the whole queue, each
  *   of which starts where the last one stopped. If a watch fails, the line reads the queue again.
  * - I2 A waiter holds the lock if its key is a holder in the copy. In any doubt, it runs `check`.
- * - I3 A line with few waiters, all far from the front, watches only one key ahead of them.
- *   So a release does not wake every process. A semaphore has no such key.
+ * - I3 A line with few waiters, all far from the front, watches only one key ahead of them. So a
+ *   release does not wake every process. A semaphore's line always watches the whole queue.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
@@ -21,8 +21,8 @@ import { isTooHeavy } from "./rules.ts";
 import { FINISHED, waitForEvents } from "./wake-up.ts";
 
 /**
- * If more contenders than this were ahead, the line reads the queue again. Replaying the events
- * would cost about two for each contender.
+ * After watching a single key, the line rereads the queue if more contenders than this were ahead.
+ * Catching up by watch would replay about two events for each contender.
  */
 export const AHEAD_MAX = 16;
 
@@ -139,7 +139,7 @@ export class Line {
       } catch (error) {
         this.copy = undefined;
         if (signal.aborted) continue;
-        // Each waiter gets the error from its own request.
+        // Make each waiter run `check`, so that its own request reports the permanent error.
         if (!isTemporary(error)) for (const seat of this.#seats.values()) seat.notify("check");
         await backoff.pause(signal);
       }

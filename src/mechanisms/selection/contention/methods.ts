@@ -79,7 +79,7 @@ interface Leasing<Own extends z.ZodRawShape, Named extends z.ZodRawShape> {
   readonly input: Own;
   /** Input fields of all three methods, which name further objects. */
   readonly named?: Named;
-  /** True if no wait is trouble. `lease` then has no `slowMs`. */
+  /** True if waiters are standbys, for which a long wait is normal. `lease` then omits `slowMs`. */
   readonly hasStandbys?: true;
   lease(
     at: Target,

@@ -51,7 +51,10 @@ export class QueueCopy {
     return new QueueCopy(name, kvs, revision ?? reply.revision);
   }
 
-  /** Reports whether an older call has had its turn, and now waits behind `holder` (MUL-9). */
+  /**
+   * Reports whether `holder` must let an older `q.locks` call pass. That call has yielded, reached
+   * the front of this queue, and joined again behind `holder` (MUL-9).
+   */
   owesTurn(holder: Entry): boolean {
     if (this.#turns.size === 0) return false;
     const own = decodeRecord(holder.kv).arrived ?? holder.created;

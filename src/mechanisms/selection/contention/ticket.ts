@@ -145,8 +145,8 @@ export class Ticket {
     };
     const [{ key, others }, held] = [this.#named, this.#held];
     const hasCopies = this.#lines.every((line) => line !== undefined) || undefined;
-    // A read of a busy queue conflicts with other commits. But a call whose time can run out must
-    // name the holder, and a semaphore must know whether it is in use.
+    // Skip reading the queues if possible, because the read conflicts with other commits. A call
+    // that can time out needs it to name the holder. A semaphore needs it to know if it is in use.
     const skipsQueues = hasCopies && waitMs === Infinity && rule.kind !== "permits";
     // On Node 20, an object that begins with a spread takes microseconds to extend.
     const args = {
@@ -209,7 +209,7 @@ export class Ticket {
       await this.leave(Number(joined.created), call());
       return { ...position, state: "refused" };
     } catch (error) {
-      // The caller undoes a join whose outcome is unknown.
+      // The key may still be in the queue. An indefinite error makes the caller remove it.
       throw asIndefinite(error);
     }
   }
@@ -253,7 +253,7 @@ export class Ticket {
     const waits = this.#held?.map((each) => waitsKey(each, this.id));
     const semaphore = rule.kind === "permits" ? prefix : undefined;
     const [{ key, others }, isLong] = [this.#named, this.#isLong];
-    // Without a revision, this may undo an unanswered join. It must stay behind that join.
+    // Without a revision, this request may undo a join in flight. If urgent, it could overtake it.
     const options = which.created === 0 ? call : asUrgent(call);
     return this.#batch(leaveMany, { key, others, ...which, waits, semaphore, isLong }, options);
   }
@@ -280,9 +280,10 @@ export class Ticket {
   }
 
   /**
-   * Sends the request of a plain lock in a batch, which has one revision. Nested calls and `q.locks`
-   * go alone, because deadlock detection orders them by revision. So do etcd names, because their
-   * prefixes can overlap. A lock with a line would gain nothing: each of its joins needs a revision.
+   * Sends a plain lock's request in a batch, whose requests share one revision. Nested calls and
+   * `q.locks` go alone, because deadlock detection orders them by revision. Locks with `etcdName`
+   * go alone, because their prefixes can overlap. A lock with local waiters would gain nothing from
+   * a batch, because each of its joins needs its own revision.
    */
   #batch<A extends Step, R>(many: ManyLocks<A, R>, args: A, call: CallOptions = {}): Promise<R> {
     const { on } = this;

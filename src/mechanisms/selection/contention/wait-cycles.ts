@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - I1 A process never blocks itself. Its calls often compete, and that is no deadlock.
- * - I2 A wait is in no cycle if the processes that are not blocked can free enough for it.
+ * - I2 A wait is in no cycle if it would end once the unblocked processes release what they hold.
  * - I3 A wait is in no cycle before it has lasted `STUCK_MS`. Busy processes form short cycles all
  *   the time.
  *

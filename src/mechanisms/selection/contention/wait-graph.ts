@@ -24,7 +24,7 @@ import { describe } from "./layout.ts";
 import { findCycles, type ProcessWait } from "./wait-cycles.ts";
 
 const KEYS_PER_READ = 2_000;
-/** The limit for each kind. It also bounds the number of contenders that are read afterwards. */
+/** The most keys to scan for each kind. It also bounds the contenders that are read afterwards. */
 const KEYS_MAX = 50_000;
 const OBJECTS_MAX = 500;
 const OBJECTS_AT_ONCE = 32;
@@ -83,7 +83,7 @@ export interface WaitGraph {
 type Contended = Pick<WaitEdge, "kind" | "name">;
 type Wait = ProcessWait & Contended;
 
-/** The part of a list that a limit allowed to read. */
+/** A list that a limit may have cut short. */
 interface Bounded<T> {
   readonly items: readonly T[];
   readonly truncated: boolean;

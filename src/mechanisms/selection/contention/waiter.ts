@@ -7,7 +7,7 @@ import { Line, type Seat } from "./line.ts";
 import { QueueCopy } from "./queue-copy.ts";
 import type { Ticket } from "./ticket.ts";
 
-/** A `q.locks` call reviews its wait after an eighth of its length, within these bounds. */
+/** A `q.locks` call checks for a stall after 1/8 of the time it has waited, within these bounds. */
 const REVIEW_MS_MIN = 250;
 const REVIEW_MS_MAX = 10_000;
 
@@ -55,7 +55,8 @@ export class Waiter {
       const waitedMs = this.#ticket.on.layer.clock.monotonicMs() - this.#joinedAt;
       const pauseMs = Math.min(Math.max(REVIEW_MS_MIN, Math.ceil(waitedMs / 8)), REVIEW_MS_MAX);
       const { size } = this.#waiting;
-      // Calls that block a lock one after the other must not each add a pause.
+      // Review as soon as the call becomes first in another queue. Otherwise each `q.locks` call in
+      // that queue would block it for one more pause before yielding.
       const hasMoved = (): boolean => this.#waiting.size < size && waitedMs >= REVIEW_MS_MIN;
       if (pauseMs < time.waitMs) {
         await this.#until(() => hasNews() || hasMoved(), signal, pauseMs);
@@ -75,8 +76,9 @@ export class Waiter {
   }
 
   /**
-   * Returns the index of a lock whose holder has blocked the call for `patienceMs`, if the call in
-   * turn blocks a waiter that is not in that lock's queue. The holder may be waiting for that waiter.
+   * Detects a possible deadlock. Returns the index of a lock whose holder has blocked this call for
+   * `patienceMs`. A lock counts only if this call also blocks a waiter that does not need that
+   * lock, because the holder may be waiting for that waiter.
    */
   async findStall(patienceMs: number, call: CallOptions): Promise<number | undefined> {
     const { on, id, prefixes } = this.#ticket;
@@ -124,7 +126,7 @@ export class Waiter {
     for (const [at, key] of this.#ticket.keys.entries()) this.#lines[at]?.leave(key);
   }
 
-  /** Describes the first queue that blocks the call. Checks only the lines with this `isCrowded`. */
+  /** Describes the first queue that blocks the call, among the lines whose `isCrowded` matches. */
   #blocked(isCrowded: boolean): Blocked | undefined {
     const at = this.#ticket.keys.findIndex((key, each) => {
       const line = this.#lines[each];

@@ -4,7 +4,7 @@ import type { Backoff } from "../../../base/ports/backoff.ts";
 import { hasMissedEvents, type WatchEvent, type WatchRequest } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 
-/** Aborting without a reason would build an exception with a stack for each wait. */
+/** The abort reason for a finished wait. Without a reason, each abort would build a stack trace. */
 export const FINISHED = "finished";
 
 /**

@@ -2,7 +2,8 @@
  * Acquires several locks at once: all or none, with one token.
  *
  * A call joins all queues in one transaction, so any two calls have the same order in every queue
- * and cannot deadlock each other. A call that may be blocking nested code yields (see `acquire.ts`).
+ * and cannot deadlock each other. A call can still block code that nests the same locks. It then
+ * yields: it leaves all queues but one, and joins them again later (see `acquire.ts`).
  *
  * Cost: one round trip and one flush for any number of names, and one key per name.
  */

@@ -43,7 +43,7 @@ export function seenIn(on: PrimitiveObject, key: Bytes, read: Values): Seen {
     state,
     now,
     counter: layout.counterAt(counter, now),
-    // A transaction cannot store the first salt before its work. So it comes from the store's id.
+    // A transaction cannot store a missing salt before its work, so derive one from the store's id.
     salt:
       salt === undefined
         ? idOfNamespace(read, on.layer.prefix, on.layer.sha256)

@@ -22,7 +22,7 @@ import { lazyKey, recordUse } from "./uses.ts";
 
 /** No record has this value. */
 const NO_MATCH = "" as Bytes;
-/** A staged write does not expire. `keepMs` counts from the time at which it is stored. */
+/** The `keep` of a staged record, which must not expire. `keepMs` starts once it is stored. */
 const UNTIL_STORED = Number.MAX_SAFE_INTEGER;
 
 /** Cost: three statements, or one for a duplicate. Awaiting `effectKey` adds a write and a statement. */

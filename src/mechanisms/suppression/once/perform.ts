@@ -191,7 +191,8 @@ function keepRenewing(
   if (ageMs < claimMs * RENEW_SHARE) renewAfter(claimed.sentAt);
   else
     cancel = clock.after(0, () => {
-      // The claim has waited in a backlog. If the work has ended, its outcome may save the renewal.
+      // The claim's reply was slow, so a renewal is already due. If the work has ended, delay the
+      // renewal, because storing the outcome may make it unnecessary.
       cancel = clock.after(claim.isHeld() ? 0 : (claimMs - ageMs) / 2, () => void renew());
     });
   return () => {

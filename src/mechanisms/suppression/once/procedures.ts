@@ -182,7 +182,11 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
   { keysOf: ({ key }) => [key], isRenewal: (step) => step.do === "extend" },
 );
 
-/** Returns a reply if a transaction could take the key before `step` commits, or has taken it. */
+/**
+ * Stops `step` if its claim has expired or is about to, because an SQL transaction could take the
+ * key before the step commits. Returns "late" if the caller must resend the step with the
+ * reservation made here, "lost" if a transaction has taken the key, or undefined to continue.
+ */
 function stopIfLate(tx: Tx, key: Bytes, step: OnceStep, found: OnceState): OnceReply | undefined {
   const { marginMs = -Infinity, reserved } = step;
   if (found.until > tx.now + marginMs) return undefined;
@@ -199,10 +203,11 @@ function stopIfLate(tx: Tx, key: Bytes, step: OnceStep, found: OnceState): OnceR
 
 function begin(tx: Tx, key: Bytes, step: StepOf<"begin">, state: OnceState | undefined): OnceReply {
   const { claim, print, hold, claimMs, keepMs } = step;
-  // The same claim again renews it: the caller's work has not begun.
+  // A repeated `begin` with the same claim id renews the claim. The caller's work has not begun.
   const isRenewal = state?.claim === claim && state.done !== true;
   const obstacle = isRenewal ? undefined : layout.obstacleIn(state, step, tx.now);
-  // The key may have begun under "rerun". Once a call is refused, the key must wait for `resolve`.
+  // The key may have been claimed with `onUnknown: "rerun"`. Once a call with "hold" is refused,
+  // the key must wait for `resolve`.
   if (obstacle?.is === "unknown" && state !== undefined && !isHeld(state))
     put(tx, key, false, { ...state, hold });
   if (obstacle !== undefined) return obstacle;

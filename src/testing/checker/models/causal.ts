@@ -62,8 +62,8 @@ function isFromNowhere({ step, source }: Access): boolean {
 }
 
 /**
- * After its own write, a process reads that write or one that may be later. Only a write of another
- * process, or an earlier one of its own with an unknown outcome, may be later.
+ * After a process writes a key, it must read that write or a write that may have taken effect
+ * later. That is any write of another process, or its own write with an unknown outcome.
  */
 export function checkReadYourWrites(operations: readonly Operation[]): Decision {
   const steps = operations.length;
@@ -91,7 +91,7 @@ export function checkReadYourWrites(operations: readonly Operation[]): Decision 
 interface Stamped {
   readonly access: Access;
   readonly lane: number;
-  /** For each lane, how many of its accesses are this one or its causes. */
+  /** For each lane, the number of accesses that are causes of this access, counting itself. */
   readonly clock: Int32Array;
 }
 
@@ -152,7 +152,7 @@ function lastCause(writes: readonly Stamped[], read: Stamped): Stamped | undefin
   return writes[low - 1];
 }
 
-/** Returns each access after its causes. Leaves out those on or behind a cycle. */
+/** Returns each access after its causes. Omits accesses that are in a cycle or depend on one. */
 function inCausalOrder(all: readonly Access[]): readonly Access[] {
   const [effects, waiting] = [new Map<Access, Access[]>(), new Map<Access, number>()];
   for (const access of all) {

@@ -1,9 +1,9 @@
 /**
  * Cuts a history down to an excerpt that violates a model.
  *
- * Deleting just any operation could invent a violation: a read is wrong once its write is gone. An
- * excerpt therefore keeps every write that one of its reads may have seen. An order that explains
- * the history then explains the excerpt too, so a violation in the excerpt is one in the history.
+ * Deleting arbitrary operations could create a false violation: a read is wrong once its write is
+ * gone. An excerpt therefore keeps every write that its reads may have seen. Any order that
+ * explains the history also explains the excerpt, so an invalid excerpt proves the history invalid.
  *
  * Invariants:
  * - I1 Every excerpt contains all writes that its reads may have seen.

@@ -7,7 +7,7 @@
  * - I1 `invalid` is exact. The search skips only orders that cannot succeed, or that have an equivalent.
  * - I2 An operation that only reads is placed as soon as it fits, because waiting cannot help.
  * - I3 A value is not overwritten while an unplaced operation must read it and none can restore it.
- * - I4 A position that failed is not searched again. Positions are compared exactly.
+ * - I4 A failed position (placed operations and values) is never retried. The comparison is exact.
  * - I5 Time and memory are proportional to the steps.
  *
  * Source: Lamport (1979); Papadimitriou (1979); Gibbons and Korach, "Testing Shared Memories"

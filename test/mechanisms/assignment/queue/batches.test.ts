@@ -274,7 +274,8 @@ for (const cause of ["timeout", "cancellation"])
       await world.clock.advance(100);
       if (cause === "cancellation") await jobs.cancel("#1");
       await world.clock.advance(3_000);
-      for (const id of ["#2", "#3"]) assert.equal((await jobs.get(id))?.state, error === "the reason" ? "done" : "failed");
+      for (const id of ["#2", "#3"])
+        assert.equal((await jobs.get(id))?.state, error === "the reason" ? "done" : "failed");
     });
 
 test("[QUE-25] jobs with the same timeout all lose their attempt", async () => {
