@@ -16,7 +16,9 @@ export interface Release {
 }
 
 export function conflictText(step: string, what: string): string {
-  return `${CONFLICT}: in the run, step ${step} ${what}. Start a worker of the run's release`;
+  // After a rollback, the run's release may be faulty, and its worker would begin all new runs.
+  const other = /condition|left out/.test(what) ? `, or deploy ${step} with a "when"` : "";
+  return `${CONFLICT}: in the run, step ${step} ${what}. Start a worker of the run's release${other}`;
 }
 
 /** Returns why a worker must not call its functions for the step `name`, if so. */

@@ -48,6 +48,7 @@ export class FanOuts {
       ...{ count: values.length, counts: { pending: values.length }, begun: 0 },
       ...{ resultBytes: 0, largestBytes: 0, tenant, weight, traceparent, tracedAt, parent },
       depth: (run.parent?.depth ?? 0) + 1,
+      rank: run.rank,
       heldLocks: heldLocksOf(run),
       hasCompensation: step.hasCompensation,
       isSingle: step.kind === "child" || undefined,

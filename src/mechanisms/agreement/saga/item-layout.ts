@@ -83,6 +83,7 @@ export const fanOutRecord = record(
     ...progressFields,
     ...tenantFields,
     ...familyFields,
+    rank: is.optional(is.count),
     traceparent: traceparentField,
     tracedAt: is.optional(is.instantMs),
     concurrency: is.integerBetween(1, CONCURRENCY_MAX),

@@ -227,6 +227,14 @@ export class Runs implements JobOwner {
     return { priority: PASSED_ON_PRIORITY, isEndless, isRelease: !mayRebind };
   }
 
+  /** A release can move work between steps, so its runs need its functions, unless its workers refuse. */
+  passOn({ payload }: Job, { refusedAt }: Tries): number | undefined {
+    if (!this.reporter?.hasNewer || refusedAt !== undefined) return undefined;
+    const item = itemRefSchema.read(payload);
+    const { rank = 0 } = (item ? this.fanOuts.get(item)?.record : this.#runOf(payload).run) ?? {};
+    return rank > this.reporter.rank ? PASSED_ON_PRIORITY : undefined;
+  }
+
   beforeClaims(): void {
     this.sagas.drain();
   }

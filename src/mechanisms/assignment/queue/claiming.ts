@@ -156,6 +156,11 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
       hasMetId = wanted.stopsAtId === true && job?.id !== undefined;
       if (hasMetId) break;
       const tries = triesOf(value);
+      if (job !== undefined && passOn(jobs, name, job, tries)) {
+        jobs.delete(ranges.ready(tenant) + rest);
+        served++;
+        continue;
+      }
       if ((taken.length > 0 ? 0 : busyMs) < (aloneMsOf(tries) ?? 0)) {
         // Only a worker loop comes back for the job when its other jobs have ended.
         if (worker === undefined) break;
@@ -205,6 +210,15 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
   const isCutShort = isTurnFull() || (limit > 0 && left === 0);
   const reasons = { isCutShort, isAtLimit: taken.length >= allowed, hasMetId, awaits };
   return { taken, pauseMs: pauseMs || undefined, passedTo, ...reasons };
+}
+
+/** Queues a ready job again if its owner leaves it to other workers. Returns true if so. */
+function passOn(jobs: Jobs, name: string, job: Job, tries: Tries): boolean {
+  const priority = jobs.owner?.passOn(job, tries);
+  if (priority === undefined) return false;
+  jobs.setPriority(name, priority);
+  jobs.ready(name, { ...job, priority }, tries);
+  return true;
 }
 
 function storeClaim(jobs: Jobs, by: Wanted, name: string, job: Job, tries: Tries): ClaimedJob {

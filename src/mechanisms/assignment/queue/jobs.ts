@@ -164,6 +164,8 @@ export interface JobOwner {
   returned(name: string, job: Job): void;
   /** Called after `returned` if the worker has refused the job. */
   refused(job: Job, error: string | undefined): Rerouting;
+  /** Returns another priority for a ready job, if the worker must leave it to others. */
+  passOn(job: Job, tries: Tries): number | undefined;
   /** A turn has applied its reports. It can still claim the jobs that are created now. */
   beforeClaims(): void;
   /** Returns about the data that a worker gets in place of the payload. Writes nothing. */

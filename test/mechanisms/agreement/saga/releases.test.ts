@@ -75,7 +75,47 @@ test("[SAG-67] an old worker does not run a step without its condition after a n
   assert.deepEqual([await old.state(), world.log], ["running", []]);
 });
 
-test("[SAG-67] idle old workers continue a new run that they fit, also behind many tenants", async () => {
+test("[SAG-67] a release that moves work to a new step does that work once, while old workers run", async () => {
+  await using world = await virtualSagas();
+  const saga = world.make("s");
+  const listOf = (run: typeof world.note) =>
+    saga.steps
+      .signal("go")
+      .step("pay", { run })
+      .each("pack", { items: () => upTo(4), run });
+  saga.work(listOf(world.note));
+  await world.clock.advance(10);
+  saga.work(listOf(() => {}).step("mail", world.logged), 1);
+  await world.clock.advance(10);
+  for (const id of "123") await saga.start(id);
+  for (const id of "123") await saga.runs.signal(id, "go", 1);
+  assert.deepEqual([await saga.state("3"), world.log], ["done", ["mail", "mail", "mail"]]);
+});
+
+test("[SAG-67] after a rollback, a conflict names a remedy that does not need the reverted release", async () => {
+  await using world = await virtualSagas();
+  const saga = world.make("s");
+  const deploy = (a: object) =>
+    saga.work(
+      saga.steps
+        .step("a", { ...world.logged, ...a })
+        .signal("go")
+        .step("b", world.logged),
+    );
+  deploy({});
+  await world.clock.advance(10);
+  const stop = deploy({ retired: true });
+  await world.clock.advance(10);
+  await saga.start();
+  await stop();
+  await saga.runs.signal("1", "go", 1);
+  assert.match((await saga.get()).why, /or deploy a with a "when"/);
+  deploy({ when: () => true });
+  await world.clock.advance(60_000);
+  assert.deepEqual([await saga.state(), world.log], ["done", ["b"]]);
+});
+
+test("[SAG-67] idle old workers continue only older runs, also behind many tenants", async () => {
   await using world = await virtualSagas();
   const saga = world.make("s", { tenant: String });
   const list = saga.steps.signal("go").step("pay", world.logged);
@@ -91,7 +131,7 @@ test("[SAG-67] idle old workers continue a new run that they fit, also behind ma
   await world.clock.advance(5_000);
   const seen = [await saga.state("old"), world.log.length, (await saga.runs.explain()).trouble];
   await world.clock.advance(40_000);
-  assert.deepEqual(seen, ["done", 3, undefined]);
+  assert.deepEqual(seen, ["done", 2, undefined]);
 });
 
 for (const [before, after, form] of [

@@ -2,7 +2,7 @@
 import type { RunInfo, StepInfo } from "../../../../src/sdk/index.ts";
 import type { World } from "../../swarm/world.ts";
 import { isWait, type Plan } from "./swarm-program.ts";
-import type { Call, Run, Workers } from "./swarm-workers.ts";
+import type { Call, Run, Worker, Workers } from "./swarm-workers.ts";
 
 /** `calls` are those that had begun before `info` was read, or all if the run has ended. */
 export interface View {
@@ -98,6 +98,14 @@ function checkCalls(view: View, step: StepInfo): void {
   }
   for (const call of [...forward, ...back]) {
     check(view, "old-workers-miss-no-result", !missesResult(view, call), step);
+    // A paused worker begins its call long after the claim.
+    if (isSound(view, call))
+      check(
+        view,
+        "old-workers-leave-new-runs",
+        mayServe(view, call.worker, step, call.beganAt),
+        step,
+      );
     const [code, isDisturbed] = [abortOf(call), call.worker.disturbedAt < Infinity];
     // "It aborts when the run is cancelled, or when the attempt times out."
     const causes: Record<string, boolean> = {
@@ -285,6 +293,22 @@ function releasesOf(view: View): readonly number[] {
   return workers.program.plans.flatMap((plan, at) =>
     shapeOf(plan) === shapeOf(info.steps) && plan.every(fits) && orderOf(view, at) >= 0 ? at : [],
   );
+}
+
+/** SAG-67: reports whether `worker` may have claimed the step at some time before `until`. */
+function mayServe(view: View, worker: Worker, step: StepInfo, until = view.world.now()): boolean {
+  const [{ world, workers }, own] = [view, orderOf(view, worker.version)];
+  if (releasesOf(view).some((version) => orderOf(view, version) <= own)) return true;
+  const isUndone =
+    step.state.startsWith("compensat") && plannedIn(view, step).some((s) => s.hasCompensation);
+  const lacksCode = ({ version }: Worker): boolean =>
+    !workers.program.plans[version]?.some(
+      (s) => s.name === step.name && (s.hasCompensation || !isUndone),
+    );
+  const isSteady = ({ readyAt, disturbedAt }: Worker): boolean =>
+    readyAt <= Number(step.startedAt) && until + world.slackMs < disturbedAt;
+  const newer = workers.all.filter(({ version }) => orderOf(view, version) > own);
+  return newer.some(lacksCode) || !newer.some(isSteady);
 }
 
 /** SAG-67: reports whether an older worker was called without a result that its own list always has. */
