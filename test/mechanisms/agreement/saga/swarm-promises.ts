@@ -169,6 +169,8 @@ function checkOutcome(view: View, step: StepInfo): void {
   if (!hasFailed) return;
   const calls = run.calls.filter((c) => c.context.step === name && c.context.action === action);
   const isByOperator = run.decisions.includes("compensate");
+  // The error of a compensation replaces that of its step.
+  const ownError = action === "run" && state !== "failed" ? info.cause?.error : step.error;
   const causes = [
     calls.length >= attemptsOf(view) && calls.some((c) => c.end === "threw" || abortOf(c)),
     calls.some(({ end }) => end === "rejected" || end === "refused"),
@@ -180,8 +182,7 @@ function checkOutcome(view: View, step: StepInfo): void {
     workers.all.some((each) => each.disturbedAt < Infinity) &&
       /stopped reporting/.test(step.error ?? ""),
     // "A result that its schema refuses fails the step without a retry. So does the result of skip".
-    given.some((value) => typeof value !== "string") &&
-      /that skip has given/.test(step.error ?? ""),
+    given.some((value) => typeof value !== "string") && /that skip has given/.test(ownError ?? ""),
     // "After an hour the step fails. You can skip it, or compensate the run, before that."
     /the worker has no|the worker's schema/.test(step.error ?? "") &&
       (isByOperator || view.world.now() - Number(step.startedAt) >= HOUR_MS),
