@@ -1,4 +1,5 @@
 /** Chooses the jobs that a worker gets, within the limits of the queue, their tenants and their keys. */
+import type { Bytes } from "../../../base/bytes.ts";
 import { bulkOf } from "../../../contract/send-window.ts";
 import {
   aloneMsOf,
@@ -112,8 +113,8 @@ type Wanted = Pick<Turn, "want" | "bulkMax" | "busyMs" | "priority"> & {
  * job `first` goes before all others.
  */
 export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimResult {
-  const { worker, want, busyMs = Infinity, priority } = wanted;
-  const [{ tx, tenants }, { concurrency, rate }] = [jobs, jobs.policy];
+  const { want, priority } = wanted;
+  const [{ tenants }, { concurrency, rate }] = [jobs, jobs.policy];
   const only = priority === undefined ? undefined : priorityText(priority);
   let passedTo = only && wanted.passedTo;
   const taken: ClaimedJob[] = [];
@@ -123,14 +124,16 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
   const allowed =
     concurrency === undefined ? Infinity : concurrency - jobs.countClaims(concurrency);
   const limit = Math.min(want, allowed);
-  let [bytes, pauseMs, left, passed, hasMetId] = [0, 0, limit + SKIPPED_MAX, 0, false];
-  let bulkLeft = wanted.bulkMax ?? Infinity;
-  let awaits: string | undefined;
-  const isTurnFull = (): boolean =>
-    hasMetId || bulkLeft <= 0 || bytes >= PAYLOAD_BYTES || taken[0]?.aloneMs !== undefined;
-  let started: readonly number[] = (rate && jobs.numbers(keys.rate)) ?? [];
-  const hasCancelledAncestor = cancelledAncestorTest(jobs);
-  while (taken.length < limit && !isTurnFull() && pauseMs === 0 && left > 0 && !awaits) {
+  const turn: Progress = {
+    taken,
+    bytes: 0,
+    bulkLeft: wanted.bulkMax ?? Infinity,
+    hasMetId: false,
+    started: (rate && jobs.numbers(keys.rate)) ?? [],
+    hasCancelledAncestor: cancelledAncestorTest(jobs),
+  };
+  let [left, passed] = [limit + SKIPPED_MAX, 0];
+  while (taken.length < limit && !isFull(turn) && !turn.pauseMs && left > 0 && !turn.awaits) {
     const next = first
       ? { tenant: first.job.tenant ?? "", turns: 1, ticketAfter: () => 0, position: passedTo }
       : tenants.next(passedTo);
@@ -140,64 +143,12 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
       return { taken, isCutShort: wanted.passedTo !== undefined };
     }
     const [{ tenant }, room] = [next, Math.min(limit - taken.length, next.turns, left)];
-    let served = 0;
     const entries = first
       ? [{ rest: priorityText(first.job.priority) + first.name, value: triesText(first.tries) }]
       : jobs.scan(ranges.ready(tenant), room, undefined, only);
     first = undefined;
-    for (const { rest, value } of entries) {
-      if (isTurnFull() || !rest.startsWith(only ?? "") || !tenants.mayStart(tenant)) break;
-      const name = rest.slice(2);
-      const kv = jobs.get(keys.job(name));
-      // A reply has room for one job of the largest size, but for little else.
-      if (taken.length > 0 && (kv?.value.length ?? 0) > PAYLOAD_BYTES) bytes = Infinity;
-      if (isTurnFull()) break;
-      const job = kv && jobs.parse(name, kv);
-      hasMetId = wanted.stopsAtId === true && job?.id !== undefined;
-      if (hasMetId) break;
-      const tries = triesOf(value);
-      if (job !== undefined && passOn(jobs, name, job, tries)) {
-        jobs.delete(ranges.ready(tenant) + rest);
-        served++;
-        continue;
-      }
-      if ((taken.length > 0 ? 0 : busyMs) < (aloneMsOf(tries) ?? 0)) {
-        // Only a worker loop comes back for the job when its other jobs have ended.
-        if (worker === undefined) break;
-        jobs.delete(ranges.ready(tenant) + rest);
-        awaitWorker(jobs, (awaits = name), tries);
-        break;
-      }
-      if (job !== undefined && (job.isUnreadable === true || hasCancelledAncestor(job))) {
-        jobs.delete(ranges.ready(tenant) + rest);
-        if (job.isUnreadable === true) jobs.setAside(name, job, tries, true);
-        else jobs.end(name, job, tries, { is: "cancelled", reason: PARENT_CANCELLED });
-        bytes += kv?.value.length ?? 0;
-        served++;
-        continue;
-      }
-      const counted = rate === undefined ? started : chargeRate(started, tx.now, rate);
-      if (typeof counted === "number") {
-        pauseMs = counted - tx.now;
-        break;
-      }
-      const startsAt = job === undefined ? undefined : chargeKeyRate(jobs, job);
-      if (startsAt === undefined) started = counted;
-      jobs.delete(ranges.ready(tenant) + rest);
-      served++;
-      if (job === undefined) tenants.track(tenant, name, "");
-      if (kv === undefined || job === undefined) continue;
-      bytes += kv.value.length;
-      if (startsAt !== undefined) {
-        jobs.delay(name, { ...tries, slot: true }, startsAt, dueAtOf(job, tries));
-        continue;
-      }
-      taken.push(storeClaim(jobs, wanted, name, job, tries));
-      bulkLeft -= bulkOf(jobs.owner?.dataOf(name, job.payload) ?? job.payload);
-      noteStart(jobs, name, job, next.ticketAfter(served));
-      // The next job of its key may now be ready, and come before the rest of this scan.
-      if ((job.slots ?? 1) > 1) break;
-    }
+    const own = entries.filter(({ rest }) => rest.startsWith(only ?? ""));
+    const served = serveTenant(jobs, wanted, turn, next, own);
     tenants.requeue(tenant, served);
     if (served > 0 || !tenants.get(tenant).hasReady || tenants.get(tenant).isHeld)
       left -= served || 1;
@@ -206,10 +157,95 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
       if (only === undefined || ++passed > PASSED_MAX) break;
     }
   }
+  const { started, pauseMs, hasMetId, awaits } = turn;
   if (rate !== undefined && taken.length > 0) jobs.put(keys.rate, started.join(" "));
-  const isCutShort = isTurnFull() || (limit > 0 && left === 0);
+  const isCutShort = isFull(turn) || (limit > 0 && left === 0);
   const reasons = { isCutShort, isAtLimit: taken.length >= allowed, hasMetId, awaits };
   return { taken, pauseMs: pauseMs || undefined, passedTo, ...reasons };
+}
+
+/** What a turn has claimed so far, and why it must stop. */
+interface Progress {
+  readonly taken: ClaimedJob[];
+  readonly hasCancelledAncestor: (job: Job) => boolean;
+  bytes: number;
+  bulkLeft: number;
+  /** The state of the queue's rate limit. */
+  started: readonly number[];
+  hasMetId: boolean;
+  pauseMs?: number;
+  awaits?: string;
+}
+
+function isFull({ hasMetId, bulkLeft, bytes, taken }: Progress): boolean {
+  return hasMetId || bulkLeft <= 0 || bytes >= PAYLOAD_BYTES || taken[0]?.aloneMs !== undefined;
+}
+
+/** Claims jobs from a tenant's ready `entries`. Returns how many count towards the tenant's share. */
+function serveTenant(
+  jobs: Jobs,
+  wanted: Wanted,
+  turn: Progress,
+  { tenant, ticketAfter }: { tenant: string; ticketAfter: (served: number) => number },
+  entries: readonly { rest: string; value: Bytes }[],
+): number {
+  const [{ tx, tenants }, { rate }, { taken }] = [jobs, jobs.policy, turn];
+  const { worker, busyMs = Infinity } = wanted;
+  let served = 0;
+  for (const { rest, value } of entries) {
+    if (isFull(turn) || !tenants.mayStart(tenant)) break;
+    const name = rest.slice(2);
+    const kv = jobs.get(keys.job(name));
+    // A reply has room for one job of the largest size, but for little else.
+    if (taken.length > 0 && (kv?.value.length ?? 0) > PAYLOAD_BYTES) turn.bytes = Infinity;
+    if (isFull(turn)) break;
+    const job = kv && jobs.parse(name, kv);
+    turn.hasMetId = wanted.stopsAtId === true && job?.id !== undefined;
+    if (turn.hasMetId) break;
+    const tries = triesOf(value);
+    if (job !== undefined && passOn(jobs, name, job, tries)) {
+      jobs.delete(ranges.ready(tenant) + rest);
+      served++;
+      continue;
+    }
+    if ((taken.length > 0 ? 0 : busyMs) < (aloneMsOf(tries) ?? 0)) {
+      // Only a worker loop comes back for the job when its other jobs have ended.
+      if (worker === undefined) break;
+      jobs.delete(ranges.ready(tenant) + rest);
+      awaitWorker(jobs, (turn.awaits = name), tries);
+      break;
+    }
+    if (job !== undefined && (job.isUnreadable === true || turn.hasCancelledAncestor(job))) {
+      jobs.delete(ranges.ready(tenant) + rest);
+      if (job.isUnreadable === true) jobs.setAside(name, job, tries, true);
+      else jobs.end(name, job, tries, { is: "cancelled", reason: PARENT_CANCELLED });
+      turn.bytes += kv?.value.length ?? 0;
+      served++;
+      continue;
+    }
+    const counted = rate === undefined ? turn.started : chargeRate(turn.started, tx.now, rate);
+    if (typeof counted === "number") {
+      turn.pauseMs = counted - tx.now;
+      break;
+    }
+    const startsAt = job === undefined ? undefined : chargeKeyRate(jobs, job);
+    if (startsAt === undefined) turn.started = counted;
+    jobs.delete(ranges.ready(tenant) + rest);
+    served++;
+    if (job === undefined) tenants.track(tenant, name, "");
+    if (kv === undefined || job === undefined) continue;
+    turn.bytes += kv.value.length;
+    if (startsAt !== undefined) {
+      jobs.delay(name, { ...tries, slot: true }, startsAt, dueAtOf(job, tries));
+      continue;
+    }
+    taken.push(storeClaim(jobs, wanted, name, job, tries));
+    turn.bulkLeft -= bulkOf(jobs.owner?.dataOf(name, job.payload) ?? job.payload);
+    noteStart(jobs, name, job, ticketAfter(served));
+    // The next job of its key may now be ready, and come before the rest of this scan.
+    if ((job.slots ?? 1) > 1) break;
+  }
+  return served;
 }
 
 /** Queues a ready job again if its owner leaves it to other workers. Returns true if so. */
