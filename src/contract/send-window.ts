@@ -25,7 +25,10 @@ const DELAY = { factor: 1.1, plusMs: 150 };
 const UNUSED_MS = 2_000;
 /** In a round trip, a full window grows by the factor `withinMs` / reply time, and at least doubles. */
 const GROWTH = { withinMs: 500, factorMax: 8 };
-/** A batch may take this much longer than the baseline. Two batches fit into a renewal's timeout. */
+/**
+ * Batches are sized to take at most this much longer than the baseline, which is the reply time of
+ * a small batch. The value is low enough that two batches finish before a renewal times out.
+ */
 const BATCH_PLUS_MS = 300;
 /** The baseline before a batch has measured it. */
 const ASSUMED = { bulk: Infinity, ms: 1_000 };

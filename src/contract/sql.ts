@@ -176,7 +176,10 @@ export interface JoinedTransaction {
     waitMs: number,
     expected: Bytes | undefined,
   ): Promise<Values | undefined>;
-  /** Ends the work under a locked key, and stages its write. Throws INVALID if the lock is gone. */
+  /**
+   * Marks the work that began with `lock` as finished for `key`. `write`, if given, takes effect
+   * only if the transaction commits. Throws INVALID if the transaction no longer holds the lock.
+   */
   finish(key: Bytes, write?: StagedWrite): Promise<void>;
   /**
    * Records a message id for `keepMs`. Returns false if it is already recorded. Waits for another

@@ -17,7 +17,10 @@ export interface MeshTopic<In = unknown, Out = In> {
   readonly payload?: StandardSchema<In, Out> | undefined;
 }
 
-/** A kind of request, with the schemas of its payload and its result. A name alone has none. */
+/**
+ * A kind of request, with the schemas of its payload and its result. If you pass only a name
+ * instead of this object, no schemas are checked.
+ */
 export interface MeshRequest<In = unknown, Out = In, Returned = unknown, Result = Returned> {
   readonly name: string;
   readonly payload?: StandardSchema<In, Out> | undefined;

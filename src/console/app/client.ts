@@ -76,7 +76,8 @@ export class Client {
     // The server then also logs the methods that programs call all the time, such as `add`.
     if (request.body) headers.set("quorate-console", "1");
     if (hasToken()) headers.set("authorization", `Bearer ${sessionStorage.getItem(TOKEN)}`);
-    // Over plain HTTP, behind a proxy that changes Host, only this shows that the page is the server's.
+    // This cookie tells the server that the request comes from its own console. The origin check
+    // needs it when the browser omits Sec-Fetch-Site (plain HTTP) and a proxy rewrites Host.
     document.cookie = `quorate-origin=${location.origin}; Path=${new URL(BASE).pathname}; SameSite=Strict`;
     const response = await fetch(`${BASE}${path}?${parameters}`, { ...request, headers }).catch(
       () => Promise.reject(new Problem(0, { detail: "The server does not respond." })),

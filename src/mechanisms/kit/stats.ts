@@ -79,7 +79,10 @@ const SCALES = {
 } as const;
 type Scale = (typeof SCALES)[keyof typeof SCALES];
 const [RATE_MINUTES, SHOWN_MINUTES] = [5, 30];
-/** If all its writers set `isBrief`, a lane has lines for up to 360 minutes and 168 hours. */
+/**
+ * The maximum number of lines read from one value. A lane is longest if all its writers set
+ * `isBrief`: it then has up to 360 per-minute lines and 168 per-hour lines.
+ */
 const LINES_MAX = 600;
 
 /** The minute at which a period starts, and then its `FIELDS`. */

@@ -1,13 +1,15 @@
 /**
- * All replicated objects of one member. Each object is one key of the Merkle tree. A small object is
- * repaired by its whole state. A large set, map or sequence is represented by its summary, and the
- * member that gets either answers with the deltas that the sender lacks.
+ * All replicated objects of one member. Each object is one key of the Merkle tree. To repair a
+ * small object, a member sends its whole state. For a large set, map or sequence, it sends a
+ * summary. In both cases, the receiver replies with the deltas that the sender lacks.
  *
  * Invariants:
- * - I1 All that a member sends is a state or a delta, so any order and any repetition end equal.
- * - I2 A removal never arrives before the entry that replaced the removed one. So a repair that is
- *   cut off cannot make a key disappear.
- * - I3 The writer's id is new at each start, so a restarted member repeats no dot.
+ * - I1 Changes are sent only as states or deltas, so replicas converge even if messages are
+ *   reordered or duplicated.
+ * - I2 When an entry is replaced, its removal never arrives before the new entry. So an interrupted
+ *   repair cannot make a key disappear.
+ * - I3 A member gets a new writer id at each start, so it never reuses a dot (the writer id and
+ *   counter that identify a write).
  * - I4 A destroyed object stays destroyed.
  * - I5 An object that nobody has written takes no space.
  */

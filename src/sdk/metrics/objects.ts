@@ -1,4 +1,7 @@
-/** Exports a survey of the objects as gauges, which read it whenever they are scraped. */
+/**
+ * Exports metrics of locks, queues and other objects as Prometheus gauges. On each scrape, the
+ * gauges get their values from a `Survey`, which reads the objects from the backend.
+ */
 import { Gauge, Registry } from "prom-client";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { EXPLAINABLE } from "../../mechanisms/explain.ts";

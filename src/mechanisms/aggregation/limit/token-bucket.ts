@@ -95,7 +95,8 @@ function isolate(bookings: Booking[], at: number): number {
 function seriesOf(a: Booking, b: Booking): Booking | undefined {
   if (a.cost !== b.cost) return undefined;
   const series = { from: a.from, to: b.to, cost: a.cost, times: a.times + b.times };
-  // The steps must be exactly equal. Otherwise turns would drift, and refunds would miss them.
+  // Merge only if all calls are exactly evenly spaced. Otherwise the times computed from the series
+  // would differ from the booked times, and a refund would not find its call.
   const step = b.from - a.to;
   const isEven = [a, b].every((each) => each.times === 1 || stepOf(each) === step);
   return isEven ? series : undefined;

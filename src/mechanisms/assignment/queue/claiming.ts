@@ -48,7 +48,10 @@ export interface ClaimedJob extends Pick<
 
 /** A turn stops claiming jobs once the records that it has examined total this many bytes. */
 const PAYLOAD_BYTES = 1_048_576;
-/** A turn skips jobs whose ordering key is rate-limited. It examines this many extra jobs instead. */
+/**
+ * The maximum number of extra jobs that a turn examines, to make up for jobs that it skips because
+ * their ordering key is rate-limited.
+ */
 const SKIPPED_MAX = 4;
 /** In one turn, a worker that takes only one priority skips this many tenants without such a job. */
 const PASSED_MAX = 8;

@@ -87,7 +87,10 @@ export function freeSlot(jobs: Jobs, name: string, key: string): void {
   unpark(jobs, key, { ...usage, slots: Math.max(0, usage.slots - 1) });
 }
 
-/** Records that a job was claimed, after which its tenant has `ticket`. */
+/**
+ * Updates the usage of a job's ordering key when a worker claims the job. `ticket` is the tenant's
+ * new ticket number, which decides when the tenant is served next (see `tenants.ts`).
+ */
 export function noteStart(jobs: Jobs, name: string, job: Job, ticket: number): void {
   const { key, slots = 1, tenant } = job;
   if (key === undefined || (slots === 1 && tenant === undefined)) return;

@@ -34,8 +34,9 @@ import { PAGE_BYTES, procedure } from "../../kit/procedure.ts";
 /** The maximum number of jobs added per transaction, which may read and write only 96 keys. */
 const PAGE = 6;
 /**
- * The polling interval while an overdue job waits for the schedule's previous job to end. It grows
- * with the age of that job, so that a schedule with short jobs can catch up.
+ * The minimum polling interval while an overdue job waits for the schedule's previous job to end.
+ * The interval starts short, so that a schedule with short jobs can catch up. It grows with the age
+ * of the previous job, up to `POLL_MS_MAX`.
  */
 const POLL_MS_MIN = 50;
 

@@ -118,7 +118,8 @@ export interface ScheduleHandle {
   /**
    * Requests one extra run, whose `plannedAt` is the backend's current time. Returns once the
    * request is stored. The run waits only for a run in progress, and no planned time is skipped
-   * for it. Workers end when no planned time is left, so start one again after a single run.
+   * for it. Workers exit when no planned time is left. So if a one-time schedule has already run,
+   * start a new worker for the extra run.
    *
    * After an indefinite error, use `explain` before you call again: once the run has started, a
    * second call requests a second run.

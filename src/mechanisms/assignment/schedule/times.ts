@@ -79,7 +79,8 @@ export function owedTimes(state: ScheduleState, readCron: ReadCron | undefined):
     try {
       return plannedTimes(old.times, old.since, readCron)(after);
     } catch {
-      // Storing new times must repair a schedule whose times were unreadable.
+      // Ignore old times that cannot be parsed, so that a user can repair the schedule by storing
+      // valid times.
       return undefined;
     }
   };

@@ -81,7 +81,10 @@ export interface SteppedShards extends Stepped {
   readonly claims: readonly (Shard & { readonly previous: readonly Served[] })[];
 }
 
-/** Takes one step of a member, and notes which of the shards that it served it has released. */
+/**
+ * Runs `stepMember` for one member. If the member gives up a shard that it was serving, marks that
+ * shard as released in the shard map.
+ */
 export const step = lockProcedure(
   "assignment/shards/step@1",
   is.shape({

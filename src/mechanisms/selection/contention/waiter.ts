@@ -126,7 +126,10 @@ export class Waiter {
     for (const [at, key] of this.#ticket.keys.entries()) this.#lines[at]?.leave(key);
   }
 
-  /** Describes the first queue that blocks the call, among the lines whose `isCrowded` matches. */
+  /**
+   * Describes the first queue in which this call still waits. If `isCrowded` is true, checks only
+   * queues with more than `CROWD` local callers. Otherwise checks only the other queues.
+   */
   #blocked(isCrowded: boolean): Blocked | undefined {
     const at = this.#ticket.keys.findIndex((key, each) => {
       const line = this.#lines[each];

@@ -78,7 +78,10 @@ const triesSchema = is.shape({
 });
 export type Tries = is.Read<typeof triesSchema>;
 
-/** The event that runs alone, or did so last. See `owner-steps.ts`. */
+/**
+ * The latest event suspected of crashing workers. A worker runs it with no other event in progress,
+ * so that a crash can be attributed to it. See `owner-steps.ts`.
+ */
 const suspectSchema = is.shape({
   position: is.count,
   /** The number of workers that were lost while it ran alone. */
