@@ -106,6 +106,8 @@ export interface Step extends PlannedStep {
   skip?: { readonly result?: unknown } | undefined;
   /** Set with `skip` if the operator has done the step. It stays, even if the result is refused. */
   isDoneByHand?: true | undefined;
+  /** Set if the step's last job has failed to check a skip. That failure never compensates the run. */
+  hasFailedSkip?: true | undefined;
   error?: string | undefined;
   /** When a wait ends. `isOptional` is set if the run then continues without the signal. */
   until?: number | undefined;
@@ -330,6 +332,7 @@ const stepSchema = is.struct<Step>({
   job: is.optional(is.key),
   isFinal: isSet,
   isDoneByHand: isSet,
+  hasFailedSkip: isSet,
   isPrepared: isSet,
   isExcluded: isSet,
   claims: is.optional(is.count),

@@ -171,6 +171,8 @@ export class Machine {
       else if (isRound) this.#endRound(step, round?.delayMs);
       else step.state = skip === undefined ? "done" : "skipped";
     }
+    const isSkipCheck = action === "skip" || Boolean(step.items?.counts["skipped"]);
+    step.hasFailedSkip = (isSkipCheck && step.state === "failed") || undefined;
   }
 
   /** Stores or replaces a step's result, or returns why it does not fit. */
@@ -253,7 +255,7 @@ export class Machine {
         else if (step.stop !== undefined) this.#stop(step, step.stop.result);
         else if (step.state === "waiting") this.#checkWait(step);
       if (this.run.cause !== undefined) return this.#backward(this.run.cause.error);
-      const failed = stage.find(({ state }) => state === "failed");
+      const failed = stage.find(({ state, hasFailedSkip }) => state === "failed" && !hasFailedSkip);
       if (failed !== undefined && !isPastPivot(this.run) && !followsItems(failed, this.run)) {
         this.turnBack(failed.error ?? "", failed);
         return this.#backward(`step ${failed.name} has failed`);
@@ -261,7 +263,7 @@ export class Machine {
       for (const step of stage) if (step.state === "pending") this.#startJob(step, "running");
       if (stage.some(({ state }) => state === "running")) return "running";
       if (stage.some(({ state }) => state === "waiting")) return "waiting";
-      if (failed !== undefined) return "needs-attention";
+      if (stage.some(({ state }) => state === "failed")) return "needs-attention";
     }
     return "done";
   }

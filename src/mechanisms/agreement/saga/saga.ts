@@ -209,7 +209,7 @@ export interface SagaHandle<
    * Continues without the failed step or compensation named `step`. `duplicate` is true if it was
    * skipped before. Throws INVALID (definite) if another step needs attention, or for a result that
    * the step's schema refuses. A worker checks that schema again, for callers without the definition.
-   * If it refuses the result, the step has failed again. If a child needs attention, this skips what
+   * If it refuses the result, the run needs attention. If a child needs attention, this skips what
    * has failed in the child. After the pivot, it also ends a sleep, or a loop that has not failed.
    */
   skip<N extends string, Index extends number = never>(

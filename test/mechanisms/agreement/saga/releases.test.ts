@@ -244,3 +244,45 @@ test("[SAG-67] the loops of older runs do not starve a newer run that has begun"
   await world.clock.advance(10_000);
   assert.equal(state, "done");
 });
+
+for (const kind of ["step", "parallel step", "item"])
+  for (const [decision, end] of [
+    ["skip", "done"],
+    ["cancel", "compensated"],
+    ["compensate", "compensated"],
+    ["retry", kind === "item" ? "done" : "compensated"],
+  ] as const)
+    test(`[SAG-18] a run needs attention if a worker refuses the result of a skipped ${kind}, and is ${end} after ${decision}`, async () => {
+      await using world = await virtualSagas();
+      const [runs, failing] = [world.q.saga("s"), { run: rejects }];
+      const releaseOf = (most: number) => {
+        const schema = z.number().max(most);
+        const saga = world.make("s", { results: { b: kind === "item" ? schema.array() : schema } });
+        return { ...saga, first: saga.steps.step("a", world.logged) };
+      };
+      const listOf = ({ first }: typeof old) => {
+        const items = () => world.clock.sleep(1_000).then(() => [1]);
+        if (kind === "item") return first.each("b", { items, ...failing });
+        const waiting = first.signal("go");
+        if (kind === "step") return waiting.step("b", failing);
+        return waiting.parallel({ b: failing, c: { run: () => {} } });
+      };
+      const [old, next] = [releaseOf(1), releaseOf(3)];
+      // The first worker stops before b runs. The second has another kind of b, and refuses it.
+      const stopFirst = old.work(listOf(old));
+      await old.start();
+      await stopFirst();
+      const stop = old.work(old.first.repeat("b", { ...failing, until: () => true }));
+      if (kind !== "item") await runs.signal("1", "go", 1);
+      await old.get();
+      const skip = (result: number) =>
+        runs.skip("1", "b", { result, ...(kind === "item" && { item: 0 }) });
+      assert.equal((await skip(2)).ok, true);
+      await old.get();
+      await stop();
+      next.work(listOf(next));
+      await world.clock.advance(7_200_000);
+      assert.deepEqual([await next.state(), world.log], ["needs-attention", ["a"]]);
+      await (decision === "skip" ? skip(3) : runs[decision]("1"));
+      assert.equal(await next.state(), end);
+    });
