@@ -256,7 +256,8 @@ export class Runs implements JobOwner {
     const { id, run } = this.#runOf(payload);
     if (run === undefined) return this.#handOverOf(payload);
     return this.change(id, run, (machine) => {
-      if (this.#isRefusedAtStart(run, name, rank) && !run.steps.some(({ claims }) => claims)) {
+      const mayRebind = isOlderAtStart(run, rank) && run.steps.some(({ job }) => job === name);
+      if (mayRebind && this.#hasRefusal(run) && !run.steps.some(({ claims }) => claims)) {
         for (const { job } of run.steps)
           if (job !== undefined && job !== name) this.cancelJob(job, "the run has a newer list");
         run.firstJob = name;
@@ -371,16 +372,16 @@ export class Runs implements JobOwner {
     // The worker that has a parallel step may be about to refuse it. The run then takes this list.
     const isInCheck = ({ job, claims }: Step): boolean =>
       job !== step.job && claims === 1 && this.jobs.find(job ?? "")?.state === "running";
-    if (this.#isRefusedAtStart(run, step.job, release.rank) && run.steps.some(isInCheck))
+    const isYoung = this.jobs.tx.now - (step.startedAt ?? 0) < this.jobs.policy.claimMs;
+    const mayRebind = isOlderAtStart(run, release.rank) && (isYoung || this.#hasRefusal(run));
+    if (mayRebind && run.steps.some(isInCheck))
       return `${CONFLICT}, until an older worker has reported on a parallel step`;
     return conflictOf(run, step.name, release);
   }
 
-  /** Reports whether `job` is among the first jobs of an older run, and a worker has refused one of them. */
-  #isRefusedAtStart(run: Run, job: string | undefined, rank: number): boolean {
-    if (rank <= (run.rank ?? 0) || run.history || run.cause) return false;
-    const jobs = run.steps.flatMap((step) => step.job ?? []);
-    return jobs.includes(job ?? "") && jobs.some((each) => this.jobs.get(keys.refused(each)));
+  /** Reports whether a worker has refused a job of the run for another reason than a conflict. */
+  #hasRefusal({ steps }: Run): boolean {
+    return steps.some(({ job }) => job && this.jobs.get(keys.refused(job))?.value === "");
   }
 
   #takeOver(target: Target): void {
@@ -536,4 +537,9 @@ function assignmentOf(id: string, run: Run, found: Step): Assignment {
   const last = Math.max(1, action === "compensate" && claims === 0 ? rounds : rounds + 1);
   const round = kind === "repeat" ? last : undefined;
   return { id, input, nonce, traceparent, tracedAt, action, step, earlier, round };
+}
+
+/** Reports whether the run's list is older than `rank`, and none of its jobs has ended. */
+function isOlderAtStart(run: Run, rank: number): boolean {
+  return rank > (run.rank ?? 0) && !run.history && !run.cause;
 }

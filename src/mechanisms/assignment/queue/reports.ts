@@ -195,7 +195,9 @@ function refuse(jobs: Jobs, job: Job, tries: Tries, { job: name, error }: Report
   if (route?.isRelease)
     return endAttempt(jobs, name, { ...job, priority: route.priority }, tries, false);
   const refusedAt = route?.isEndless ? now : (tries.refusedAt ?? now);
-  jobs.put(keys.refused(name), "");
+  // The value "e" says that all refusals so far were endless ones.
+  if (!route?.isEndless) jobs.put(keys.refused(name), "");
+  else if (jobs.get(keys.refused(name)) === undefined) jobs.put(keys.refused(name), "e");
   const isEndless = isOutbox(jobs) && job.retry[0] === Number.MAX_SAFE_INTEGER;
   const isFinal = !isEndless && now - refusedAt >= REFUSED_MS;
   // Add jitter. Idle workers take turns, so a fixed delay could pick the same worker every time.

@@ -204,6 +204,24 @@ for (const concurrency of [1, 16])
     assert.deepEqual([(await next.runs.explain()).trouble, world.errors], [undefined, []]);
   });
 
+for (const input of ["gift", "book"])
+  test(`[SAG-68] a new worker waits while an old one ${input === "gift" ? "refuses" : "accepts"} the input of a parallel step`, async () => {
+    await using world = await virtualSagas();
+    const slow = z.string().refine((each) => world.clock.sleep(2_000).then(() => each === "book"));
+    const [old, next] = [world.make("s", { input: slow }), world.make("s")];
+    const both = { a: { run: () => world.clock.sleep(26_000) }, b: world.logged };
+    old.work(old.steps.parallel(both), 1);
+    await next.start("1", input);
+    next.work(next.steps.step("review", world.logged).parallel(both));
+    await world.clock.advance(25_000);
+    const log = [...world.log];
+    await world.clock.advance(120_000);
+    assert.deepEqual(
+      [await next.state(), log],
+      ["done", input === "gift" ? ["review", "b"] : ["b"]],
+    );
+  });
+
 test("[SAG-68] a run whose input an old worker has refused gets the steps of the new release", async () => {
   await using world = await virtualSagas();
   const [old, next] = [world.make("s", { input: z.literal("book") }), world.make("s")];
