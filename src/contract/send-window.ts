@@ -46,6 +46,7 @@ export interface WindowCall {
 export class SendWindow {
   readonly #clock: Clock;
   readonly #callsMax: number;
+  readonly #delayFactor: number;
   #bytesMax = BYTES_START;
   #calls = 0;
   #bytes = 0;
@@ -54,7 +55,8 @@ export class SendWindow {
   #first: WindowCall | undefined;
   #last: WindowCall | undefined;
 
-  constructor(clock: Clock, callsMax: number) {
+  constructor(clock: Clock, callsMax: number, delayFactor: number = DELAY.factor) {
+    this.#delayFactor = delayFactor;
     this.#clock = clock;
     this.#callsMax = callsMax;
   }
@@ -74,7 +76,7 @@ export class SendWindow {
     const tookMs = nowMs - flight.sentAtMs;
     const isBaseline = flight.isBaseline && this.#bytesMax <= smallestFor(bytes);
     if (hasReply && (isBaseline || tookMs < this.#baselineMs)) this.#baselineMs = tookMs;
-    if (tookMs > DELAY.factor * this.#baselineMs + DELAY.plusMs)
+    if (tookMs > this.#delayFactor * this.#baselineMs + DELAY.plusMs)
       this.#bytesMax -= Math.max(0, Math.min(size / 2, this.#bytesMax - smallestFor(bytes)));
     else if (hasReply && this.#bytes >= this.#bytesMax)
       this.#bytesMax += size * (growthAfter(tookMs) - 1);

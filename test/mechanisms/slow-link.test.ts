@@ -125,9 +125,9 @@ test("[PROC-WINDOW] at 100 KB a second, a flood of large calls delays a round tr
   assert.ok(world.clock.elapsedMs < 15_000, `ended at ${world.clock.elapsedMs} ms`);
 });
 
-test("[PROC-BULK] the turns of many workers share a batch, so slow replies cost no claim", async () => {
+async function checkManyWorkers(bytesPerMs: number, latencyMs: number): Promise<void> {
   await using world = await virtual();
-  const [{ clock, q }, on, lost] = [world, linked(world, Infinity, 700), [] as boolean[]];
+  const [{ clock, q }, on, lost] = [world, linked(world, bytesPerMs, latencyMs), [] as boolean[]];
   const queues = Array.from({ length: 12 }, (_, at) =>
     define.queue(`q${at}`, { keepResultMs: 600_000 }),
   );
@@ -142,6 +142,27 @@ test("[PROC-BULK] the turns of many workers share a batch, so slow replies cost 
     lost,
     queues.map(() => false),
   );
+}
+
+test("[PROC-BULK] the turns of many workers share a batch, so slow replies cost no claim", () =>
+  checkManyWorkers(Infinity, 700));
+
+test("[PROC-BULK] at 100 KB a second, the large results of many workers cost no claim", () =>
+  checkManyWorkers(100, 1));
+
+test("[PROC-BULK] stopped workers store the outcomes that were waiting for room", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, on, stop] = [world, linked(world, Infinity, 700), new AbortController()];
+  const Jobs = define.queue("a", { keepResultMs: 600_000 });
+  await many((at) => q.queue(Jobs).add(1, { id: `${at}` }), 48);
+  const options = { signal: stop.signal, drainMs: 4_000 };
+  const run = (): Promise<string> => clock.sleep(4_000).then(() => VALUE);
+  const done = many(() => queue(on, Jobs).work(run, options).done, 48);
+  await clock.advance(7_000);
+  stop.abort();
+  await clock.runUntil(done);
+  const { ready, running } = await q.queue(Jobs).explain();
+  assert.deepEqual({ ready, running }, { ready: 0, running: 0 });
 });
 
 test("[PROC-BULK] batches grow again if the smallest ones are just as slow", async () => {

@@ -5,10 +5,19 @@
  * Invariants:
  * - I1 A refused outcome is deferred, so that it blocks neither other outcomes nor renewals.
  * - I2 An outcome is replaced by a failure only if it can never be stored.
+ * - I3 Large outcomes wait for room in a window that the workers of a connection share. Turns go on
+ *   without them, so that the wait costs no claim.
  */
 import type { QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import { BatchLimit, bulkOf, type Bulky, totalBulk } from "../../contract/send-window.ts";
+import type { WindowCall } from "../../contract/send-window.ts";
+import {
+  BatchLimit,
+  bulkOf,
+  type Bulky,
+  SendWindow,
+  totalBulk,
+} from "../../contract/send-window.ts";
 import { type Outcome, unstorableResult } from "./outcome.ts";
 import { isTransient } from "./transient.ts";
 
@@ -24,6 +33,11 @@ const GROWTH = 1.02;
 const DEFER_MS = 1_000;
 /** A worker with this many deferred outcomes takes no more work. */
 const DEFERRED_MAX = 1_000;
+/** Outcomes with at most this bulk in total need no room in the window. */
+const SMALL_BULK = 2 << 10;
+/** A turn may wait for the batch before it, so two round trips do not show a full link. */
+const TURN_DELAY_FACTOR = 2;
+const WINDOWS = new WeakMap<object, SendWindow>();
 
 export class PendingOutcomes<A extends Ended> {
   readonly #clock: Clock;
@@ -38,8 +52,13 @@ export class PendingOutcomes<A extends Ended> {
   #sentBulk = 0;
   #sentAt = 0;
   #isBehind = false;
+  readonly #window: SendWindow;
+  /** The place in the window for the first `count` fresh outcomes. */
+  #place: (WindowCall & { readonly count: number }) | undefined;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, connection: object) {
+    this.#window = WINDOWS.get(connection) ?? new SendWindow(clock, Infinity, TURN_DELAY_FACTOR);
+    WINDOWS.set(connection, this.#window);
     this.#clock = clock;
     this.#batchLimit = new BatchLimit(clock);
   }
@@ -49,7 +68,16 @@ export class PendingOutcomes<A extends Ended> {
   }
 
   get isFull(): boolean {
-    return this.#deferred.size >= DEFERRED_MAX;
+    return this.#deferred.size >= DEFERRED_MAX || this.#lacksRoom;
+  }
+
+  get #lacksRoom(): boolean {
+    return this.#place !== undefined && this.#place.flight === undefined;
+  }
+
+  get #sendable(): [A, Bulky][] {
+    const all = [...this.#fresh];
+    return this.#lacksRoom ? all.filter(([, { bulk }]) => bulk === 0) : all;
   }
 
   /** An estimate of how many items fit into one request. */
@@ -68,7 +96,7 @@ export class PendingOutcomes<A extends Ended> {
 
   /** The monotonic time at which an outcome should be sent next. */
   get dueAt(): number {
-    if (this.#fresh.size > 0) return 0;
+    if ((this.#lacksRoom ? this.#sendable.length : this.#fresh.size) > 0) return 0;
     return this.#deferred.size > 0 ? this.#deferredUntil : Infinity;
   }
 
@@ -76,21 +104,40 @@ export class PendingOutcomes<A extends Ended> {
     this.#fresh.set(attempt, { bulk: bulkOf(attempt.outcome) });
   }
 
+  /** Asks for room for the next outcomes if they are large, and calls `send` when they have it. */
+  reserve(send: () => void): void {
+    if (this.#place !== undefined) return;
+    const sizes = [...this.#fresh.values()];
+    const count = this.#batchLimit.count(sizes, this.limit);
+    const bytes = totalBulk(sizes.slice(0, count));
+    if (bytes <= SMALL_BULK) return;
+    const place = { bytes, count, send, isWanted: (): boolean => this.#place === place };
+    this.#window.add((this.#place = place), this.#clock.monotonicMs());
+  }
+
+  release(hasReply = false): void {
+    if (this.#place !== undefined) this.#window.remove(this.#place, hasReply);
+    this.#place = undefined;
+  }
+
   /** Returns the attempts for the next turn. Call `stored` or `refused` with its result. */
   take(): readonly A[] {
     this.#sentAt = this.#clock.monotonicMs();
     const isDue = this.#deferred.size > 0 && this.#sentAt >= this.#deferredUntil;
     const [oldest] = isDue ? this.#deferred.keys() : [];
-    const sizes = oldest === undefined ? [...this.#fresh.values()] : [];
-    const count = this.#batchLimit.count(sizes, this.limit);
+    const fresh = oldest === undefined ? this.#sendable : [];
+    const sizes = fresh.map(([, size]) => size);
+    const most = Math.min(this.limit, this.#place?.flight ? this.#place.count : Infinity);
+    const count = this.#batchLimit.count(sizes, most);
     this.#isBehind = count < Math.min(sizes.length, this.limit);
     this.#sentBulk = totalBulk(sizes.slice(0, count));
-    return (this.#sent = oldest === undefined ? [...this.#fresh.keys()].slice(0, count) : [oldest]);
+    return (this.#sent = oldest === undefined ? fresh.slice(0, count).map(([a]) => a) : [oldest]);
   }
 
   stored(claimed: readonly Bulky[]): void {
     const bulk = Math.max(this.#sentBulk, totalBulk(claimed));
     this.#batchLimit.note(bulk, this.#clock.monotonicMs() - this.#sentAt, true);
+    if (this.#sentBulk > 0) this.release(true);
     this.#successes++;
     this.#limit = Math.min(TURN_MAX, this.#limit * GROWTH);
     for (const attempt of this.#sent) this.#remove(attempt);
@@ -99,6 +146,7 @@ export class PendingOutcomes<A extends Ended> {
   /** Returns true if the next turn is smaller, so that it can follow at once. */
   refused(error: QuorateError): boolean {
     const { code, failure } = error;
+    if (!this.#sent.some((attempt) => this.#deferred.has(attempt))) this.release();
     this.#batchLimit.note(0, this.#clock.monotonicMs() - this.#sentAt, false);
     const isLarge = code === "TOO_LARGE" || code === "TOO_MANY_OPERATIONS";
     const isRefused = code === "QUOTA" || !isTransient(error);

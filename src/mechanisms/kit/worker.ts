@@ -155,7 +155,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     this.#clock = idle(on.layer.clock);
     this.#concurrency = concurrency;
     this.#batches = batching && new AttemptBatches(on, batching, concurrency);
-    this.#ended = new PendingOutcomes(this.#clock);
+    this.#ended = new PendingOutcomes(this.#clock, on.layer.keyspace);
     const onEnd = (attempt: Attempt<T, J, D>): void => {
       this.#waiting.delete(attempt);
       this.#ended.add(attempt);
@@ -199,6 +199,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       stopping: this.#stopping.signal,
       run: () =>
         this.#loop().finally(() => {
+          this.#ended.release();
           this.#claim?.lose("the worker has stopped");
           for (const attempt of this.#attempts.values()) attempt.tellUnconfirmed();
         }),
@@ -218,6 +219,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const warnOf = waitWarner(this.#on, "a worker");
     for (;;) {
       const leaves = this.#mayLeave;
+      // A stopped worker has little time left, so its outcomes do not wait for room.
+      if (stopping.aborted) this.#ended.release();
+      else this.#ended.reserve(() => this.#wake());
       try {
         if (leaves || this.#msUntilTurn() <= 0) await this.#turn(leaves);
         backoff = undefined;
