@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { optimistic } from "../../src/backends/optimistic/pump.ts";
+import { fail } from "../../src/base/errors.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 import { BatchLimit, SendWindow, type WindowCall } from "../../src/contract/send-window.ts";
 import { saga } from "../../src/mechanisms/agreement/saga/saga.ts";
@@ -164,6 +165,44 @@ test("[PROC-BULK] stopped workers store the outcomes that were waiting for room"
   const { ready, running } = await q.queue(Jobs).explain();
   assert.deepEqual({ ready, running }, { ready: 0, running: 0 });
 });
+
+/** One worker gets large results after 1 s and 5 s. Its turns end in `fault`. Another must go on. */
+async function checkNeighbour(
+  fault: (atMs: number) => Promise<never>,
+  spansRequests?: true,
+): Promise<void> {
+  await using world = await virtual();
+  const { clock, q } = world;
+  let isOver = false;
+  const on = wrapped(q, (inner) => ({
+    spansRequests,
+    run: (...all) =>
+      !isOver && clock.elapsedMs > 500 && JSON.stringify(all[1]).includes("faulty")
+        ? fault(clock.elapsedMs)
+        : inner.run(...all),
+  }));
+  const Faulty = define.queue("faulty", { keepResultMs: 600_000 });
+  const Healthy = define.queue("healthy", { keepResultMs: 600_000 });
+  for (const id of ["1000", "5000"]) await q.queue(Faulty).add(1, { id });
+  await many((at) => q.queue(Healthy).add(1, { id: `${at}` }), 5);
+  const run = ({ id }: { id: string }): Promise<string> =>
+    clock.sleep(Number(id)).then(() => VALUE.repeat(5));
+  queue(on, Faulty).work(run, { concurrency: 2 });
+  await clock.advance(10_000);
+  queue(on, Healthy).work(run);
+  await clock.advance(60_000);
+  isOver = true;
+  const { ready, running } = await q.queue(Healthy).explain();
+  assert.deepEqual({ ready, running }, { ready: 0, running: 0 });
+}
+
+test("[PROC-BULK] a deferred outcome that keeps failing blocks no other worker", () => {
+  const text = { object: "a turn", what: "failed", remedy: "Try again." };
+  return checkNeighbour((atMs) => Promise.reject(fail(atMs < 3_000 ? "QUOTA" : "TIMEOUT", text)));
+});
+
+test("[PROC-BULK] a worker that an edge runtime has dropped blocks no other worker", () =>
+  checkNeighbour(() => new Promise(() => {}), true));
 
 test("[PROC-BULK] batches grow again if the smallest ones are just as slow", async () => {
   await using world = await virtual();

@@ -10,6 +10,7 @@
  */
 import type { QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
+import type { Keyspace } from "../../contract/keyspace.ts";
 import type { WindowCall } from "../../contract/send-window.ts";
 import {
   BatchLimit,
@@ -37,7 +38,7 @@ const DEFERRED_MAX = 1_000;
 const SMALL_BULK = 2 << 10;
 /** A turn may wait for the batch before it, so two round trips do not show a full link. */
 const TURN_DELAY_FACTOR = 2;
-const WINDOWS = new WeakMap<object, SendWindow>();
+const WINDOWS = new WeakMap<Keyspace, SendWindow>();
 
 export class PendingOutcomes<A extends Ended> {
   readonly #clock: Clock;
@@ -56,9 +57,10 @@ export class PendingOutcomes<A extends Ended> {
   /** The place in the window for the first `count` fresh outcomes. */
   #place: (WindowCall & { readonly count: number }) | undefined;
 
-  constructor(clock: Clock, connection: object) {
+  constructor(clock: Clock, connection: Keyspace) {
     this.#window = WINDOWS.get(connection) ?? new SendWindow(clock, Infinity, TURN_DELAY_FACTOR);
-    WINDOWS.set(connection, this.#window);
+    // An edge runtime may drop a worker, which then never frees its room.
+    if (connection.spansRequests !== true) WINDOWS.set(connection, this.#window);
     this.#clock = clock;
     this.#batchLimit = new BatchLimit(clock);
   }

@@ -236,6 +236,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         if (!this.#hasWorked && !isOutage && error.code !== "QUOTA") throw error;
         // The connection logs an outage once for all of its workers.
         if (!isOutage) warnOf(error);
+        // A worker whose turns keep failing must not block the outcomes of other workers.
+        if (backoff !== undefined) this.#ended.release();
         backoff ??= new Backoff(ports, { maxMs: maxMs() });
         await backoff.pause(stopping.aborted ? undefined : stopping);
         continue;
