@@ -11,13 +11,13 @@
 import type { QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
-import type { WindowCall } from "../../contract/send-window.ts";
 import {
   BatchLimit,
   bulkOf,
   type Bulky,
   SendWindow,
   totalBulk,
+  type WindowCall,
 } from "../../contract/send-window.ts";
 import { type Outcome, unstorableResult } from "./outcome.ts";
 import { isTransient } from "./transient.ts";
