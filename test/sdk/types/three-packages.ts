@@ -84,7 +84,7 @@ q.queue(Emails).work(async (job) => {
   return { status: "sent", at };
 });
 q.queue(Sums).workBatches((jobs) => jobs.map(({ payload }) => payload.toFixed() || new Error()), { size: 2 });
-q.queue<string, { status: "rejected"; reason: string }>("v").workBatches((jobs) => jobs.map(async () => ({ status: "rejected" as const, reason: "fraud" })), { size: 2 });
+q.queue<string, { status: string; reason: string }>("v").workBatches((jobs) => jobs.map(async () => ({ status: "rejected", reason: "fraud" })), { size: 2 });
 q.queue(Pings).workBatches(async () => {}, { size: 2 });
 await q.queue(Sums).complete("claim", { result: "1" });
 await q.queue(Pings).complete("claim");
