@@ -20,7 +20,7 @@ const LARGE_CALL_BYTES = 1 << 10;
 /** A smaller call counts as this size. */
 const CALL_BYTES_MIN = 256;
 /** The window shrinks if a reply takes this much longer than replies at its smallest size. */
-const DELAY = { factor: 1.1, plusMs: 150 };
+const DELAY = { factor: 1.1, plusMs: 150, maxMs: 500 };
 /** A window that was not needed for this long returns to its first size. */
 const UNUSED_MS = 2_000;
 /** In a round trip, a full window grows by the factor `withinMs` / reply time, and at least doubles. */
@@ -63,7 +63,7 @@ export class SendWindow {
 
   add(call: WindowCall, nowMs: number): void {
     if (!this.#isNeeded && nowMs > this.#neededAtMs + UNUSED_MS) this.#bytesMax = BYTES_START;
-    if (this.#first === undefined && this.#hasRoom) return this.#send(call, nowMs);
+    if (this.#first === undefined && this.hasRoom) return this.#send(call, nowMs);
     if (this.#last === undefined) this.#first = call;
     else this.#last.next = call;
     this.#last = call;
@@ -76,7 +76,8 @@ export class SendWindow {
     const tookMs = nowMs - flight.sentAtMs;
     const isBaseline = flight.isBaseline && this.#bytesMax <= smallestFor(bytes);
     if (hasReply && (isBaseline || tookMs < this.#baselineMs)) this.#baselineMs = tookMs;
-    if (tookMs > this.#delayFactor * this.#baselineMs + DELAY.plusMs)
+    const delayMs = (this.#delayFactor - 1) * this.#baselineMs + DELAY.plusMs;
+    if (tookMs > this.#baselineMs + Math.min(delayMs, DELAY.maxMs))
       this.#bytesMax -= Math.max(0, Math.min(size / 2, this.#bytesMax - smallestFor(bytes)));
     else if (hasReply && this.#bytes >= this.#bytesMax)
       this.#bytesMax += size * (growthAfter(tookMs) - 1);
@@ -92,7 +93,7 @@ export class SendWindow {
   }
 
   #sendWaiting(nowMs: number, sendsAll: boolean): void {
-    while (this.#first !== undefined && (sendsAll || this.#hasRoom)) {
+    while (this.#first !== undefined && (sendsAll || this.hasRoom)) {
       const call = this.#first;
       [this.#first, call.next] = [call.next, undefined];
       if (this.#first === undefined) this.#last = undefined;
@@ -104,7 +105,7 @@ export class SendWindow {
     return this.#bytes >= Math.min(BYTES_START, this.#bytesMax);
   }
 
-  get #hasRoom(): boolean {
+  get hasRoom(): boolean {
     return this.#bytes < this.#bytesMax && this.#calls < this.#callsMax;
   }
 

@@ -166,6 +166,61 @@ test("[PROC-BULK] stopped workers store the outcomes that were waiting for room"
   assert.deepEqual({ ready, running }, { ready: 0, running: 0 });
 });
 
+test("[PROC-BULK] at 100 KB a second, many workers that stop at once send each large result once", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, on, stop] = [world, linked(world), new AbortController()];
+  const Jobs = define.queue("a", { keepResultMs: 600_000 });
+  await many((at) => q.queue(Jobs).add(1, { id: `${at}` }), 72);
+  const run = (): Promise<string> => clock.sleep(2_000).then(() => VALUE);
+  const options = { signal: stop.signal, concurrency: 3 };
+  const done = many(() => queue(on, Jobs).work(run, options).done, 24);
+  await clock.advance(1_000);
+  stop.abort();
+  await clock.runUntil(done);
+  const { ready, running } = await q.queue(Jobs).explain();
+  assert.deepEqual({ ready, running }, { ready: 0, running: 0 });
+  assert.ok(clock.elapsedMs < 20_000, `ended at ${clock.elapsedMs} ms`);
+});
+
+/** 24 workers claim large payloads. The first job of each is long, and must keep its claim. */
+async function checkLargePayloads(world: Virtual, on: OnCommitment): Promise<void> {
+  const seen = { runs: 0, lost: 0 };
+  const run = async ({ id, signal }: { id: string; signal: AbortSignal }): Promise<void> => {
+    seen.runs++;
+    if (id === "0") await world.clock.sleep(WORK_MS);
+    if (signal.aborted) seen.lost++;
+  };
+  const names = Array.from({ length: 24 }, (_, at) => `q${at}`);
+  for (const name of names) await many((at) => world.q.queue(name).add(VALUE, { id: `${at}` }), 6);
+  for (const name of names) queue(on, name).work(run, { concurrency: 3 });
+  await world.clock.advance(3 * WORK_MS);
+  assert.deepEqual(seen, { runs: 6 * names.length, lost: 0 });
+}
+
+for (const latencyMs of [1, 150])
+  test(`[PROC-BULK] at 100 KB a second and ${latencyMs} ms, the large payloads of many workers cost no claim`, async () => {
+    await using world = await virtual();
+    await checkLargePayloads(world, linked(world, 100, latencyMs));
+  });
+
+test("[PROC-BULK] workers that have lost replies fetch their large payloads without losing a claim", async () => {
+  await using world = await virtual();
+  const text = { object: "a turn", what: "had no reply", remedy: "Try again." };
+  const { keyspace: slow } = linked(world).commitment;
+  let losses = 24;
+  const on = wrapped(world.q, (inner) => ({
+    ...slow,
+    run: async (...all) => {
+      if (losses === 0) return await slow.run(...all);
+      const reply = await inner.run(...all);
+      if (!JSON.stringify(reply).includes(VALUE)) return reply;
+      losses--;
+      throw fail("TIMEOUT", { ...text, outcome: "indefinite" });
+    },
+  }));
+  await checkLargePayloads(world, on);
+});
+
 /** One worker gets large results after 1 s and 5 s. Its turns end in `fault`. Another must go on. */
 async function checkNeighbour(
   fault: (atMs: number) => Promise<never>,

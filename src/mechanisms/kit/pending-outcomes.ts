@@ -34,11 +34,22 @@ const GROWTH = 1.02;
 const DEFER_MS = 1_000;
 /** A worker with this many deferred outcomes takes no more work. */
 const DEFERRED_MAX = 1_000;
-/** Outcomes with at most this bulk in total need no room in the window. */
-const SMALL_BULK = 2 << 10;
+/** Outcomes or payloads with at most this bulk in total need no room in a window. */
+export const SMALL_BULK: number = 2 << 10;
 /** A turn may wait for the batch before it, so two round trips do not show a full link. */
 const TURN_DELAY_FACTOR = 2;
-const WINDOWS = new WeakMap<Keyspace, SendWindow>();
+const WINDOWS = new WeakMap<Keyspace, TurnWindows>();
+
+type TurnWindows = Record<"outcomes" | "payloads", SendWindow>;
+
+/** Returns the windows that the workers of a connection share, one for each direction. */
+export function turnWindows(clock: Clock, connection: Keyspace): TurnWindows {
+  const create = (): SendWindow => new SendWindow(clock, Infinity, TURN_DELAY_FACTOR);
+  const windows = WINDOWS.get(connection) ?? { outcomes: create(), payloads: create() };
+  // An edge runtime may drop a worker, which then never frees its room.
+  if (connection.spansRequests !== true) WINDOWS.set(connection, windows);
+  return windows;
+}
 
 export class PendingOutcomes<A extends Ended> {
   readonly #clock: Clock;
@@ -58,9 +69,7 @@ export class PendingOutcomes<A extends Ended> {
   #place: (WindowCall & { readonly count: number }) | undefined;
 
   constructor(clock: Clock, connection: Keyspace) {
-    this.#window = WINDOWS.get(connection) ?? new SendWindow(clock, Infinity, TURN_DELAY_FACTOR);
-    // An edge runtime may drop a worker, which then never frees its room.
-    if (connection.spansRequests !== true) WINDOWS.set(connection, this.#window);
+    this.#window = turnWindows(clock, connection).outcomes;
     this.#clock = clock;
     this.#batchLimit = new BatchLimit(clock);
   }
@@ -70,16 +79,16 @@ export class PendingOutcomes<A extends Ended> {
   }
 
   get isFull(): boolean {
-    return this.#deferred.size >= DEFERRED_MAX || this.#lacksRoom;
+    return this.#deferred.size >= DEFERRED_MAX || this.lacksRoom;
   }
 
-  get #lacksRoom(): boolean {
+  get lacksRoom(): boolean {
     return this.#place !== undefined && this.#place.flight === undefined;
   }
 
   get #sendable(): [A, Bulky][] {
     const all = [...this.#fresh];
-    return this.#lacksRoom ? all.filter(([, { bulk }]) => bulk === 0) : all;
+    return this.lacksRoom ? all.filter(([, { bulk }]) => bulk === 0) : all;
   }
 
   /** An estimate of how many items fit into one request. */
@@ -98,7 +107,7 @@ export class PendingOutcomes<A extends Ended> {
 
   /** The monotonic time at which an outcome should be sent next. */
   get dueAt(): number {
-    if ((this.#lacksRoom ? this.#sendable.length : this.#fresh.size) > 0) return 0;
+    if ((this.lacksRoom ? this.#sendable.length : this.#fresh.size) > 0) return 0;
     return this.#deferred.size > 0 ? this.#deferredUntil : Infinity;
   }
 

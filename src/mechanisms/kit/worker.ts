@@ -72,6 +72,8 @@ export const WORK_OPTIONS: OptionNames<WorkOptions> = {
 };
 
 const DRAIN_MS = 25_000;
+/** With this much of `drainMs` left, a stopped worker sends its outcomes even on a full link. */
+const HURRY_MS = 5_000;
 const TIMER_MS_MAX = 0x7fff_ffff;
 /** The minimum request timeout. On a slow backend, a short `claimMs` would fail every request. */
 const REQUEST_MS_MIN = 1_000;
@@ -140,6 +142,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #renewAt = Infinity;
   /** An estimate of how many tasks can start within `START_MS`. */
   #startLimit = Infinity;
+  /** From this monotonic time on, outcomes do not wait for room. */
+  #hurriesAt = Infinity;
   #hasWorked = false;
   #wake = (): void => {};
 
@@ -203,8 +207,14 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
           this.#claim?.lose("the worker has stopped");
           for (const attempt of this.#attempts.values()) attempt.tellUnconfirmed();
         }),
-      stop: () => this.#stop(),
-      interrupt: () => this.#shutDown("the connection is closing"),
+      stop: () => {
+        this.#hurriesAt = Math.min(this.#hurriesAt, this.#clock.monotonicMs() + drainMs - HURRY_MS);
+        this.#stop();
+      },
+      interrupt: () => {
+        this.#hurriesAt = 0;
+        this.#shutDown("the connection is closing");
+      },
       endDrain: () => this.#endDrain(drainMs),
     });
   }
@@ -219,8 +229,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const warnOf = waitWarner(this.#on, "a worker");
     for (;;) {
       const leaves = this.#mayLeave;
-      // A stopped worker has little time left, so its outcomes do not wait for room.
-      if (stopping.aborted) this.#ended.release();
+      if (this.#clock.monotonicMs() >= this.#hurriesAt) this.#ended.release();
       else this.#ended.reserve(() => this.#wake());
       try {
         if (leaves || this.#msUntilTurn() <= 0) await this.#turn(leaves);
@@ -270,7 +279,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     if (this.#mayLeave) return 0;
     const pollAt = this.#capacity > 0 ? Math.max(this.#pollAt, this.#claimsFrom) : Infinity;
     const batchAt = this.#batches?.dueAt(this.#waiting) ?? Infinity;
-    const turnAt = Math.min(this.#ended.dueAt, this.#renewAt, pollAt, batchAt);
+    const hurryAt = this.#ended.lacksRoom ? this.#hurriesAt : Infinity;
+    const turnAt = Math.min(this.#ended.dueAt, this.#renewAt, pollAt, batchAt, hurryAt);
     return turnAt - this.#clock.monotonicMs();
   }
 

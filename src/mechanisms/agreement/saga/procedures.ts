@@ -78,7 +78,7 @@ function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {
   const [{ jobs }, { plan }, versions] = [runs, step, new Versions(runs.jobs)];
   if (step.do === "claims") {
     const release = versions.releaseOf(plan);
-    return withAssignments(runs, claimsOf(jobs, step.worker, step.knows), (name, id) =>
+    return withAssignments(runs, claimsOf(jobs, step), (name, id) =>
       runs.assignment(name, id, release),
     );
   }

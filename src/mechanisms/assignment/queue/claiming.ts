@@ -97,6 +97,7 @@ export interface ClaimResult {
   /** True if the queue's concurrency limit lets no other worker claim a job. */
   readonly isAtLimit?: boolean | undefined;
   readonly hasMetId?: boolean | undefined;
+  readonly hasMetLarge?: boolean | undefined;
   /** The job that is delayed until the worker can run it alone. */
   readonly awaits?: string | undefined;
   /** The position of the last tenant that was skipped. The worker's next turn continues after it. */
@@ -104,7 +105,7 @@ export interface ClaimResult {
 }
 
 /** Without `worker`, each job is claimed by a holder of its own. */
-type Wanted = Pick<Turn, "want" | "bulkMax" | "busyMs" | "priority"> & {
+type Wanted = Pick<Turn, "want" | "bulkMax" | "payloadMax" | "busyMs" | "priority"> & {
   readonly worker: string | undefined;
   readonly passedTo?: ClaimResult["passedTo"];
   readonly waiter?: string | undefined;
@@ -132,6 +133,7 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
     bytes: 0,
     bulkLeft: wanted.bulkMax ?? Infinity,
     hasMetId: false,
+    hasMetLarge: false,
     started: (rate && jobs.numbers(keys.rate)) ?? [],
     hasCancelledAncestor: cancelledAncestorTest(jobs),
   };
@@ -155,15 +157,15 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
     tenants.requeue(tenant, served);
     if (served > 0 || !tenants.get(tenant).hasReady || tenants.get(tenant).isHeld)
       left -= served || 1;
-    else {
+    else if (!turn.hasMetLarge) {
       passedTo = only && next.position;
       if (only === undefined || ++passed > PASSED_MAX) break;
     }
   }
-  const { started, pauseMs, hasMetId, awaits } = turn;
+  const { started, pauseMs, hasMetId, hasMetLarge, awaits } = turn;
   if (rate !== undefined && taken.length > 0) jobs.put(keys.rate, started.join(" "));
   const isCutShort = isFull(turn) || (limit > 0 && left === 0);
-  const reasons = { isCutShort, isAtLimit: taken.length >= allowed, hasMetId, awaits };
+  const reasons = { isCutShort, isAtLimit: taken.length >= allowed, hasMetId, hasMetLarge, awaits };
   return { taken, pauseMs: pauseMs || undefined, passedTo, ...reasons };
 }
 
@@ -176,12 +178,14 @@ interface Progress {
   /** The state of the queue's rate limit. */
   started: readonly number[];
   hasMetId: boolean;
+  hasMetLarge: boolean;
   pauseMs?: number;
   awaits?: string;
 }
 
-function isFull({ hasMetId, bulkLeft, bytes, taken }: Progress): boolean {
-  return hasMetId || bulkLeft <= 0 || bytes >= PAYLOAD_BYTES || taken[0]?.aloneMs !== undefined;
+function isFull({ hasMetId, hasMetLarge, bulkLeft, bytes, taken }: Progress): boolean {
+  if (hasMetId || hasMetLarge) return true;
+  return bulkLeft <= 0 || bytes >= PAYLOAD_BYTES || taken[0]?.aloneMs !== undefined;
 }
 
 /** Claims jobs from a tenant's ready `entries`. Returns how many count towards the tenant's share. */
@@ -193,7 +197,7 @@ function serveTenant(
   entries: readonly { rest: string; value: Bytes }[],
 ): number {
   const [{ tx, tenants }, { rate }, { taken }] = [jobs, jobs.policy, turn];
-  const { worker, busyMs = Infinity } = wanted;
+  const { worker, busyMs = Infinity, payloadMax = Infinity } = wanted;
   let served = 0;
   for (const { rest, value } of entries) {
     if (isFull(turn) || !tenants.mayStart(tenant)) break;
@@ -231,6 +235,10 @@ function serveTenant(
       turn.pauseMs = counted - tx.now;
       break;
     }
+    const bulk = job === undefined ? 0 : payloadBulk(jobs, name, job);
+    // A job that must run alone may have waited long for this worker, so it does not wait for room.
+    turn.hasMetLarge = bulk > payloadMax && aloneMsOf(tries) === undefined;
+    if (turn.hasMetLarge) break;
     const startsAt = job === undefined ? undefined : chargeKeyRate(jobs, job);
     if (startsAt === undefined) turn.started = counted;
     jobs.delete(ranges.ready(tenant) + rest);
@@ -243,12 +251,17 @@ function serveTenant(
       continue;
     }
     taken.push(storeClaim(jobs, wanted, name, job, tries));
-    turn.bulkLeft -= bulkOf(jobs.owner?.dataOf(name, job.payload) ?? job.payload);
+    turn.bulkLeft -= bulk;
     noteStart(jobs, name, job, ticketAfter(served));
     // The next job of its key may now be ready, and come before the rest of this scan.
     if ((job.slots ?? 1) > 1) break;
   }
   return served;
+}
+
+/** Measures the data that a worker receives with a job. */
+export function payloadBulk(jobs: Jobs, name: string, { payload }: Job): number {
+  return bulkOf(jobs.owner?.dataOf(name, payload) ?? payload);
 }
 
 /** Queues a ready job again if its owner leaves it to other workers. Returns true if so. */

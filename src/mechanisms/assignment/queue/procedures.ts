@@ -371,7 +371,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
         requireFit(jobs, step.sizes);
         return extend(jobs, [...step.open], step);
       case "claims":
-        return claimsOf(jobs, step.worker, step.knows);
+        return claimsOf(jobs, step);
       case "cancel":
         return cancelNamed(jobs, step.name, step.reason);
       case "delete":

@@ -12,7 +12,7 @@ import { outageGraceMs } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
 import * as is from "../../kit/schema.ts";
 import { claimForWorker } from "./alone.ts";
-import { type ClaimedJob, claimedJob, type ClaimResult } from "./claiming.ts";
+import { type ClaimedJob, claimedJob, type ClaimResult, payloadBulk } from "./claiming.ts";
 import { keys, PRIORITY_MAX, ranges, triesOf, workerId, workerOf } from "./layout.ts";
 import type { Jobs } from "./jobs.ts";
 import { confirmNotices, type FailedJob, takeNotices, wakeForNotices } from "./notices.ts";
@@ -44,6 +44,8 @@ export interface Turn {
   readonly priority?: number | undefined;
   /** If set, the worker stops claiming at the first job with an id. See `Replacements`. */
   readonly stopsAtId?: boolean | undefined;
+  /** If set, the worker stops claiming at the first payload with more bulk. See `ClaimRoom`. */
+  readonly payloadMax?: number | undefined;
   /** Stored in the worker's record. */
   readonly version?: string | undefined;
 }
@@ -67,6 +69,8 @@ export type TurnResult =
       readonly paused?: true | readonly string[] | undefined;
       /** Set if `stopsAtId` has stopped the turn. */
       readonly hasMetId?: true | undefined;
+      /** Set if `payloadMax` has stopped the turn. */
+      readonly hasMetLarge?: true | undefined;
       /** Set if the worker gets no jobs until its own have ended. See `alone.ts`. */
       readonly mustDrain?: true | undefined;
       /** Set if the worker is idle, so it is woken when there is work. */
@@ -90,6 +94,7 @@ const turnFields: is.FieldsOf<Turn> = {
   leaves: is.optional(is.flag),
   priority: is.optional(is.integerBetween(-PRIORITY_MAX, PRIORITY_MAX)),
   stopsAtId: is.optional(is.flag),
+  payloadMax: is.optional(is.count),
   version: is.optional(is.shortText),
 };
 
@@ -102,12 +107,17 @@ export type WorkerStep =
 interface KnownClaims {
   readonly worker: string;
   readonly knows: Record<string, number>;
+  /** If their payloads have more bulk in total, the reply has `hasMetLarge` and no jobs. */
+  readonly payloadMax?: number | undefined;
 }
 
 export const workerStepFields: {
   readonly turn: is.FieldsOf<Turn>;
   readonly claims: is.FieldsOf<KnownClaims>;
-} = { turn: turnFields, claims: { worker: workerId, knows: is.numbersByName } };
+} = {
+  turn: turnFields,
+  claims: { worker: workerId, knows: is.numbersByName, payloadMax: turnFields.payloadMax },
+};
 
 /** A worker without jobs stays registered for this long, so that it rarely has to take a turn. */
 export const IDLE_MS = 90_000;
@@ -180,6 +190,7 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
     policy: jobs.stored.otherThan(step.policy),
     hasRate: (rate ?? tenantRate ?? keyRate) && true,
     ...(result.hasMetId === true && { hasMetId: true as const }),
+    ...(result.hasMetLarge === true && { hasMetLarge: true as const }),
     ...(awaits !== undefined && { mustDrain: true as const }),
     ...(failures.length > 0 && { failures }),
     paused: claims > taken.length ? pausedIn(jobs) : undefined,
@@ -213,14 +224,20 @@ export function goIdle(
 }
 
 /** Lists the jobs that a worker has claimed, except those in `knows`. Writes nothing. */
-export function claimsOf(jobs: Jobs, worker: string, knows: Record<string, number>): TurnResult {
+export function claimsOf(
+  jobs: Jobs,
+  { worker, knows, payloadMax = Infinity }: KnownClaims,
+): TurnResult {
+  let bulk = 0;
   const unknown = jobs
     .scan(ranges.claims(worker), CLAIMS_MAX)
     .flatMap(({ rest: name, value, modRevision: claim }) => {
       const job = knows[name] === claim ? undefined : jobs.job(name);
       if (job === undefined || job.isUnreadable === true) return [];
       const tries = triesOf(value);
+      bulk += payloadBulk(jobs, name, job);
       return claimedJob(name, job, claim, tries.count, tries, jobs.salt());
     });
-  return { is: "claimed", tokenBase: jobs.tx.tokenBase, jobs: unknown };
+  const reply = { is: "claimed", tokenBase: jobs.tx.tokenBase, jobs: unknown } as const;
+  return bulk > payloadMax ? { ...reply, jobs: [], hasMetLarge: true } : reply;
 }

@@ -21,6 +21,7 @@ import { followRange } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
 import type * as kit from "../../kit/work-source.ts";
+import { ClaimRoom } from "./claim-room.ts";
 import type { ClaimedJob } from "./claiming.ts";
 import type { QueueDefinition, QueueOptions } from "./definition.ts";
 import { formatJobId, keys, maxAttemptsOf, partText, ranges } from "./layout.ts";
@@ -48,6 +49,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   ];
   readonly #on: PrimitiveObject;
   readonly #events: kit.WorkerEvents<JobTask>;
+  readonly #room: ClaimRoom;
   /** Cancellation reasons by job name, including the jobs of other workers. */
   readonly #cancelled = new Map<string, string>();
   /** The latest progress of each attempt, by claim and job name, until the backend has stored it. */
@@ -71,6 +73,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   ) {
     [this.#on, this.#ownPolicy, this.#events] = [on, policyOf(definition), events];
     this.policy = applyDefaults(on.prefix, this.#ownPolicy);
+    this.#room = new ClaimRoom(on.layer, () => events.flush());
     this.#id = `${id63(on.layer.entropy).toString(36)}.`;
     this.idleKey = on.key(keys.idle(this.#id));
     this.#epoch = epochOf(on.layer);
@@ -103,12 +106,14 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const [{ itemName }, worker] = [this.#on, this.#name];
     this.#restMs = this.#on.layer.clock.rest?.(this.#endRest);
     let full: QuorateError | undefined;
-    const reply = await this.#send(request, false).catch((error: unknown) => {
-      if (!QuorateError.is(error, "QUOTA")) throw error;
-      full = error;
-      return this.#send(request, true);
-    });
-    this.#isReplyLost = false;
+    const reply = await this.#room.turn(this.#isReplyLost ? 1 : request.want, (payloadMax) =>
+      this.#send(request, false, payloadMax).catch((error: unknown) => {
+        if (!QuorateError.is(error, "QUOTA")) throw error;
+        full = error;
+        return this.#send(request, true, payloadMax);
+      }),
+    );
+    this.#isReplyLost &&= reply.is === "claimed" && reply.hasMetLarge === true;
     if (reply.is !== "claimed") {
       this.#rename();
       // There was no room to register this worker. Without the error, it would try again at once.
@@ -116,7 +121,10 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       return { is: "lost" };
     }
     if (this.#progress.size > 0) this.#events.flush();
-    const idleTurnMs = Math.max(IDLE_TURN_MS, (this.#restMs ?? 0) * RENEW_SHARE);
+    // Turns must also renew the claims that the worker has yet to fetch.
+    const idleTurnMs = this.#isReplyLost
+      ? this.claimMs * RENEW_SHARE
+      : Math.max(IDLE_TURN_MS, (this.#restMs ?? 0) * RENEW_SHARE);
     const { tokenBase, idleSince, paused, mustDrain, pauseMs = idleTurnMs } = reply;
     const taskOf = (job: ClaimedJob): JobTask => {
       const { name, attempt, attempts, lost = 0, aloneMs, claimIsStart = reply.hasRate } = job;
@@ -151,13 +159,14 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       id: notice,
       task: taskOf(job),
     }));
-    const pollInMs = full ? FULL_PAUSE_MS : idleSince === undefined ? 0 : pauseMs;
+    const willBeWoken = idleSince !== undefined || this.#room.isWaiting;
+    const pollInMs = full ? FULL_PAUSE_MS : willBeWoken ? pauseMs : 0;
     const isPaused =
       paused && (({ job }: JobTask) => paused === true || paused.includes(job.tenant ?? ""));
     return { is: "ok", tasks, failures, idleSince, isPaused, mustDrain, pollInMs };
   }
 
-  async #send(request: Request, isFull: boolean): Promise<TurnResult> {
+  async #send(request: Request, isFull: boolean, payloadMax?: number): Promise<TurnResult> {
     const [on, worker, { limit, bulkMax, busyMs, leaves, timeoutMs }] = [
       this.#on,
       this.#name,
@@ -190,14 +199,15 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const [policy, restMs] = [this.#ownPolicy, this.#restMs];
     const step = { worker, by, turn, policy, restMs, reports, want, bulkMax, busyMs, leaves };
     const notices = { told: request.told, wantsFailures: request.wantsFailures && takes };
-    const reply = await this.call({ do: "turn", ...step, ...notices }, { timeoutMs }).catch(
-      (error: unknown) => {
-        this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
-        // The backend registers a worker only in turn 1.
-        if (turn === 1 && !this.#isReplyLost) this.#turn = 0;
-        throw error;
-      },
-    );
+    const reply = await this.call(
+      { do: "turn", ...step, ...notices, payloadMax },
+      { timeoutMs },
+    ).catch((error: unknown) => {
+      this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
+      // The backend registers a worker only in turn 1.
+      if (turn === 1 && !this.#isReplyLost) this.#turn = 0;
+      throw error;
+    });
     if (reply.is !== "claimed") return reply;
     this.policy = applyDefaults(on.prefix, reply.policy ?? policy);
     warnOfOtherPolicy(on, policy, reply.policy);
@@ -209,7 +219,9 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     if (!this.#isReplyLost) return reply;
     // If the unanswered turn is still in flight, the backend will ignore it after this newer one.
     const knows = Object.fromEntries(request.held().map(({ job }) => [job.name, job.claim]));
-    const claims = await this.call({ do: "claims", worker, knows }, { timeoutMs });
+    // A worker that leaves takes no other turn, so it cannot wait for room.
+    const known = { worker, knows, payloadMax: leaves ? undefined : payloadMax };
+    const claims = await this.call({ do: "claims", ...known }, { timeoutMs });
     const { failures, paused, hasRate, mustDrain } = reply;
     return claims.is === "claimed" ? { ...claims, failures, paused, hasRate, mustDrain } : claims;
   }
