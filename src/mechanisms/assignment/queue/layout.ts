@@ -145,6 +145,8 @@ export const keys = {
   keyUsage: (key: string): string => `k${key}`,
   tenant: (ticket: string, tenant: string): string => `${ranges.tenants}${ticket}/${tenant}`,
   usage: (tenant: string): string => `g${tenant}`,
+  pausedTenant: (tenant: string, hasReady: boolean): string =>
+    `${ranges.pausedTenants}${hasReady ? 0 : 1}/${tenant}`,
   worker: (worker: string): string => ranges.workers + worker,
   idle: (worker: string): string => `${ranges.idle}/${worker}`,
   cancelled: (job: string): string => ranges.cancelled + job,

@@ -231,7 +231,7 @@ function keysOf(name: string, tenant: Tenant): ReadonlyMap<string, string> {
       "",
     );
   if (checkAt) all.set(keys.timed("tenant", checkAt, name), "");
-  if (isPaused) all.set(`${ranges.pausedTenants}${hasReady ? 0 : 1}/${name}`, "");
+  if (isPaused) all.set(keys.pausedTenant(name, Boolean(hasReady)), "");
   if (isPaused && running) all.set(ranges.pausing + name, "");
   return all;
 }

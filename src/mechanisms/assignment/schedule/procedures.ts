@@ -243,7 +243,7 @@ export const POLL_MS_MAX = 1_000;
  * A job that the caller may not read, or that is unreadable, counts as ended. A job is stranded if it
  * has waited for a minute in a former queue that has no workers, and `misfire` is not "all".
  * If the caller may not cancel such a job, it also counts as ended.
- * The job of an extra run is "queued" instead of "open" while it waits in a queue that has no workers.
+ * The job of an extra run is "queued" instead of "open" while its queue or tenant is paused, or its queue has no workers.
  */
 export function stateOfJob(
   tx: Tx,
@@ -262,6 +262,8 @@ export function stateOfJob(
   const { tenant = "", priority, key = "" } = found;
   const waiting = get(keys.ready(tenant, priority, job)) ?? get(keys.parked(key, job));
   if (waiting === undefined) return "open";
+  const pauses = [keys.paused, keys.pausedTenant(tenant, true), keys.pausedTenant(tenant, false)];
+  if (isAwaited && pauses.some(get)) return "queued";
   const workers = (queuePrefix(queue) + ranges.workers) as Bytes;
   if (tx.may("read", workers) && tx.range(workers, prefixEnd(workers), { limit: 1 }).length > 0)
     return "open";

@@ -205,7 +205,7 @@ export const scheduleState = record(
         /** The job's name in the queue's keys. */
         job: is.text,
         addedAt: is.instantMs,
-        /** When the job of an extra run was last seen waiting in a queue without workers. */
+        /** When the job of an extra run was last seen waiting during a pause, or in a queue without workers. */
         queuedUntil: is.optional(is.number),
         backfill: is.flag,
       }),

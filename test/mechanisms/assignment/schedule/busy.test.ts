@@ -322,3 +322,19 @@ test("[SCH-21] a job of runNow that waits for a busy worker skips no time", asyn
   await clock.advance(220_000);
   assert.deepEqual(ran, [1, 101, 201]);
 });
+
+for (const tenant of [undefined, "ann"])
+  test(`[SCH-21] misfire applies while the job of runNow waits for a paused ${tenant ? "tenant" : "queue"}`, async () => {
+    await using world = await virtual();
+    const { q, clock } = world;
+    const [jobs, ran, zero] = [q.queue("jobs"), [] as number[], clock.now().getTime()];
+    jobs.work(({ plannedAt }) => void ran.push((Number(plannedAt) - zero) / 1_000));
+    await jobs.pause(tenant ? { tenant } : {});
+    const policy = { everyMs: 100_000, overlap: "skip", misfire: "skip" } as const;
+    await q.schedule("s", policy).addTo("jobs", null, { tenant });
+    await q.schedule("s").runNow();
+    await clock.advance(380_000);
+    await jobs.resume(tenant ? { tenant } : {});
+    await clock.advance(50_000);
+    assert.deepEqual(ran, [0, 400]);
+  });
