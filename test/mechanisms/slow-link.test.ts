@@ -58,6 +58,7 @@ function many(call: (at: number) => Promise<unknown>, length = COUNT): Promise<u
 
 type Flood = (on: OnCommitment, world: Virtual, noteRun: () => void) => Promise<unknown>;
 const PATIENT = { timeoutMs: 300_000 };
+const Backlog = define.topic("b", { partitions: 16 });
 const FLOODS: Record<string, Flood> = {
   "added jobs": (on, _, noteRun) => many(() => queue(on, "a").add(VALUE, PATIENT).then(noteRun)),
   events: (on, _, noteRun) =>
@@ -66,6 +67,14 @@ const FLOODS: Record<string, Flood> = {
         .publish(VALUE, PATIENT)
         .then(noteRun),
     ),
+  "events for a consumer": async (on, { q }, noteRun) => {
+    await many((at) => q.topic(Backlog).publish(VALUE, { partition: at % 16 }));
+    topic(on, Backlog).work(noteRun, { group: "g", from: "beginning" });
+  },
+  "events for a reader": async (on, { q }, noteRun) => {
+    await many(() => q.topic("f").publish(VALUE));
+    for await (const _ of topic(on, "f").read({ follow: false })) noteRun();
+  },
   "results of once": (on, _, noteRun) =>
     many((at) => once(on, "o", ONCE).run(`${at}`, () => (noteRun(), VALUE), PATIENT)),
   "claimed jobs": async (on, { q }, noteRun) => {

@@ -21,6 +21,7 @@ import { prefixEnd } from "../../kit/name.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
 import { interruptionError, isTemporary } from "../../kit/retry-waiting.ts";
 import * as layout from "./layout.ts";
+import { createPacer, type Pacer } from "./pacer.ts";
 import { decodeSegment, lastTimeOf, type StoredEvent } from "./segment.ts";
 
 /** A page has 2 MiB if its segments are full. */
@@ -161,7 +162,7 @@ export async function* fetchEvents(
   on: PrimitiveObject,
   options: FetchOptions = {},
 ): AsyncGenerator<Fetched, void> {
-  const reader = new Reader(on, options);
+  const reader = new Reader(on, options, createPacer(on, options.signal));
   const backoff = new Backoff(on.layer);
   const isStopped = (): boolean => options.signal?.aborted === true;
   while (!isStopped()) {
@@ -186,7 +187,7 @@ export async function* fetchExisting(
   on: PrimitiveObject,
   options: CallRead,
 ): AsyncGenerator<Fetched, void> {
-  const reader = new Reader(on, { ...options, follow: false });
+  const reader = new Reader(on, { ...options, follow: false }, ({ limit }, read) => read(limit));
   for (let isBehind = true; isBehind;) ({ isBehind } = yield* reader.readPages());
 }
 
@@ -215,6 +216,7 @@ export async function* fetchOrWait(
 class Reader {
   readonly #on: PrimitiveObject;
   readonly #options: FetchOptions;
+  readonly #pace: Pacer;
   readonly #positions: Map<number, number>;
   #first: TopicState | undefined;
   #created = 0;
@@ -224,7 +226,8 @@ class Reader {
   /** No event that the reader has passed is later than these. */
   #seen = { revision: 0, timeMs: 0 };
 
-  constructor(on: PrimitiveObject, options: FetchOptions) {
+  constructor(on: PrimitiveObject, options: FetchOptions, pace: Pacer) {
+    this.#pace = pace;
     this.#on = on;
     this.#options = options;
     this.#positions = new Map(options.positions);
@@ -251,7 +254,9 @@ class Reader {
     for (const [partition, head] of (isBounded ? this.#first : state).heads) {
       const from = this.#positions.get(partition) ?? 0;
       if (from >= head.next) continue;
-      const page = await readSegments(this.#on, partition, from, limit, this.#options);
+      const page = await this.#pace({ head, from, limit }, (segments) =>
+        readSegments(this.#on, partition, from, segments, this.#options),
+      );
       if (this.#isOutdated) return { revision: 0, isBehind: true };
       this.#readAt = page.revision;
       const fetched = this.#take(partition, page, isBounded ? head.next : Infinity);

@@ -1,0 +1,50 @@
+/** Sizes and delays the pages of a reader, so that renewals do not wait behind them on a slow link. */
+import { onAbort } from "../../../base/ports/on-abort.ts";
+import type { Keyspace } from "../../../contract/keyspace.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { BatchLimit, SendWindow } from "../../../contract/send-window.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import type { Head } from "./layout.ts";
+import { SEGMENT_BYTES } from "./segment.ts";
+
+/** Calls `read` with a number of segments when there is room, or when the reader has stopped. */
+export type Pacer = <Page extends { readonly kvs: readonly KeyValue[] }>(
+  wanted: { readonly head: Head; readonly from: number; readonly limit: number },
+  read: (segments: number) => Promise<Page>,
+) => Promise<Page>;
+
+const LINKS = new WeakMap<Keyspace, readonly [SendWindow, BatchLimit]>();
+
+export function createPacer({ layer }: PrimitiveObject, signal: AbortSignal | undefined): Pacer {
+  const { clock, keyspace } = layer;
+  const link = LINKS.get(keyspace) ?? [new SendWindow(clock, Infinity), new BatchLimit(clock)];
+  // An edge runtime may drop a reader, which then never frees its room.
+  if (keyspace.spansRequests !== true) LINKS.set(keyspace, link);
+  const [window, batch] = link;
+  let largestBytes = SEGMENT_BYTES;
+  return async ({ head, from, limit }, read) => {
+    // A range has no limit in bytes, so the size of a page is an estimate.
+    const eventBytes = head.bytes / Math.max(1, head.next - head.first);
+    const segmentBytes = Math.max(1, largestBytes, eventBytes);
+    const fitting = head.bytes <= batch.bytes ? limit : Math.ceil(batch.bytes / segmentBytes);
+    const segments = Math.min(limit, fitting);
+    const bytes = Math.ceil(Math.min(segments * segmentBytes, (head.next - from) * eventBytes));
+    const call = { bytes, isWanted: () => signal?.aborted !== true, send: (): void => {} };
+    const room = new Promise<void>((resolve) => (call.send = resolve));
+    window.add(call, clock.monotonicMs());
+    if (call.isWanted()) await room.then(onAbort(signal, call.send));
+    const sentAtMs = clock.monotonicMs();
+    let sizes: number[] | undefined;
+    try {
+      const page = await read(segments);
+      sizes = page.kvs.map(({ value }) => value.length);
+      // Large segments may follow a few small ones, so the estimate falls slowly.
+      largestBytes = Math.max(largestBytes / 2, ...sizes);
+      return page;
+    } finally {
+      const bulk = sizes?.reduce((sum, size) => sum + size, 0);
+      batch.note(bulk ?? 0, clock.monotonicMs() - sentAtMs, sizes !== undefined);
+      window.remove(call, sizes !== undefined);
+    }
+  };
+}
