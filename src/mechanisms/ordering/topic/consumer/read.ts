@@ -153,7 +153,11 @@ export async function consumePage<T>(
   const { generation, position: from } = standing;
   const positions = new Map([[partition, from]]);
   let events: TopicEvent<T>[] = [];
-  for await (const fetched of fetchOrWait(on, { partition, positions, ...call }, time)) {
+  for await (const fetched of fetchOrWait(
+    on,
+    { partition, positions, wanted: limit, ...call },
+    time,
+  )) {
     events = await pageOf(on, definition, { ...fetched, from }, limit);
     if (events.length > 0) break;
   }
