@@ -230,6 +230,27 @@ test("[PROC-BULK] workers that have lost replies fetch their large payloads with
   await checkLargePayloads(world, on);
 });
 
+/** Returns the sizes of the batches that 24 workers start within 500 ms on a fast link. */
+async function batchSizes(rate: "1000/s" | undefined, waitMs: number): Promise<number[]> {
+  await using world = await virtual();
+  const [on, sizes] = [linked(world, 100_000), [] as number[]];
+  const all = Array.from({ length: 24 }, (_, at) => define.queue(`q${at}`, { rate }));
+  for (const Jobs of all) await many((at) => world.q.queue(Jobs).add("x".repeat(at * 200)), 10);
+  for (const Jobs of all)
+    queue(on, Jobs).workBatches((jobs) => void sizes.push(jobs.length), { size: 10, waitMs });
+  await world.clock.advance(500);
+  return sizes;
+}
+
+test("[PROC-BULK] a wait for room does not shorten a batch", async () => {
+  assert.deepEqual(new Set(await batchSizes(undefined, 0)), new Set([10]));
+});
+
+test("[PROC-BULK] with a rate, a worker does not pause after a batch that lacked room", async () => {
+  const started = (await batchSizes("1000/s", 1_000)).reduce((sum, size) => sum + size, 0);
+  assert.equal(started, 240);
+});
+
 /** One worker gets large results after 1 s and 5 s. Its turns end in `fault`. Another must go on. */
 async function checkNeighbour(
   fault: (atMs: number) => Promise<never>,

@@ -36,6 +36,7 @@ export class AttemptBatches<T extends Task, J, D> {
   readonly #batching: Batching<J>;
   readonly #concurrency: number;
   #running: (readonly Attempt<T, J, D>[])[] = [];
+  #awaitsRoom = false;
 
   constructor(on: PrimitiveObject, batching: Batching<J>, concurrency: number) {
     [this.#on, this.#batching, this.#concurrency] = [on, batching, concurrency];
@@ -51,7 +52,8 @@ export class AttemptBatches<T extends Task, J, D> {
     const [[first], { size, waitMs }] = [waiting, this.#batching];
     if (first === undefined || !this.#isFree) return Infinity;
     const isDue = mustDrain || waiting.size >= size || [...waiting].some(cannotWait);
-    return isDue ? 0 : first.claimedAt + waitMs;
+    if (isDue) return 0;
+    return this.#awaitsRoom ? Infinity : first.claimedAt + waitMs;
   }
 
   /** Starts a batch from `waiting` if one is due. `hasMore` means that more work may be ready. */
@@ -59,12 +61,13 @@ export class AttemptBatches<T extends Task, J, D> {
     waiting: Set<Attempt<T, J, D>>,
     claim: Claim,
     now: number,
-    { hasMore, mustDrain }: { readonly hasMore: boolean; readonly mustDrain: boolean },
+    { hasMore, mustDrain, awaitsRoom }: Record<"hasMore" | "mustDrain" | "awaitsRoom", boolean>,
   ): boolean {
     const { size, waitMs } = this.#batching;
+    this.#awaitsRoom = awaitsRoom;
     if (this.dueAt(waiting, mustDrain) > now || (hasMore && waiting.size < size)) return false;
     const all = [...waiting].slice(0, size);
-    if (all.length < size && all.some(fillsInBackend))
+    if (all.length < size && !awaitsRoom && all.some(fillsInBackend))
       this.restsUntil = now + Math.min(waitMs, REST_MS_MAX);
     for (const attempt of all) waiting.delete(attempt);
     this.#running.push(all);

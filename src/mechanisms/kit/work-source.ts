@@ -85,6 +85,8 @@ export type TurnReply<T> =
       readonly isPaused?: ((task: T) => boolean) | undefined;
       /** True if the worker gets no more tasks until its own have ended. A batch cannot fill then. */
       readonly mustDrain?: boolean | undefined;
+      /** True if more tasks wait for room on the link. The source asks for a turn when they have it. */
+      readonly awaitsRoom?: boolean | undefined;
       /** True if there will never be more work. */
       readonly isFinished?: boolean | undefined;
     }

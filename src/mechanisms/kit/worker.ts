@@ -334,7 +334,11 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     if (this.#attempts.size > 0)
       this.#renewAt = Math.min(this.#renewAt, sentAt + source.claimMs * RENEW_SHARE);
     const [claim, hasMore] = [this.#claim, reply.tasks.length > 0 && reply.pollInMs === 0];
-    const supply = { hasMore, mustDrain: reply.mustDrain === true };
+    const supply = {
+      hasMore,
+      mustDrain: reply.mustDrain === true,
+      awaitsRoom: reply.awaitsRoom === true,
+    };
     if (claim?.isHeld() && this.#batches?.startIfDue(this.#waiting, claim, now, supply))
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
   }

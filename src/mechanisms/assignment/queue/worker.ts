@@ -163,7 +163,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const pollInMs = full ? FULL_PAUSE_MS : willBeWoken ? pauseMs : 0;
     const isPaused =
       paused && (({ job }: JobTask) => paused === true || paused.includes(job.tenant ?? ""));
-    return { is: "ok", tasks, failures, idleSince, isPaused, mustDrain, pollInMs };
+    const awaitsRoom = reply.hasMetLarge;
+    return { is: "ok", tasks, failures, idleSince, isPaused, mustDrain, awaitsRoom, pollInMs };
   }
 
   async #send(request: Request, isFull: boolean, payloadMax?: number): Promise<TurnResult> {
