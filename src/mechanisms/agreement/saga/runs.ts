@@ -35,6 +35,7 @@ import {
   type ItemRef,
   itemRefSchema,
   jsonBytes,
+  LACKS_CODE,
   OVERDUE,
   parentText,
   type Run,
@@ -220,7 +221,8 @@ export class Runs implements JobOwner {
   /** An older worker passes the job on to the newest ones. Those offer it to all workers. */
   refused({ payload }: Job, error = ""): Rerouting {
     const isEndless = error.startsWith(CONFLICT);
-    if (!this.reporter?.hasNewer) return { priority: BEGUN_PRIORITY, isEndless };
+    const backsOff = error.startsWith(LACKS_CODE) && this.#isOnlyVersion();
+    if (!this.reporter?.hasNewer) return { priority: BEGUN_PRIORITY, isEndless, backsOff };
     const { run } = this.#runOf(payload);
     // Only a recorded refusal lets a run take a newer list.
     const mayRebind = run && !run.history && (run.rank ?? 0) === this.reporter.rank;
@@ -407,7 +409,10 @@ export class Runs implements JobOwner {
   }
 
   #takesTurns(number: number): boolean {
-    if (number < PREFERRED_MAX) return false;
+    return number >= PREFERRED_MAX && this.#isOnlyVersion();
+  }
+
+  #isOnlyVersion(): boolean {
     return (this.#hasOneVersion ??= new Versions(this.jobs).live.length < 2);
   }
 

@@ -50,6 +50,7 @@ export type Change =
 export const CHANGES_MAX = 8;
 /** After a job loses this many claims while it runs alone, each further attempt is delayed. */
 const LOST_ALONE_BEFORE_PAUSE = 3;
+const REFUSED_BACKOFF_MS_MAX = 60_000;
 
 const changeSchema = is.variants<Change, "do">(
   "do",
@@ -200,9 +201,10 @@ function refuse(jobs: Jobs, job: Job, tries: Tries, { job: name, error }: Report
   else if (jobs.get(keys.refused(name)) === undefined) jobs.put(keys.refused(name), "e");
   const isEndless = isOutbox(jobs) && job.retry[0] === Number.MAX_SAFE_INTEGER;
   const isFinal = !isEndless && now - refusedAt >= REFUSED_MS;
-  // Add jitter. Idle workers take turns, so a fixed delay could pick the same worker every time.
   const waitedMs = now - (route?.isEndless ? job.addedAt : refusedAt);
-  const delayMs = REFUSED_RETRY_MS * jitterOf(jobNumber(name) + waitedMs);
+  const backoffMs = route?.backsOff ? Math.min(waitedMs / 2, REFUSED_BACKOFF_MS_MAX) : 0;
+  // Add jitter. Idle workers take turns, so a fixed delay could pick the same worker every time.
+  const delayMs = Math.max(REFUSED_RETRY_MS, backoffMs) * jitterOf(jobNumber(name) + waitedMs);
   endAttempt(jobs, name, job, { ...tries, error, refusedAt }, isFinal, now + Math.ceil(delayMs));
 }
 

@@ -2,9 +2,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
+import { saga as sagaOn } from "../../../../src/mechanisms/agreement/saga/saga.ts";
 import { define, type StepContext, steps } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { upTo } from "../../../support/shorthands.ts";
+import { observed } from "../../handlers/observed.ts";
 import { rejects } from "./fixture.ts";
 import { virtualSagas } from "./virtual-sagas.ts";
 
@@ -114,6 +116,33 @@ test("[SAG-67] after a rollback, a conflict names a remedy that does not need th
   await world.clock.advance(60_000);
   assert.deepEqual([await saga.state(), world.log], ["done", ["b"]]);
 });
+
+for (const [what, name] of [
+  ["a conflict", "a"],
+  ["an unknown step", "b"],
+] as const)
+  test(`[SAG-14] after a rollback, runs with ${what} do not starve a new run`, async () => {
+    await using world = await virtualSagas();
+    const [saga, { on, state }] = [world.make("s"), observed(world.q)];
+    const [first, ids] = [saga.steps.signal("go"), upTo(12).map(String)];
+    // The worker needs 6 s to refuse all runs once.
+    state.around = (_args, call) => world.clock.sleep(500).then(call);
+    sagaOn(on, "s").work(first.step("a", world.logged), { concurrency: 1 });
+    await world.clock.advance(2_000);
+    const newer = first.step(name, { ...world.logged, when: () => true });
+    const stop = saga.work(newer);
+    for (const id of ids) await saga.start(id);
+    await stop();
+    await saga.runs.start(null, { id: "new" });
+    for (const id of [...ids, "new"]) await saga.runs.signal(id, "go", 1);
+    await world.clock.advance(60_000);
+    assert.deepEqual([await saga.state("new"), world.log], ["done", ["a"]]);
+    await world.clock.advance(300_000);
+    state.around = (_args, call) => call();
+    saga.work(newer);
+    await world.clock.advance(61_000);
+    assert.equal(world.log.length, ids.length + 1);
+  });
 
 test("[SAG-67] idle old workers continue only older runs, also behind many tenants", async () => {
   await using world = await virtualSagas();
