@@ -20,7 +20,7 @@ const LARGE_CALL_BYTES = 1 << 10;
 /** A smaller call counts as this size. */
 const CALL_BYTES_MIN = 256;
 /** The window shrinks if a reply takes this much longer than replies at its smallest size. */
-const DELAY = { factor: 1.1, plusMs: 150, maxMs: 500 };
+const DELAY = { factor: 1.1, plusMs: 150 };
 /** A window that was not needed for this long returns to its first size. */
 const UNUSED_MS = 2_000;
 /** In a round trip, a full window grows by the factor `withinMs` / reply time, and at least doubles. */
@@ -46,7 +46,7 @@ export interface WindowCall {
 export class SendWindow {
   readonly #clock: Clock;
   readonly #callsMax: number;
-  readonly #delayFactor: number;
+  readonly #delayMs: number;
   #bytesMax = BYTES_START;
   #calls = 0;
   #bytes = 0;
@@ -55,8 +55,8 @@ export class SendWindow {
   #first: WindowCall | undefined;
   #last: WindowCall | undefined;
 
-  constructor(clock: Clock, callsMax: number, delayFactor: number = DELAY.factor) {
-    this.#delayFactor = delayFactor;
+  constructor(clock: Clock, callsMax: number, delayMs: number = DELAY.plusMs) {
+    this.#delayMs = delayMs;
     this.#clock = clock;
     this.#callsMax = callsMax;
   }
@@ -76,8 +76,7 @@ export class SendWindow {
     const tookMs = nowMs - flight.sentAtMs;
     const isBaseline = flight.isBaseline && this.#bytesMax <= smallestFor(bytes);
     if (hasReply && (isBaseline || tookMs < this.#baselineMs)) this.#baselineMs = tookMs;
-    const delayMs = (this.#delayFactor - 1) * this.#baselineMs + DELAY.plusMs;
-    if (tookMs > this.#baselineMs + Math.min(delayMs, DELAY.maxMs))
+    if (tookMs > DELAY.factor * this.#baselineMs + this.#delayMs)
       this.#bytesMax -= Math.max(0, Math.min(size / 2, this.#bytesMax - smallestFor(bytes)));
     else if (hasReply && this.#bytes >= this.#bytesMax)
       this.#bytesMax += size * (growthAfter(tookMs) - 1);

@@ -36,15 +36,15 @@ const DEFER_MS = 1_000;
 const DEFERRED_MAX = 1_000;
 /** Outcomes or payloads with at most this bulk in total need no room in a window. */
 export const SMALL_BULK: number = 2 << 10;
-/** A turn may wait for the batch before it, so two round trips do not show a full link. */
-const TURN_DELAY_FACTOR = 2;
+/** A turn may wait for the batch before it, so a shorter delay does not show a full link. */
+const TURN_DELAY_MS = 450;
 const WINDOWS = new WeakMap<Keyspace, TurnWindows>();
 
 type TurnWindows = Record<"outcomes" | "payloads", SendWindow>;
 
 /** Returns the windows that the workers of a connection share, one for each direction. */
 export function turnWindows(clock: Clock, connection: Keyspace): TurnWindows {
-  const create = (): SendWindow => new SendWindow(clock, Infinity, TURN_DELAY_FACTOR);
+  const create = (): SendWindow => new SendWindow(clock, Infinity, TURN_DELAY_MS);
   const windows = WINDOWS.get(connection) ?? { outcomes: create(), payloads: create() };
   // An edge runtime may drop a worker, which then never frees its room.
   if (connection.spansRequests !== true) WINDOWS.set(connection, windows);
