@@ -1,6 +1,7 @@
 /** Tests in virtual time that large values on a slow link cost no running work its claim. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { z } from "zod";
 import { optimistic } from "../../src/backends/optimistic/pump.ts";
 import { fail } from "../../src/base/errors.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
@@ -301,4 +302,16 @@ test("[PROC-BULK] slow replies on a fast link do not make a burst of large jobs 
   const jobs = queue(linked(world, Infinity, 700), "a");
   await world.clock.runUntil(many(() => jobs.add(VALUE)));
   assert.equal((await world.q.queue("a").explain()).ready, COUNT);
+});
+
+test("[WRK-8] a backlog of refused payloads does not starve newer jobs", async () => {
+  await using world = await virtual();
+  await many(() => world.q.queue("a").add("no number"), 50);
+  await many((at) => world.q.queue("a").add(at));
+  let runs = 0;
+  // The worker needs 10 s to refuse all payloads once.
+  const Jobs = define.queue("a", { payload: z.number() });
+  queue(linked(world, Infinity, 100), Jobs).work(() => void runs++);
+  await world.clock.advance(120_000);
+  assert.equal(runs, COUNT);
 });

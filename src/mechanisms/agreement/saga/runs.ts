@@ -35,7 +35,6 @@ import {
   type ItemRef,
   itemRefSchema,
   jsonBytes,
-  LACKS_CODE,
   OVERDUE,
   parentText,
   type Run,
@@ -221,8 +220,7 @@ export class Runs implements JobOwner {
   /** An older worker passes the job on to the newest ones. Those offer it to all workers. */
   refused({ payload }: Job, error = ""): Rerouting {
     const isEndless = error.startsWith(CONFLICT);
-    const backsOff = error.startsWith(LACKS_CODE) && this.#isOnlyVersion();
-    if (!this.reporter?.hasNewer) return { priority: BEGUN_PRIORITY, isEndless, backsOff };
+    if (!this.reporter?.hasNewer) return { priority: BEGUN_PRIORITY, isEndless };
     const { run } = this.#runOf(payload);
     // Only a recorded refusal lets a run take a newer list.
     const mayRebind = run && !run.history && (run.rank ?? 0) === this.reporter.rank;
@@ -409,10 +407,7 @@ export class Runs implements JobOwner {
   }
 
   #takesTurns(number: number): boolean {
-    return number >= PREFERRED_MAX && this.#isOnlyVersion();
-  }
-
-  #isOnlyVersion(): boolean {
+    if (number < PREFERRED_MAX) return false;
     return (this.#hasOneVersion ??= new Versions(this.jobs).live.length < 2);
   }
 

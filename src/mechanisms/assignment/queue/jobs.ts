@@ -177,8 +177,6 @@ export interface Rerouting {
   readonly priority: number;
   /** True if this refusal does not count towards the job's failure. */
   readonly isEndless: boolean;
-  /** True if no live worker can run the job. Its retries slow down, to leave room for other jobs. */
-  readonly backsOff?: boolean;
   /** True if the job is ready again at once, and the refusal is not recorded. */
   readonly isRelease?: boolean;
 }

@@ -27,6 +27,7 @@ import {
   jobNumber,
   jsonBytes,
   keys,
+  ranges,
   linesSchema,
   LOG_BYTES_MAX,
   LOG_LINES_MAX,
@@ -202,7 +203,10 @@ function refuse(jobs: Jobs, job: Job, tries: Tries, { job: name, error }: Report
   const isEndless = isOutbox(jobs) && job.retry[0] === Number.MAX_SAFE_INTEGER;
   const isFinal = !isEndless && now - refusedAt >= REFUSED_MS;
   const waitedMs = now - (route?.isEndless ? job.addedAt : refusedAt);
-  const backoffMs = route?.backsOff ? Math.min(waitedMs / 2, REFUSED_BACKOFF_MS_MAX) : 0;
+  // Refused jobs go before newer ones. If they form a backlog, their retries would starve those.
+  const [next] = jobs.scan(ranges.ready(job.tenant ?? ""), 1);
+  const isBacklog = next !== undefined && triesOf(next.value).refusedAt !== undefined;
+  const backoffMs = isBacklog ? Math.min(waitedMs / 2, REFUSED_BACKOFF_MS_MAX) : 0;
   // Add jitter. Idle workers take turns, so a fixed delay could pick the same worker every time.
   const delayMs = Math.max(REFUSED_RETRY_MS, backoffMs) * jitterOf(jobNumber(name) + waitedMs);
   endAttempt(jobs, name, job, { ...tries, error, refusedAt }, isFinal, now + Math.ceil(delayMs));
