@@ -74,7 +74,9 @@ class Row {
     const worker = { q, proxy, done, isRunning: true };
     done.finally(() => (worker.isRunning = false)).catch(() => {});
     this.#cleanups.push(() => q.close().finally(() => proxy.close()));
-    await this.#until("the worker", () => this.#subject.isReady(this.#backend.q, this.settings));
+    // A worker ends if it is refused before its first reply. The second check follows that reply.
+    for (const via of [this.#backend.q, q])
+      await this.#until("the worker", () => this.#subject.isReady(via, this.settings));
     return worker;
   }
 
@@ -170,7 +172,7 @@ function outageRows(test: RowTest, _: Subject, hasAllLengths: boolean): void {
           });
           if (moment === "before") await begin();
           await row.submit();
-          await row.untilEnded();
+          await Promise.race([row.untilEnded(), worker.done]);
           await over;
           assert.equal(row.runs.length, 1);
           assert.ok(worker.isRunning, "the worker has ended");
