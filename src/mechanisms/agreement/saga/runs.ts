@@ -80,6 +80,8 @@ export interface Assignment extends Pick<Run, "input" | "nonce" | "traceparent" 
   readonly cancelled?: string | undefined;
   /** Why the worker must not call its functions for this step. */
   readonly conflict?: string | undefined;
+  /** Set if the worker must report that the step begins, because parallel steps may wait for that. */
+  readonly reportsStart?: boolean | undefined;
   /** The worker's rank, for an item. Its claim does not read the run, so the worker looks for conflicts. */
   readonly rank?: number | undefined;
   /** Set if the worker must refuse the action, because the store is full. */
@@ -283,7 +285,7 @@ export class Runs implements JobOwner {
         actionOf(step) === "run"
       )
         step.isFinal = true;
-      return { ...assignmentOf(id, run, step), conflict: this.#conflictOf(run, step, release) };
+      return this.#assign(id, run, step, release);
     });
   }
 
@@ -297,7 +299,7 @@ export class Runs implements JobOwner {
     const { id, run } = this.#runOf(payload);
     const step = run?.steps.find(({ job }) => job === name);
     if (run === undefined || step === undefined) return this.#handOverOf(payload);
-    return { ...assignmentOf(id, run, step), conflict: this.#conflictOf(run, step, release) };
+    return this.#assign(id, run, step, release);
   }
 
   /** Deletes a run's record, its items, and its entry in the index of its tenant. */
@@ -368,13 +370,24 @@ export class Runs implements JobOwner {
       this.jobs.setPriority(name, BEGUN_PRIORITY);
   }
 
+  #assign(id: string, run: Run, step: Step, release: Release): Assignment {
+    const given = {
+      ...assignmentOf(id, run, step),
+      conflict: this.#conflictOf(run, step, release),
+    };
+    if (run.history || given.action !== "run") return given;
+    const [from, to] = stageAt(run.steps, run.steps.indexOf(step));
+    return to - from > 1 ? { ...given, reportsStart: true } : given;
+  }
+
   #conflictOf(run: Run, step: Step, release: Release): string | undefined {
     // The worker that has a parallel step may be about to refuse it. The run then takes this list.
     const isInCheck = ({ job, claims }: Step): boolean =>
       job !== step.job && claims === 1 && this.jobs.find(job ?? "")?.state === "running";
-    const isYoung = this.jobs.tx.now - (step.startedAt ?? 0) < this.jobs.policy.claimMs;
-    const mayRebind = isOlderAtStart(run, release.rank) && (isYoung || this.#hasRefusal(run));
-    if (mayRebind && run.steps.some(isInCheck))
+    // The only progress that a worker reports is the start of a step. The run then keeps its list.
+    const hasBegun = ({ job }: Step): boolean =>
+      job !== undefined && this.jobs.get(keys.notes(job)) !== undefined;
+    if (isOlderAtStart(run, release.rank) && run.steps.some(isInCheck) && !run.steps.some(hasBegun))
       return `${CONFLICT}, until an older worker has reported on a parallel step`;
     return conflictOf(run, step.name, release);
   }

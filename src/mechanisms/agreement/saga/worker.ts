@@ -108,6 +108,12 @@ class SagaSource extends JobSource<Call> {
       token: fencingToken(tokenBase, job.claim),
       signal: signal(),
     };
-    return { argument: { code: found.code, context }, dataOf: found.dataOf };
+    const { code, dataOf } = found;
+    if (!assignment.reportsStart) return { argument: { code, context }, dataOf };
+    const reportAndRun: Call["code"] = (given) => {
+      this.noteProgress({ job: job.name, claim: job.claim, is: "progress" });
+      return code(given);
+    };
+    return { argument: { code: reportAndRun, context }, dataOf };
   }
 }

@@ -251,6 +251,31 @@ for (const input of ["gift", "book"])
     );
   });
 
+test("[SAG-68] a new worker begins parallel steps at once if an old one has accepted the input", async () => {
+  await using world = await virtualSagas();
+  const saga = world.make("s", { claimMs: 300_000, runTimeoutMs: 28_000 });
+  const slow = { run: () => world.clock.sleep(25_000) };
+  const list = saga.steps.parallel({ a: slow, b: slow, c: slow });
+  saga.work(list, 1);
+  await saga.start();
+  saga.work(list.step("z", world.logged));
+  await world.clock.advance(100_000);
+  assert.deepEqual([await saga.state(), world.log], ["done", []]);
+});
+
+test("[SAG-68] a new worker waits for a refusal that takes longer than claimMs", async () => {
+  await using world = await virtualSagas();
+  const input = z.string().refine(() => world.clock.sleep(20_000).then(() => false));
+  const old = world.make("s", { input, claimMs: 5_000 });
+  const next = world.make("s", { claimMs: 5_000 });
+  const both = { a: world.logged, b: world.logged };
+  old.work(old.steps.parallel(both), 1);
+  await next.start("1", "gift");
+  next.work(next.steps.step("review", world.logged).parallel(both));
+  await world.clock.advance(300_000);
+  assert.deepEqual([await next.state(), world.log], ["done", ["review", "a", "b"]]);
+});
+
 test("[SAG-68] a run whose input an old worker has refused gets the steps of the new release", async () => {
   await using world = await virtualSagas();
   const [old, next] = [world.make("s", { input: z.literal("book") }), world.make("s")];
