@@ -87,6 +87,7 @@ export function* rangeWork(
   request: RangeRequest,
   revision: number,
   bytesMax: number = Infinity,
+  pageBytes: number = Infinity,
 ): Generator<undefined, RangeResponse> {
   if (request.end === undefined) {
     const kv =
@@ -98,11 +99,12 @@ export function* rangeWork(
     request.sort !== undefined &&
     (request.sort.order === "descend" || request.sort.target !== "key");
   const limit = request.limit === undefined || request.limit <= 0 ? Infinity : request.limit;
-  const stopAt = sorted ? Infinity : limit;
+  let stopAt = sorted ? Infinity : limit;
   const found: KeyValue[] = [];
   let count = 0;
   let matching = 0;
   let bytes = 0;
+  let valueBytes = 0;
   const convert = (kv: KeyValue): KeyValue => {
     const result = toResult(kv, request);
     if ((bytes += resultBytes(result)) > bytesMax) throw rangeTooLarge(request, bytesMax);
@@ -113,6 +115,7 @@ export function* rangeWork(
     if (request.countOnly === true || !wanted(kv)) return 0;
     matching++;
     if (found.length < stopAt) found.push(sorted ? kv : convert(kv));
+    if (!sorted && (valueBytes += kv.value.length) >= pageBytes) stopAt = found.length;
     return request.skipCount === true && matching > stopAt ? undefined : 0;
   };
   const end = scanEnd(request.end);

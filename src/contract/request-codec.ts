@@ -111,6 +111,7 @@ const rangeCodec: Codec<Body<RangeRequest>> = struct<Omit<Body<RangeRequest>, "b
   maxCreateRevision: optional(intCodec),
   consistency: optional(oneOf(["linearizable", "serializable", "read-your-writes"])),
   skipCount: optional(booleanCodec),
+  pageBytes: optional(intCodec),
 });
 type PutOptions = Omit<Body<PutRequest>, "key" | "value">;
 const putOptions: Codec<PutOptions> = struct<PutOptions>({

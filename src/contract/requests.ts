@@ -54,6 +54,11 @@ export interface RangeRequest {
    * server has its own bound.
    */
   readonly bytesMax?: number | undefined;
+  /**
+   * A Quorate store ends a page in key order with the value that reaches this many bytes in total.
+   * Other backends ignore it.
+   */
+  readonly pageBytes?: number | undefined;
   readonly minModRevision?: number | undefined;
   readonly maxModRevision?: number | undefined;
   readonly minCreateRevision?: number | undefined;

@@ -60,6 +60,19 @@ function many(call: (at: number) => Promise<unknown>, length = COUNT): Promise<u
 type Flood = (on: OnCommitment, world: Virtual, noteRun: () => void) => Promise<unknown>;
 const PATIENT = { timeoutMs: 300_000 };
 const Backlog = define.topic("b", { partitions: 16 });
+
+function afterSmallEvents(partitions: number): Flood {
+  return async (on, { q }, noteRun) => {
+    const Mixed = define.topic("m", { partitions });
+    const publish = (payload: string, at: number): Promise<unknown> =>
+      q.topic(Mixed).publish(payload, { partition: at % partitions });
+    // Pages double from one segment, so the largest page begins after 31 small segments.
+    for (let at = 0; at < 31 * partitions; at++) await many(() => publish("", at));
+    await many((at) => publish(VALUE.repeat(3), at));
+    topic(on, Mixed).work(({ payload }) => void (payload === "" || noteRun()), { group: "g" });
+  };
+}
+
 const FLOODS: Record<string, Flood> = {
   "added jobs": (on, _, noteRun) => many(() => queue(on, "a").add(VALUE, PATIENT).then(noteRun)),
   events: (on, _, noteRun) =>
@@ -72,6 +85,8 @@ const FLOODS: Record<string, Flood> = {
     await many((at) => q.topic(Backlog).publish(VALUE, { partition: at % 16 }));
     topic(on, Backlog).work(noteRun, { group: "g", from: "beginning" });
   },
+  "events after small ones": afterSmallEvents(1),
+  "events after small ones in four partitions": afterSmallEvents(4),
   "events for a reader": async (on, { q }, noteRun) => {
     await many(() => q.topic("f").publish(VALUE));
     for await (const _ of topic(on, "f").read({ follow: false })) noteRun();

@@ -230,7 +230,8 @@ export class Base {
     if (refused !== undefined) return refused;
     const at =
       request.revision !== undefined && request.revision > 0 ? request.revision : this.revision;
-    return this.#withPin(at, rangeWork(this.at(at), request, this.revision, bytesMax));
+    const work = rangeWork(this.at(at), request, this.revision, bytesMax, request.pageBytes);
+    return this.#withPin(at, work);
   }
 
   /** Returns a view of the state at a readable revision. */

@@ -95,6 +95,7 @@ async function readSegments(
   from: number,
   limit: number,
   { signal, timeoutMs }: CallOptions,
+  pageBytes?: number,
 ): Promise<{
   readonly kvs: readonly KeyValue[];
   readonly more: boolean;
@@ -103,7 +104,7 @@ async function readSegments(
   const prefix = on.withNamespace(on.prefix);
   const key = layout.segmentKey(prefix, partition, from);
   const end = prefixEnd(layout.segmentsPrefix(prefix, partition));
-  const request = { kind: "range", key, end, limit, skipCount: true } as const;
+  const request = { kind: "range", key, end, limit, pageBytes, skipCount: true } as const;
   return await withObjectName(on, on.layer.keyspace.call(request, { signal, timeoutMs }));
 }
 
@@ -254,8 +255,8 @@ class Reader {
     for (const [partition, head] of (isBounded ? this.#first : state).heads) {
       const from = this.#positions.get(partition) ?? 0;
       if (from >= head.next) continue;
-      const page = await this.#pace({ head, from, limit }, (segments) =>
-        readSegments(this.#on, partition, from, segments, this.#options),
+      const page = await this.#pace({ head, from, limit }, (segments, bytes) =>
+        readSegments(this.#on, partition, from, segments, this.#options, bytes),
       );
       if (this.#isOutdated) return { revision: 0, isBehind: true };
       this.#readAt = page.revision;

@@ -4,13 +4,13 @@ import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { BatchLimit, SendWindow } from "../../../contract/send-window.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import type { Head } from "./layout.ts";
+import { endOfSegment, type Head } from "./layout.ts";
 import { SEGMENT_BYTES } from "./segment.ts";
 
-/** Calls `read` with a number of segments when there is room, or when the reader has stopped. */
+/** Calls `read` with the size of a page when there is room, or when the reader has stopped. */
 export type Pacer = <Page extends { readonly kvs: readonly KeyValue[] }>(
   wanted: { readonly head: Head; readonly from: number; readonly limit: number },
-  read: (segments: number) => Promise<Page>,
+  read: (segments: number, bytes?: number) => Promise<Page>,
 ) => Promise<Page>;
 
 const LINKS = new WeakMap<Keyspace, readonly [SendWindow, BatchLimit]>();
@@ -22,9 +22,10 @@ export function createPacer({ layer }: PrimitiveObject, signal: AbortSignal | un
   if (keyspace.spansRequests !== true) LINKS.set(keyspace, link);
   const [window, batch] = link;
   let largestBytes = SEGMENT_BYTES;
+  let recentEventBytes = 0;
   return async ({ head, from, limit }, read) => {
-    // A range has no limit in bytes, so the size of a page is an estimate.
-    const eventBytes = head.bytes / Math.max(1, head.next - head.first);
+    // Only a Quorate store limits a page in bytes, so the number of segments must fit too.
+    const eventBytes = Math.max(recentEventBytes, head.bytes / Math.max(1, head.next - head.first));
     const segmentBytes = Math.max(1, largestBytes, eventBytes);
     const fitting = head.bytes <= batch.bytes ? limit : Math.ceil(batch.bytes / segmentBytes);
     const segments = Math.min(limit, fitting);
@@ -34,17 +35,20 @@ export function createPacer({ layer }: PrimitiveObject, signal: AbortSignal | un
     window.add(call, clock.monotonicMs());
     if (call.isWanted()) await room.then(onAbort(signal, call.send));
     const sentAtMs = clock.monotonicMs();
-    let sizes: number[] | undefined;
+    let bulk: number | undefined;
     try {
-      const page = await read(segments);
-      sizes = page.kvs.map(({ value }) => value.length);
+      const page = await read(segments, bytes);
+      const sizes = page.kvs.map(({ value }) => value.length);
+      bulk = sizes.reduce((sum, size) => sum + size, 0);
+      const [before = from, end = from] = [from, ...page.kvs.map(endOfSegment)].slice(-2);
+      recentEventBytes = end > before ? (sizes.at(-1) ?? 0) / (end - before) : 0;
       // Large segments may follow a few small ones, so the estimate falls slowly.
       largestBytes = Math.max(largestBytes / 2, ...sizes);
       return page;
     } finally {
-      const bulk = sizes?.reduce((sum, size) => sum + size, 0);
-      batch.note(bulk ?? 0, clock.monotonicMs() - sentAtMs, sizes !== undefined);
-      window.remove(call, sizes !== undefined);
+      batch.note(bulk ?? 0, clock.monotonicMs() - sentAtMs, bulk !== undefined);
+      // A page that left most of its room unused must not grow the window.
+      window.remove(call, bulk !== undefined && 2 * bulk >= bytes);
     }
   };
 }

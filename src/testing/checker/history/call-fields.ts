@@ -48,7 +48,7 @@ export const keyValue: Field<KeyValue> = record<KeyValue>({
   lease: withDefault(id, 0n),
 });
 
-const range = record<Omit<RangeRequest, "bytesMax">>({
+const range = record<Omit<RangeRequest, "bytesMax" | "pageBytes">>({
   kind: oneOf("range"),
   key: bytes,
   end: optional(bytes),
