@@ -5,7 +5,7 @@
  * its position, so no event is dropped. If that position is compacted meanwhile, the source ends
  * the watch with an error.
  */
-import { fail, QuorateError, type Failure } from "../base/errors.ts";
+import { fail, failure, QuorateError, type Failure } from "../base/errors.ts";
 import { requireCallOptions } from "./call-options.ts";
 import type { Watch, WatchBatch } from "./keyspace.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
@@ -62,14 +62,14 @@ export function watchStream(
   });
   // If nobody awaits `ready`, the `for await` loop throws the error.
   ready.catch(() => {});
-  const finish = (failure: Failure | undefined): void => {
+  const finish = (reason: Failure | undefined): void => {
     if (hasEnded) return;
     hasEnded = true;
-    failed = failure;
+    failed = reason;
     stopWaiting();
     // Creating an error is expensive, so skip it if `ready` has already resolved.
     if (!hasStarted)
-      rejectReady(failure === undefined ? cancelledError() : new QuorateError(failure));
+      rejectReady(reason === undefined ? cancelledError() : new QuorateError(reason));
     wake();
   };
   const handle = open({
@@ -134,4 +134,12 @@ function cancelledError(): QuorateError {
     remedy: "Open a new watch.",
     outcome: "definite",
   });
+}
+
+/** The watches with `endsOnBurst` of one connection have at most this many bytes in flight. */
+export const BURST_BYTES: number = 128 << 10;
+
+export function burstFailure(): Failure {
+  const remedy = "Read the changes in pages, and then watch again.";
+  return failure("SLOW_CONSUMER", { object: "watch", what: "met a burst of changes", remedy });
 }

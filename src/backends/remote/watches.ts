@@ -4,7 +4,7 @@
  */
 import type { Failure } from "../../base/errors.ts";
 import type { WatchBatch, WatchRequest } from "../../contract/keyspace.ts";
-import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
+import { burstFailure, type WatchHandle, type WatchSink } from "../../contract/watch-stream.ts";
 import type { ClientMessage } from "../../wire/native/messages.ts";
 import type { WatchMessage } from "./link.ts";
 
@@ -63,10 +63,12 @@ export class RemoteWatches {
     this.#sendOpen(watch, request.startRevision);
     return {
       resume: () => this.#acknowledge(watch),
-      cancel: () => {
-        if (this.#open.delete(watch.id)) this.#send({ kind: "watchCancel", id: watch.id });
-      },
+      cancel: () => this.#cancel(watch),
     };
+  }
+
+  #cancel({ id }: RemoteWatch): void {
+    if (this.#open.delete(id)) this.#send({ kind: "watchCancel", id });
   }
 
   handleMessage(message: WatchMessage): void {
@@ -139,7 +141,12 @@ export class RemoteWatches {
     watch.unacknowledged++;
     const isProgress = batch.events.length === 0 && watch.request.progress === true;
     const taken = events.length > 0 || isProgress ? watch.sink.batch({ ...batch, events }) : true;
-    if (taken) this.#acknowledge(watch);
+    if (taken) return this.#acknowledge(watch);
+    if (watch.request.endsOnBurst !== true) return;
+    // A paused watch would keep room that the connection's other watches need.
+    this.#cancel(watch);
+    watch.unacknowledged = 0;
+    watch.sink.ended(burstFailure());
   }
 
   #acknowledge(watch: RemoteWatch): void {

@@ -22,6 +22,7 @@ import { QuorateError, asFailure, failure, type Failure } from "../../base/error
 import type { Identity } from "../../contract/auth.ts";
 import type { ClusterCommand } from "../../contract/cluster.ts";
 import type { Reply } from "../../contract/requests.ts";
+import { BURST_BYTES } from "../../contract/watch-stream.ts";
 import type { Driver } from "../driver/api.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Meter } from "../../base/ports/meter.ts";
@@ -170,6 +171,7 @@ export class ServiceConnection implements StreamHandler {
       get isCongested() {
         return isCongested();
       },
+      burstRoom: BURST_BYTES,
       send: (message) => this.#send(message),
       forget: (id) => void this.#watches.delete(id),
     };
@@ -308,9 +310,7 @@ export class ServiceConnection implements StreamHandler {
         this.#watches.get(message.id)?.handle?.progress();
         return;
       case "watchCancel":
-        this.#watches.get(message.id)?.handle?.cancel();
-        this.#watches.delete(message.id);
-        return;
+        return this.#watches.get(message.id)?.cancel();
       case "ping":
         return this.#send({ kind: "pong" });
       case "snapshotOpen":
@@ -445,7 +445,7 @@ export class ServiceConnection implements StreamHandler {
     if (this.#watches.has(id)) throw new Malformed("a watch id that is in use");
     if (this.#watches.size >= WATCHES_MAX)
       return this.#send({ kind: "watchEnded", id, failure: this.#tooManyWatches() });
-    const watch = new OpenWatch(this.#owner, id);
+    const watch = new OpenWatch(this.#owner, id, request);
     this.#watches.set(id, watch);
     this.#task.charge(watchCostMs(this.#watches.size));
     watch.handle = this.#driver.watch(request, watch);
@@ -523,8 +523,7 @@ export class ServiceConnection implements StreamHandler {
     if (message.kind === "reply")
       return this.#send({ ...message, reply: { ok: false, failure: reason } });
     if (message.kind !== "watchBatch") return;
-    this.#watches.get(message.id)?.handle?.cancel();
-    this.#watches.delete(message.id);
+    this.#watches.get(message.id)?.cancel();
     this.#send({ kind: "watchEnded", id: message.id, failure: reason });
   }
 

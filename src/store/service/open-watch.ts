@@ -2,12 +2,14 @@
  * A watch on a native connection. Sends the keyspace's events only as fast as the client reads
  * them.
  *
- * Invariant: at most `WATCH_WINDOW` batches are unacknowledged.
+ * Invariants:
+ * - I1 At most `WATCH_WINDOW` batches are unacknowledged.
+ * - I2 A watch with `endsOnBurst` ends rather than exceed the connection's `burstRoom`.
  */
 import type { Failure } from "../../base/errors.ts";
-import type { WatchBatch } from "../../contract/keyspace.ts";
+import type { WatchBatch, WatchRequest } from "../../contract/keyspace.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";
-import type { WatchSink } from "../../contract/watch-stream.ts";
+import { burstFailure, type WatchSink } from "../../contract/watch-stream.ts";
 import { WATCH_WINDOW, type ServerMessage } from "../../wire/native/messages.ts";
 
 /** The connection operations that a watch uses. */
@@ -15,6 +17,8 @@ export interface WatchOwner {
   readonly blocked: boolean;
   /** True while so much output is unread that no watch may add to it. */
   readonly isCongested: boolean;
+  /** The bytes that watches with `endsOnBurst` may still send without an acknowledgement. */
+  burstRoom: number;
   send(message: ServerMessage): void;
   forget(id: number): void;
 }
@@ -26,8 +30,12 @@ export class OpenWatch implements WatchSink {
   handle: HubHandle | undefined;
   #unacknowledged = 0;
   #paused = false;
+  #hasEnded = false;
+  /** With `endsOnBurst`, the size of each unacknowledged batch. */
+  readonly #sizes: number[] | undefined;
 
-  constructor(owner: WatchOwner, id: number) {
+  constructor(owner: WatchOwner, id: number, { endsOnBurst }: WatchRequest) {
+    this.#sizes = endsOnBurst === true ? [] : undefined;
     this.#owner = owner;
     this.#id = id;
   }
@@ -38,6 +46,16 @@ export class OpenWatch implements WatchSink {
     return !(this.#paused = this.#owner.isCongested);
   }
   batch(batch: WatchBatch): boolean {
+    if (this.#sizes !== undefined) {
+      const bytes = batch.events.reduce((sum, { kv }) => sum + kv.key.length + kv.value.length, 0);
+      if (bytes > this.#owner.burstRoom) {
+        this.handle?.cancel();
+        this.ended(burstFailure());
+        return false;
+      }
+      this.#owner.burstRoom -= bytes;
+      this.#sizes.push(bytes);
+    }
     this.#owner.send({ kind: "watchBatch", id: this.#id, batch });
     this.#unacknowledged++;
     this.#paused = this.#unacknowledged >= WATCH_WINDOW || this.#owner.blocked;
@@ -49,7 +67,14 @@ export class OpenWatch implements WatchSink {
   /** Records that the client acknowledged `batches` batches. */
   acknowledge(batches: number): void {
     this.#unacknowledged = Math.max(0, this.#unacknowledged - batches);
-    this.resume();
+    for (const bytes of this.#sizes?.splice(0, batches) ?? []) this.#owner.burstRoom += bytes;
+    if (this.#hasEnded) this.#forgetIfAcknowledged();
+    else this.resume();
+  }
+  cancel(): void {
+    this.handle?.cancel();
+    this.#hasEnded = true;
+    this.acknowledge(Infinity);
   }
   /**
    * Resumes a paused watch if it is below its limit of unacknowledged batches and the send buffer
@@ -61,7 +86,12 @@ export class OpenWatch implements WatchSink {
     this.handle?.resume();
   }
   ended(reason: Failure): void {
-    this.#owner.forget(this.#id);
+    [this.#hasEnded, this.handle] = [true, undefined];
+    this.#forgetIfAcknowledged();
     this.#owner.send({ kind: "watchEnded", id: this.#id, failure: reason });
+  }
+  /** The batches of an ended watch keep their room, because they may still be in flight. */
+  #forgetIfAcknowledged(): void {
+    if ((this.#sizes?.length ?? 0) === 0) this.#owner.forget(this.#id);
   }
 }

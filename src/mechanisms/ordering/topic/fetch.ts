@@ -1,6 +1,7 @@
 /**
  * Reads a topic from the client. It reads pages until it has caught up. Then one watch delivers the
- * new segments, so a waiting reader gets an event without another round trip. It writes nothing.
+ * new segments, so a waiting reader gets an event without another round trip. After a burst, it
+ * reads pages again. It writes nothing.
  *
  * Invariants:
  * - I1 The events of a partition come in the order of their positions, each at most once.
@@ -277,7 +278,7 @@ class Reader {
     const { partition, signal } = this.#options;
     const key: Bytes = layout.segmentsPrefix(on.withNamespace(on.prefix), partition);
     const nothing = (): Promise<{ revision: number }> => Promise.resolve({ revision });
-    const range = { key, end: prefixEnd(key) };
+    const range = { key, end: prefixEnd(key), endsOnBurst: true };
     for await (const update of readAndWatch(on, nothing, range, { signal, after: revision })) {
       if (update.kind === "current" || update.events.some((each) => this.#isSuspect(each))) return;
       const byPartition = new Map<number, KeyValue[]>();
