@@ -66,11 +66,15 @@ test("[CLI-27] the young generation stays small while 3,000,000 live objects are
 async function connectMany(port: number, count: number): Promise<void> {
   const sockets: TLSSocket[] = [];
   while (sockets.length < count) {
-    // Connect in batches, so that no handshake times out on a slow machine.
-    const next = Array.from({ length: 125 }, () => connect({ port, rejectUnauthorized: false }));
-    // On a slow machine, the server drops the first connections for their silence meanwhile.
-    sockets.push(...next.map((socket) => socket.on("error", () => {})));
-    await Promise.all(next.map((socket) => once(socket, "secureConnect")));
+    // On a busy machine, the server drops silent connections and handshakes that wait too long.
+    const length = Math.min(125, count - sockets.length);
+    const attempts = Array.from({ length }, async () => {
+      const socket = connect({ port, rejectUnauthorized: false }).on("error", () => {});
+      await once(socket, "secureConnect");
+      sockets.push(socket);
+    });
+    await Promise.any(attempts);
+    await Promise.allSettled(attempts);
   }
   for (const socket of sockets) socket.destroy();
 }

@@ -41,7 +41,7 @@ export interface BatchOptions<T = unknown> extends WorkOptions<RunningJob<T>> {
   /**
    * How long to wait for a batch to fill after its first job arrives. Default: 50. With a rate or
    * `perKey.concurrency`, a batch starts at once. If that batch was not full, the worker then waits
-   * this long, but at most 1 s.
+   * this long, but at most 1 s. On a full link, a batch of large jobs can start later.
    */
   readonly waitMs?: number | undefined;
 }

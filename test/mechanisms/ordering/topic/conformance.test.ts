@@ -15,8 +15,33 @@ const LATEST = { retention: { latestPerKey: true } } as const;
 
 // The long tier uses more partitions and longer gaps.
 for (const variant of variants) {
-  const suite = (test: Test): void => [publishing, reading, retention].forEach((add) => add(test));
+  const suite = (test: Test): void =>
+    [publishing, reading, bursts, retention].forEach((add) => add(test));
   onVariant("topic", variant, suite, 16);
+}
+
+function bursts(test: Test): void {
+  test("[TOP-7] a waiting reader gets each event once and in order, through bursts and pauses", async ({
+    a,
+    b,
+  }) => {
+    const log = a.topic<string>("bursts");
+    const reader = b.topic<string>("bursts").read();
+    let position = 0;
+    for (const [count, bytes] of [
+      [2, 1],
+      [8, 50_000],
+      [2, 1],
+      [80, 1],
+      [2, 200_000],
+    ] as const) {
+      const first = reader.next();
+      for (const _ of upTo(count)) await log.publish("x".repeat(bytes));
+      for (const at of upTo(count))
+        assert.equal((await (at === 0 ? first : reader.next())).value?.position, position++);
+    }
+    await reader.return();
+  });
 }
 
 function publishing(test: Test): void {
