@@ -330,3 +330,14 @@ test("[WRK-8] a backlog of refused payloads does not starve newer jobs", async (
   await world.clock.advance(120_000);
   assert.equal(runs, COUNT);
 });
+
+test("[WRK-8] newer jobs run although a worker needs over a minute to refuse a backlog once", async () => {
+  await using world = await virtual();
+  await many(() => world.q.queue("a").add("no number"), 100);
+  await many((at) => world.q.queue("a").add(at));
+  let runs = 0;
+  const Jobs = define.queue("a", { payload: z.number() });
+  queue(linked(world, Infinity, 400), Jobs).work(() => void runs++);
+  await world.clock.advance(1_800_000);
+  assert.equal(runs, COUNT);
+});

@@ -313,6 +313,13 @@ export class Jobs {
       .map(({ key, value, modRevision }) => ({ rest: key.slice(from.length), value, modRevision }));
   }
 
+  /** Returns the last key that starts with `part`. */
+  last(part: string): KeyValue | undefined {
+    const from = (this.prefix + part) as Bytes;
+    this.used.reads++;
+    return this.tx.range(from, prefixEnd(from), { limit: 1, reverse: true })[0];
+  }
+
   job(name: string): Job | undefined {
     const kv = this.get(keys.job(name));
     return kv && this.parse(name, kv);

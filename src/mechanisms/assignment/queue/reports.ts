@@ -51,7 +51,7 @@ export type Change =
 export const CHANGES_MAX = 8;
 /** After a job loses this many claims while it runs alone, each further attempt is delayed. */
 const LOST_ALONE_BEFORE_PAUSE = 3;
-const REFUSED_BACKOFF_MS_MAX = 60_000;
+const REFUSED_BACKOFF_MS = 60_000;
 
 const changeSchema = is.variants<Change, "do">(
   "do",
@@ -203,13 +203,21 @@ function refuse(jobs: Jobs, job: Job, tries: Tries, { job: name, error }: Report
   const isEndless = isOutbox(jobs) && job.retry[0] === Number.MAX_SAFE_INTEGER;
   const isFinal = !isEndless && now - refusedAt >= REFUSED_MS;
   const waitedMs = now - (route?.isEndless ? job.addedAt : refusedAt);
-  // Refused jobs go before newer ones. If they form a backlog, their retries would starve those.
-  const [next] = jobs.scan(ranges.ready(job.tenant ?? ""), 1);
-  const isBacklog = next !== undefined && triesOf(next.value).refusedAt !== undefined;
-  const backoffMs = isBacklog ? Math.min(waitedMs / 2, REFUSED_BACKOFF_MS_MAX) : 0;
+  const backoffMs = refusalBackoffMs(jobs, job, waitedMs);
   // Add jitter. Idle workers take turns, so a fixed delay could pick the same worker every time.
   const delayMs = Math.max(REFUSED_RETRY_MS, backoffMs) * jitterOf(jobNumber(name) + waitedMs);
   endAttempt(jobs, name, job, { ...tries, error, refusedAt }, isFinal, now + Math.ceil(delayMs));
+}
+
+/** Refused jobs go before newer ones. If they form a backlog, their retries would starve those. */
+function refusalBackoffMs(jobs: Jobs, job: Job, waitedMs: number): number {
+  const ready = ranges.ready(job.tenant ?? "");
+  const wasRefused = (entry: { readonly value: Bytes } | undefined): boolean =>
+    entry !== undefined && triesOf(entry.value).refusedAt !== undefined;
+  if (!wasRefused(jobs.scan(ready, 1)[0])) return 0;
+  const halfMs = Math.min(waitedMs, REFUSED_MS) / 2;
+  // While newer jobs wait, a short limit would let a large backlog starve them.
+  return halfMs > REFUSED_BACKOFF_MS && wasRefused(jobs.last(ready)) ? REFUSED_BACKOFF_MS : halfMs;
 }
 
 function succeed(jobs: Jobs, job: Job, tries: Tries, report: Report): void {
