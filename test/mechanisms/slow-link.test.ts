@@ -6,6 +6,7 @@ import { optimistic } from "../../src/backends/optimistic/pump.ts";
 import { fail } from "../../src/base/errors.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 import { BatchLimit, SendWindow, type WindowCall } from "../../src/contract/send-window.ts";
+import { burstFailure, watchStream } from "../../src/contract/watch-stream.ts";
 import { saga } from "../../src/mechanisms/agreement/saga/saga.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { topic } from "../../src/mechanisms/ordering/topic/topic.ts";
@@ -150,6 +151,33 @@ test("[PROC-WINDOW] at 100 KB a second, a flood of large calls delays a round tr
   for (let trip = 0; trip < 10; trip++) await world.clock.runUntil(up(0));
   assert.ok(world.clock.elapsedMs < 15_000, `ended at ${world.clock.elapsedMs} ms`);
 });
+
+for (const partitions of [1, 64])
+  test(`[PROC-BULK] on a long round trip, a reader of ${partitions} partitions keeps up without its watch`, async () => {
+    await using world = await virtual();
+    const [{ clock, q }, stop] = [world, new AbortController()];
+    const on = wrapped(linked(world, Infinity, 50), () => ({
+      watch: () =>
+        watchStream((sink) => {
+          const cancel = q.commitment.clock.after(100, () => sink.ended(burstFailure()));
+          return { cancel, resume: () => {} };
+        }, stop.signal),
+    }));
+    const Live = define.topic("l", { partitions });
+    let count = 0;
+    const reading = (async () => {
+      for await (const _ of topic(on, Live).read({ signal: stop.signal })) count++;
+    })();
+    await clock.advance(500);
+    for (let at = 0; at < 1_000; at++) {
+      await q.topic(Live).publish(VALUE.slice(0, 5_000), { partition: at % partitions });
+      await clock.advance(3);
+    }
+    await clock.advance(1_000);
+    stop.abort();
+    await clock.runUntil(reading);
+    assert.equal(count, 1_000);
+  });
 
 async function checkManyWorkers(bytesPerMs: number, latencyMs: number): Promise<void> {
   await using world = await virtual();

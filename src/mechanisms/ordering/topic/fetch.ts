@@ -22,11 +22,13 @@ import { prefixEnd } from "../../kit/name.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
 import { interruptionError, isTemporary } from "../../kit/retry-waiting.ts";
 import * as layout from "./layout.ts";
-import { createPacer, type Pacer } from "./pacer.ts";
+import { createPacer, PAGE_BYTES, type Pacer } from "./pacer.ts";
 import { decodeSegment, lastTimeOf, type StoredEvent } from "./segment.ts";
 
-/** A page has 2 MiB if its segments are full. */
-const SEGMENTS_PER_PAGE = 32;
+/** The segments of a page, and the number of partitions that are read at once. */
+const AT_FIRST = { segments: 32, partitions: 1 };
+/** Pages that replace a watch must keep up with the publishers, whose segments may be small. */
+const AFTER_WATCH = { segments: 256, partitions: 64 };
 
 export interface TopicState {
   readonly revision: number;
@@ -222,6 +224,7 @@ class Reader {
   readonly #positions: Map<number, number>;
   #first: TopicState | undefined;
   #created = 0;
+  #most = AT_FIRST;
   /** The revision of the latest page. The watch may repeat segments up to it. */
   #readAt = 0;
   #epoch: number;
@@ -251,14 +254,10 @@ class Reader {
     this.#created = state.created;
     this.#first ??= state;
     const isBounded = this.#options.follow === false;
-    const limit = Math.min(SEGMENTS_PER_PAGE, this.#options.wanted ?? Infinity);
+    const { heads } = isBounded ? this.#first : state;
     let isBehind = false;
-    for (const [partition, head] of (isBounded ? this.#first : state).heads) {
-      const from = this.#positions.get(partition) ?? 0;
-      if (from >= head.next) continue;
-      const page = await this.#pace({ head, from, limit }, (segments, bytes) =>
-        readSegments(this.#on, partition, from, segments, this.#options, bytes),
-      );
+    for (const { partition, head, from, reply } of this.#requestPages(heads)) {
+      const page = await reply;
       if (this.#isOutdated) return { revision: 0, isBehind: true };
       this.#readAt = page.revision;
       const fetched = this.#take(partition, page, isBounded ? head.next : Infinity);
@@ -272,10 +271,33 @@ class Reader {
     return { revision: state.revision, isBehind };
   }
 
+  /** Requests the pages of several partitions at once, until they have about `PAGE_BYTES`. */
+  *#requestPages(heads: TopicState["heads"]) {
+    const limit = Math.min(this.#most.segments, this.#options.wanted ?? Infinity);
+    const requested = [];
+    let totalBytes = 0;
+    for (const [partition, head] of heads) {
+      const from = this.#positions.get(partition) ?? 0;
+      if (from >= head.next) continue;
+      const reply = this.#pace({ head, from, limit }, (segments, bytes) =>
+        readSegments(this.#on, partition, from, segments, this.#options, bytes),
+      );
+      // The reader may stop before it awaits this page.
+      reply.catch(() => {});
+      requested.push({ partition, head, from, reply });
+      totalBytes += (head.bytes * (head.next - from)) / Math.max(1, head.next - head.first);
+      if (requested.length < this.#most.partitions && totalBytes < PAGE_BYTES) continue;
+      yield* requested.splice(0);
+      totalBytes = 0;
+    }
+    yield* requested;
+  }
+
   /** Yields the events after `revision`. Returns when the reader must read the state again. */
   async *watch(revision: number): AsyncGenerator<Fetched, void> {
     const on = this.#on;
-    const { partition, signal } = this.#options;
+    const { partition, signal, wanted } = this.#options;
+    if (wanted === undefined) this.#most = AFTER_WATCH;
     const key: Bytes = layout.segmentsPrefix(on.withNamespace(on.prefix), partition);
     const nothing = (): Promise<{ revision: number }> => Promise.resolve({ revision });
     const range = { key, end: prefixEnd(key), endsOnBurst: true };

@@ -13,6 +13,8 @@ export type Pacer = <Page extends { readonly kvs: readonly KeyValue[] }>(
   read: (segments: number, bytes?: number) => Promise<Page>,
 ) => Promise<Page>;
 
+export const PAGE_BYTES: number = 2 << 20;
+
 const LINKS = new WeakMap<Keyspace, readonly [SendWindow, BatchLimit]>();
 
 export function createPacer({ layer }: PrimitiveObject, signal: AbortSignal | undefined): Pacer {
@@ -28,7 +30,11 @@ export function createPacer({ layer }: PrimitiveObject, signal: AbortSignal | un
     const eventBytes = Math.max(recentEventBytes, head.bytes / Math.max(1, head.next - head.first));
     const segmentBytes = Math.max(1, largestBytes, eventBytes);
     const fitting = head.bytes <= batch.bytes ? limit : Math.ceil(batch.bytes / segmentBytes);
-    const segments = Math.min(limit, fitting);
+    const segments = Math.min(
+      limit,
+      fitting,
+      Math.ceil(PAGE_BYTES / Math.min(segmentBytes, SEGMENT_BYTES)),
+    );
     const bytes = Math.ceil(Math.min(segments * segmentBytes, (head.next - from) * eventBytes));
     const call = { bytes, isWanted: () => signal?.aborted !== true, send: (): void => {} };
     const room = new Promise<void>((resolve) => (call.send = resolve));
