@@ -136,7 +136,7 @@ function cancelledError(): QuorateError {
   });
 }
 
-/** The watches with `endsOnBurst` of one connection have at most this many bytes in flight. */
+/** The watches with `endsOnBurst` of one connection share this many bytes on a slow link. */
 export const BURST_BYTES: number = 128 << 10;
 
 export function burstFailure(): Failure {

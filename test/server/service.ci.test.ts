@@ -164,9 +164,13 @@ test("[NAT-3] a watch gets 64 batches, and then only as many as the client ackno
   await driver.close();
 });
 
-test("[NAT-3] watches that end on a burst share 128 KiB, until they are acknowledged or cancelled", async () => {
+test("[NAT-3] watches that end on a burst share 128 KiB, or more on a fast link", async () => {
+  let nowMs = 0;
   const driver = await memoryDriver();
-  const { peer, service } = openConnection(driver);
+  const { peer, service } = openConnection(driver, {
+    ...hostClock,
+    monotonicMs: () => nowMs,
+  });
   const request = { ...PUT, value: "v".repeat(50_000) as Bytes };
   const open = (id: number): ClientMessage => ({
     kind: "watchOpen",
@@ -183,13 +187,17 @@ test("[NAT-3] watches that end on a burst share 128 KiB, until they are acknowle
   assert.deepEqual(await putAfter(open(1), open(2)), [2]);
   assert.deepEqual(await putAfter(), [0, "SLOW_CONSUMER", "SLOW_CONSUMER"]);
   assert.deepEqual(await putAfter(open(3)), [0, "SLOW_CONSUMER"]);
+  nowMs += 1_000;
   assert.deepEqual(await putAfter({ kind: "watchTaken", id: 1, batches: 1 }, open(4)), [1]);
   assert.deepEqual(await putAfter({ kind: "watchCancel", id: 4 }, open(5)), [1]);
+  nowMs += 10;
+  const taken = { kind: "watchTaken", id: 5, batches: 1 } as const;
+  assert.deepEqual(await putAfter(taken, open(6), open(7), open(8)), [4]);
   service.closed();
   await driver.close();
 });
 
-test("[NAT-3] a watch that nobody reads leaves its room for bursts to the others", async () => {
+test("[NAT-3] a watch that nobody reads ends, instead of keeping its room for bursts", async () => {
   const driver = await memoryDriver();
   const client = await openClient(cutNetwork(driver, () => Infinity));
   const request = { key: KEY, endsOnBurst: true };
@@ -197,11 +205,14 @@ test("[NAT-3] a watch that nobody reads leaves its room for bursts to the others
   await Promise.all([read.ready, unread.ready]);
   const batches = read[Symbol.asyncIterator]();
   for (let at = 0; at < 70; at++) {
-    const value = "v".repeat(at < 68 ? 50_000 : 100_000) as Bytes;
-    const { revision } = await client.call({ ...PUT, value });
+    const { revision } = await client.call(PUT);
     assert.equal((await batches.next()).value.revision, revision);
-    await flushNetwork();
   }
+  const readAll = async (): Promise<void> => {
+    let count = 0;
+    for await (const { events } of unread) if ((count += events.length) === 70) return;
+  };
+  await assert.rejects(readAll, { code: "SLOW_CONSUMER" });
   await client.close();
   await driver.close();
 });

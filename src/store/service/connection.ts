@@ -22,7 +22,6 @@ import { QuorateError, asFailure, failure, type Failure } from "../../base/error
 import type { Identity } from "../../contract/auth.ts";
 import type { ClusterCommand } from "../../contract/cluster.ts";
 import type { Reply } from "../../contract/requests.ts";
-import { BURST_BYTES } from "../../contract/watch-stream.ts";
 import type { Driver } from "../driver/api.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Meter } from "../../base/ports/meter.ts";
@@ -36,7 +35,7 @@ import type { Authenticator } from "./auth/authenticator.ts";
 import { catchUp } from "./cluster/catch-up.ts";
 import type { Cluster } from "./cluster/cluster.ts";
 import { withLeaderUrls, type ClusterView } from "./cluster/cluster-view.ts";
-import { OpenWatch, type WatchOwner } from "./open-watch.ts";
+import { BurstRoom, OpenWatch, type WatchOwner } from "./open-watch.ts";
 import { replyTooLarge } from "./reply-too-large.ts";
 import { DEFERRED_COST_MS, watchCostMs, FairScheduler, type Task } from "./fair-scheduler.ts";
 import {
@@ -171,7 +170,7 @@ export class ServiceConnection implements StreamHandler {
       get isCongested() {
         return isCongested();
       },
-      burstRoom: BURST_BYTES,
+      burstRoom: new BurstRoom(this.#context.clock),
       send: (message) => this.#send(message),
       forget: (id) => void this.#watches.delete(id),
     };

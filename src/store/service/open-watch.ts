@@ -8,8 +8,10 @@
  */
 import type { Failure } from "../../base/errors.ts";
 import type { WatchBatch, WatchRequest } from "../../contract/keyspace.ts";
+import type { Clock } from "../../base/ports/clock.ts";
+import { BatchLimit } from "../../contract/send-window.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";
-import { burstFailure, type WatchSink } from "../../contract/watch-stream.ts";
+import { BURST_BYTES, burstFailure, type WatchSink } from "../../contract/watch-stream.ts";
 import { WATCH_WINDOW, type ServerMessage } from "../../wire/native/messages.ts";
 
 /** The connection operations that a watch uses. */
@@ -17,11 +19,35 @@ export interface WatchOwner {
   readonly blocked: boolean;
   /** True while so much output is unread that no watch may add to it. */
   readonly isCongested: boolean;
-  /** The bytes that watches with `endsOnBurst` may still send without an acknowledgement. */
-  burstRoom: number;
+  readonly burstRoom: BurstRoom;
   send(message: ServerMessage): void;
   forget(id: number): void;
 }
+
+/** Limits the unacknowledged bytes of a connection's watches with `endsOnBurst`. */
+export class BurstRoom {
+  readonly #clock: Clock;
+  readonly #limit: BatchLimit;
+  #bytes = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+    this.#limit = new BatchLimit(clock);
+  }
+
+  /** Returns undefined if there is no room. Fast acknowledgements make more room. */
+  take(bytes: number): FreeRoom | undefined {
+    const [total, sentAtMs] = [this.#bytes + bytes, this.#clock.monotonicMs()];
+    if (bytes > 0 && total > Math.max(BURST_BYTES, this.#limit.bytes)) return undefined;
+    this.#bytes = total;
+    return (isAcknowledged) => {
+      this.#bytes -= bytes;
+      if (isAcknowledged) this.#limit.note(total, this.#clock.monotonicMs() - sentAtMs, true);
+    };
+  }
+}
+
+type FreeRoom = (isAcknowledged: boolean) => void;
 
 /** One open watch. A class uses less memory than closures, and there may be very many watches. */
 export class OpenWatch implements WatchSink {
@@ -31,11 +57,11 @@ export class OpenWatch implements WatchSink {
   #unacknowledged = 0;
   #paused = false;
   #hasEnded = false;
-  /** With `endsOnBurst`, the size of each unacknowledged batch. */
-  readonly #sizes: number[] | undefined;
+  /** With `endsOnBurst`, the room of each unacknowledged batch. */
+  readonly #rooms: FreeRoom[] | undefined;
 
   constructor(owner: WatchOwner, id: number, { endsOnBurst }: WatchRequest) {
-    this.#sizes = endsOnBurst === true ? [] : undefined;
+    this.#rooms = endsOnBurst === true ? [] : undefined;
     this.#owner = owner;
     this.#id = id;
   }
@@ -46,15 +72,15 @@ export class OpenWatch implements WatchSink {
     return !(this.#paused = this.#owner.isCongested);
   }
   batch(batch: WatchBatch): boolean {
-    if (this.#sizes !== undefined) {
+    if (this.#rooms !== undefined) {
       const bytes = batch.events.reduce((sum, { kv }) => sum + kv.key.length + kv.value.length, 0);
-      if (bytes > this.#owner.burstRoom) {
+      const free = this.#owner.burstRoom.take(bytes);
+      if (free === undefined) {
         this.handle?.cancel();
         this.ended(burstFailure());
         return false;
       }
-      this.#owner.burstRoom -= bytes;
-      this.#sizes.push(bytes);
+      this.#rooms.push(free);
     }
     this.#owner.send({ kind: "watchBatch", id: this.#id, batch });
     this.#unacknowledged++;
@@ -67,14 +93,14 @@ export class OpenWatch implements WatchSink {
   /** Records that the client acknowledged `batches` batches. */
   acknowledge(batches: number): void {
     this.#unacknowledged = Math.max(0, this.#unacknowledged - batches);
-    for (const bytes of this.#sizes?.splice(0, batches) ?? []) this.#owner.burstRoom += bytes;
+    for (const free of this.#rooms?.splice(0, batches) ?? []) free(true);
     if (this.#hasEnded) this.#forgetIfAcknowledged();
     else this.resume();
   }
   cancel(): void {
     this.handle?.cancel();
-    this.#hasEnded = true;
-    this.acknowledge(Infinity);
+    for (const free of this.#rooms?.splice(0) ?? []) free(false);
+    this.#owner.forget(this.#id);
   }
   /**
    * Resumes a paused watch if it is below its limit of unacknowledged batches and the send buffer
@@ -92,6 +118,6 @@ export class OpenWatch implements WatchSink {
   }
   /** The batches of an ended watch keep their room, because they may still be in flight. */
   #forgetIfAcknowledged(): void {
-    if ((this.#sizes?.length ?? 0) === 0) this.#owner.forget(this.#id);
+    if ((this.#rooms?.length ?? 0) === 0) this.#owner.forget(this.#id);
   }
 }
