@@ -375,15 +375,18 @@ export class Runs implements JobOwner {
       ...assignmentOf(id, run, step),
       conflict: this.#conflictOf(run, step, release),
     };
-    if (run.history || given.action !== "run") return given;
+    if (run.history) return given;
     const [from, to] = stageAt(run.steps, run.steps.indexOf(step));
     return to - from > 1 ? { ...given, reportsStart: true } : given;
   }
 
   #conflictOf(run: Run, step: Step, release: Release): string | undefined {
     // The worker that has a parallel step may be about to refuse it. The run then takes this list.
-    const isInCheck = ({ job, claims }: Step): boolean =>
-      job !== step.job && claims === 1 && this.jobs.find(job ?? "")?.state === "running";
+    // Preparations count no claims. They hold back only later steps, so two never wait for each other.
+    const isInCheck = (other: Step, at: number): boolean =>
+      other !== step &&
+      (actionOf(other) === "prepare" ? at < run.steps.indexOf(step) : other.claims === 1) &&
+      this.jobs.find(other.job ?? "")?.state === "running";
     // The only progress that a worker reports is the start of a step. The run then keeps its list.
     const hasBegun = ({ job }: Step): boolean =>
       job !== undefined && this.jobs.get(keys.notes(job)) !== undefined;

@@ -358,3 +358,29 @@ for (const kind of ["step", "parallel step", "item"])
       await (decision === "skip" ? skip(3) : runs[decision]("1"));
       assert.equal(await next.state(), end);
     });
+
+test("[SAG-68] a slow condition in an old worker does not hold back a parallel first step", async () => {
+  await using world = await virtualSagas();
+  const saga = world.make("s", { claimMs: 3_000 });
+  const when = () => world.clock.sleep(25_000).then(() => false);
+  const list = saga.steps.parallel({ a: { ...world.logged, when }, b: world.logged });
+  saga.work(list, 1);
+  await saga.start();
+  saga.work(list.step("z", world.logged));
+  await world.clock.advance(15_000);
+  const log = [...world.log];
+  await world.clock.advance(60_000);
+  assert.deepEqual([await saga.state(), log], ["done", ["b"]]);
+});
+
+test("[SAG-68] a new worker waits while an old one refuses the input of a parallel condition", async () => {
+  await using world = await virtualSagas();
+  const input = z.string().refine(() => world.clock.sleep(2_000).then(() => false));
+  const [old, next] = [world.make("s", { input }), world.make("s")];
+  const both = { a: { ...world.logged, when: () => false }, b: world.logged };
+  old.work(old.steps.parallel(both), 1);
+  await next.start("1", "gift");
+  next.work(next.steps.step("review", world.logged).parallel(both));
+  await world.clock.advance(60_000);
+  assert.deepEqual([await next.state(), world.log], ["done", ["review", "b"]]);
+});
