@@ -59,7 +59,7 @@ class SagaSource extends JobSource<Call> {
   protected call(step: WorkerStep, options: CallOptions): Promise<TurnResult> {
     const [on, given] = [
       this.#on.unordered.urgent,
-      { ...step, prefix: this.#on.prefix, plan: this.#plan },
+      { ...withoutEndedStarts(step), prefix: this.#on.prefix, plan: this.#plan },
     ];
     return on.step(sagaTurns, given, options).catch((error: unknown) => {
       // If the turn has several reports, rethrow: the worker loop then splits it.
@@ -116,4 +116,17 @@ class SagaSource extends JobSource<Call> {
     };
     return { argument: { code: reportAndRun, context }, dataOf };
   }
+}
+
+/** Drops the start of each step whose outcome is in the turn. The worker loop cannot split that pair. */
+function withoutEndedStarts(step: WorkerStep): WorkerStep {
+  // Progress comes first in a turn.
+  if (step.do !== "turn" || step.reports[0]?.is !== "progress") return step;
+  const ended = new Set(
+    step.reports.flatMap(({ is, claim, job }) => (is === "progress" ? [] : claim + job)),
+  );
+  const reports = step.reports.filter(
+    ({ is, claim, job }) => is !== "progress" || !ended.has(claim + job),
+  );
+  return { ...step, reports };
 }

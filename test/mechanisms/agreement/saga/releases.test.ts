@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
+import { fail } from "../../../../src/base/errors.ts";
 import { saga as sagaOn } from "../../../../src/mechanisms/agreement/saga/saga.ts";
 import { define, type StepContext, steps } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
@@ -383,4 +384,18 @@ test("[SAG-68] a new worker waits while an old one refuses the input of a parall
   next.work(next.steps.step("review", world.logged).parallel(both));
   await world.clock.advance(60_000);
   assert.deepEqual([await next.state(), world.log], ["done", ["review", "b"]]);
+});
+
+test("[SAG-25] a parallel first step ends although its wake-ups exceed a transaction", async () => {
+  await using world = await virtualSagas();
+  const [saga, { on, state }] = [world.make("s"), observed(world.q)];
+  state.around = async (args, call) => {
+    await world.clock.sleep(10);
+    if (!args.includes('"is":"done"') || args.includes('"defers":true')) return await call();
+    throw fail("TOO_MANY_OPERATIONS", { object: "test", what: "is too large", remedy: "" });
+  };
+  await saga.start();
+  sagaOn(on, "s").work(saga.steps.parallel({ a: world.logged, b: world.logged }));
+  await world.clock.advance(60_000);
+  assert.deepEqual([await saga.state(), world.log], ["done", ["a", "b"]]);
 });
