@@ -369,3 +369,14 @@ test("[WRK-8] newer jobs run although a worker needs over a minute to refuse a b
   await world.clock.advance(1_800_000);
   assert.equal(runs, COUNT);
 });
+
+test("[WRK-8] refused payloads of many tenants do not starve another tenant", async () => {
+  await using world = await virtual();
+  await many((at) => world.q.queue("a").add("no number", { tenant: `t${at}` }), 50);
+  await many((at) => world.q.queue("a").add(at, { tenant: "valid" }));
+  let runs = 0;
+  const Jobs = define.queue("a", { payload: z.number() });
+  queue(linked(world, Infinity, 100), Jobs).work(() => void runs++);
+  await world.clock.advance(120_000);
+  assert.equal(runs, COUNT);
+});

@@ -27,13 +27,14 @@ import {
   jobNumber,
   jsonBytes,
   keys,
-  ranges,
   linesSchema,
   LOG_BYTES_MAX,
   LOG_LINES_MAX,
   notesSchema,
   PLAIN,
+  ranges,
   retryDelay,
+  STATE_LETTERS,
   type Tries,
   triesOf,
   triesText,
@@ -214,7 +215,9 @@ function refusalBackoffMs(jobs: Jobs, job: Job, waitedMs: number): number {
   const ready = ranges.ready(job.tenant ?? "");
   const wasRefused = (entry: { readonly value: Bytes } | undefined): boolean =>
     entry !== undefined && triesOf(entry.value).refusedAt !== undefined;
-  if (!wasRefused(jobs.scan(ready, 1)[0])) return 0;
+  // A backlog can span tenants, so the scan continues with the next tenant.
+  const [next] = jobs.scan(STATE_LETTERS.ready, 1, undefined, `${job.tenant ?? ""}/`);
+  if (!wasRefused(next)) return 0;
   const halfMs = Math.min(waitedMs, REFUSED_MS) / 2;
   // While newer jobs wait, a short limit would let a large backlog starve them.
   return halfMs > REFUSED_BACKOFF_MS && wasRefused(jobs.last(ready)) ? REFUSED_BACKOFF_MS : halfMs;
