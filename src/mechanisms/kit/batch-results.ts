@@ -10,6 +10,43 @@ import { errorText } from "./error-text.ts";
 import { failureOf } from "./outcome.ts";
 
 /**
+ * A batch handler that returns no data of the form `{ status: "rejected", reason }`. The compiler
+ * infers `Returned` and `Reason`. It checks only results with a known `reason`, so generic code compiles.
+ */
+export type CheckedBatchHandler<Item, Returned, Reason> = (
+  | ((batch: readonly Item[]) => Returned)
+  | ((batch: readonly Item[]) => WithReason<Reason> | PromiseLike<WithReason<Reason>>)
+  | ((batch: readonly Item[]) => void)
+) &
+  (unknown extends Reason
+    ? object
+    : true extends HasRejectedData<Awaited<Returned>>
+      ? {
+          readonly "A result { status, reason } fails the attempt if its status is 'rejected'. Return data in a promise, or a failure as an Error": never;
+        }
+      : object);
+
+/** Results from which the compiler infers the type of `reason`. */
+type WithReason<Reason> = readonly { readonly status?: "rejected"; readonly reason?: Reason }[];
+
+/** True if one of the results is data that would be read as a rejection. */
+type HasRejectedData<Results> = Results extends readonly (infer Entry)[]
+  ? IsRejectedData<Entry>
+  : false;
+
+/** False if the entry has further properties, or if its reason is an Error or `any`. */
+type IsRejectedData<Entry> = Entry extends {
+  readonly status: infer Status;
+  readonly reason?: infer Reason;
+}
+  ? ["rejected", "reason", Record<"status" | "reason", never>] extends [Status, keyof Entry, Entry]
+    ? [Reason] extends [Error | undefined]
+      ? false
+      : true
+    : false
+  : false;
+
+/**
  * Calls the handler. Returns a result or an Error for each item, or an empty array. An entry may be a
  * promise, so that one item need not wait for the others. That promise never rejects.
  */
@@ -52,7 +89,11 @@ function unwrapSettled(result: unknown): unknown {
   const hasKeys = (names: string): boolean => Object.keys(result as object).join() === names;
   if (status === "fulfilled" && hasKeys("status,value")) return value;
   if (status !== "rejected" || !hasKeys("status,reason")) return result;
-  return toError(reason);
+  if (isError(reason)) return reason;
+  const what = 'the result { status: "rejected", reason } was read as a rejection';
+  return new Error(`${what}. If it is data, return it in a promise. Reason: ${errorText(reason)}`, {
+    cause: reason,
+  });
 }
 
 function toError(reason: unknown): Error {

@@ -14,7 +14,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { root } from "../package/installed.ts";
-import { DEFINITIONS, MISTAKES, PRELUDE, PRODUCER, WORKER } from "./three-packages.ts";
+import {
+  BATCH_WORKER,
+  DEFINITIONS,
+  MISTAKES,
+  PRELUDE,
+  PRODUCER,
+  WORKER,
+} from "./three-packages.ts";
 
 const compilerOptions = {
   target: "ES2022",
@@ -71,4 +78,8 @@ test("[TYP-2] a wrong payload, result, child or signal does not compile, and the
     return message.test(error ?? "") ? [] : `${line}\n${error ?? "compiles"}`;
   });
   assert.equal(missed.join("\n"), "");
+});
+
+test("[QUE-25] batch handlers compile if their data cannot be read as a rejection", () => {
+  assert.equal(compile("batches", PRELUDE + BATCH_WORKER), "");
 });

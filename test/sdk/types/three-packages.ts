@@ -75,6 +75,53 @@ if (order.ok) typeOf(order.results.ok).is<boolean | undefined>(true);
 if (bill.ok) typeOf(bill.results.pay).is<number>(true);
 typeOf((await q.saga(Bills).get("a"))?.input).is<number | undefined>(true);`;
 
+/** Returns a call of `workBatches` for a queue without a result type, and one for a topic. */
+const batchCalls = (handler: string): string[] => [
+  `q.queue<number>("v").workBatches(${handler}, { size: 2 });`,
+  `q.topic<number>("v").workBatches(${handler}, { size: 2, group: "g" });`,
+];
+const VALID_BATCH_HANDLERS = [
+  `() => {}`,
+  `async () => {}`,
+  `() => { throw new Error(); }`,
+  `(): unknown[] => []`,
+  `(): any => []`,
+  `async (): Promise<any[]> => []`,
+  `(all) => all.map(({ payload }) => typeOf(payload).is<number>(true))`,
+  `(all) => all.map(async () => ({ status: "rejected", reason: "fraud" }))`,
+  `(all) => all.map(() => ({ status: "skipped" as const, reason: "old" }))`,
+  `(all) => all.map(() => ({ status: "rejected", reason: "fraud", id: 1 }))`,
+  `(all) => all.map(() => ({ status: "rejected", reason: new Error() }))`,
+  `(all) => all.map(() => ({ status: 404, reason: "missing" }))`,
+  `(all) => Promise.allSettled(all.map(async () => ({ status: "rejected", reason: "fraud" })))`,
+  `(all) => all.map(() => entry)`,
+  `(all) => Promise.all(all.map(async () => entry))`,
+  `(all) => Promise.allSettled(all.map(async () => entry))`,
+  `async () => list`,
+  `() => new Promise<void>((resolve) => resolve())`,
+  `handler`,
+  `entry ? handler : () => [1]`,
+  `traced(async (all) => all.map(({ payload }) => payload.toFixed()))`,
+  `decorated(async (all) => all.map(({ payload }) => payload.toFixed()))`,
+];
+const REJECTING_BATCH_HANDLERS = [
+  `() => [{ status: "rejected", reason: "fraud" }]`,
+  `async (all) => all.map(({ payload }) => payload ? { status: "ok", id: 1 } : { status: "rejected", reason: "fraud" })`,
+  `(all) => Promise.all(all.map(async () => ({ status: "rejected", reason: { code: 1 } })))`,
+  `(all) => all.map(({ payload }) => payload ? new Error() : { status: "rejected", reason: "fraud" })`,
+  `async (): Promise<{ status: string; reason?: string }[] | undefined> => []`,
+];
+
+export const BATCH_WORKER = `
+declare function traced<A, R>(handler: (argument: A) => R): (argument: A) => R;
+declare function decorated<F extends (...all: any[]) => unknown>(handler: F): F;
+export function generic<E, L extends unknown[], H extends () => Promise<void>>(entry: E, list: L, handler: H): void {
+${VALID_BATCH_HANDLERS.flatMap(batchCalls).join("\n")}
+q.topic<E>("v").workBatches(() => entry, { size: 2, group: "g" });
+q.topic("v").workBatches((): unknown => 1, { size: 2, group: "g" });
+}
+q.queue(Emails).workBatches(async (jobs) => jobs.map(() => ({ status: "sent", at })), { size: 2 });`;
+
 export const WORKER = `
 q.queue(Emails).work(async (job) => {
   typeOf(job.payload.at).is<string>(true);
@@ -119,6 +166,9 @@ export const MISTAKES: readonly (readonly [line: string, message: RegExp])[] = [
     `q.queue<string, { status: string; reason?: string }>("v").workBatches(() => [{ status: "rejected", reason: "fraud" }], { size: 1 })`,
     /PromiseLike/,
   ],
+  ...REJECTING_BATCH_HANDLERS.flatMap(batchCalls).map(
+    (line) => [line, /Return data in a promise/] as const,
+  ),
   [`q.queue(Emails).workBatches(() => {}, { size: 1 })`, /'void' is not assignable/],
   [`q.queue(Sums).complete("claim", { result: 1 })`, NOT_A_STRING],
   [`q.queue(Sums).complete("claim")`, /complete needs a result/],

@@ -16,6 +16,7 @@ import {
 import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
+import type { CheckedBatchHandler } from "../../kit/batch-results.ts";
 import { pollChanges, waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import { withRefusals, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
@@ -208,7 +209,10 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
    * default. If `handler` throws, the attempt fails for every job in the batch. If the cause is
    * one job's cancellation or timeout, the others run again and lose no attempt.
    */
-  workBatches(handler: BatchHandler<Out, ResultIn>, options: BatchOptions<Out>): Work;
+  workBatches<Returned, Reason>(
+    handler: BatchHandler<Out, ResultIn> & CheckedBatchHandler<RunningJob<Out>, Returned, Reason>,
+    options: BatchOptions<Out>,
+  ): Work;
   /** Returns the state of a job, or undefined if it is unknown or no longer kept. */
   get(id: string, options?: CallOptions): Promise<JobInfo<Out, ResultOut> | undefined>;
   /**

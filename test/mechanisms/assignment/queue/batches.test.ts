@@ -243,13 +243,28 @@ test("[QUE-25] data that looks like a rejection is a result inside a promise", a
   assert.deepEqual([job?.state, job?.attempts, job?.result], ["done", 1, data]);
 });
 
+test("[QUE-25] the error of an attempt says that its result was read as a rejection", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("j", { retry: { attempts: 1 } });
+  await jobs.addMany([{ payload: 1 }, { payload: 2 }]);
+  const results = ["fraud", new Error("down")].map((reason) => ({ status: "rejected", reason }));
+  const errors: string[] = [];
+  jobs.workBatches((): unknown[] => results, {
+    size: 2,
+    onError: (error) => void errors.push(String(error)),
+  });
+  await world.clock.advance(10_000);
+  assert.match(errors[0] ?? "", /read as a rejection.*in a promise.*fraud/);
+  assert.equal(errors[1], "Error: down");
+});
+
 for (const size of [1, 2])
   test(`[QUE-25] a settled rejection that is not an Error is retried in a batch of ${size}`, async () => {
     await using world = await virtual();
     const jobs = world.q.queue("j", { keepResultMs: 60_000 });
     await jobs.addMany([{ payload: 1 }, { payload: 2 }]);
     let calls = 0;
-    const rejected = { status: "rejected", reason: { code: 503 } };
+    const rejected: PromiseRejectedResult = { status: "rejected", reason: { code: 503 } };
     jobs.workBatches(() => (++calls === 1 ? [rejected] : []), { size, onError: () => {} });
     await world.clock.advance(10_000);
     for (const id of ["#1", "#2"]) assert.equal((await jobs.get(id))?.state, "done");

@@ -1,5 +1,6 @@
 /** The methods of a topic's handle that deal with groups. Each takes the group's name. */
 import type { CallOptions } from "../../../../contract/keyspace.ts";
+import type { CheckedBatchHandler } from "../../../kit/batch-results.ts";
 import type { Listed } from "../../../kit/list.ts";
 import type { PrimitiveObject, Refused } from "../../../kit/object.ts";
 import type { Accepted, Deleted } from "../../../kit/results.ts";
@@ -48,8 +49,8 @@ export interface ConsumerMethods<T> {
    * events are repeated one at a time, so that only the event at fault fails. It may also return an
    * array with one result per event. Only the events from the first Error on are then repeated.
    */
-  workBatches(
-    handler: (events: readonly RunningEvent<T>[]) => unknown,
+  workBatches<Returned, Reason>(
+    handler: CheckedBatchHandler<RunningEvent<T>, Returned, Reason>,
     options: TopicBatchOptions<T>,
   ): Work;
   /**

@@ -152,7 +152,7 @@ test("[CON-13] a settled rejection that is not an Error does not stop the partit
   const orders = world.q.topic(Orders);
   await publishNumbers(orders, 4);
   let calls = 0;
-  const rejected = { status: "rejected", reason: { code: 503 } };
+  const rejected: PromiseRejectedResult = { status: "rejected", reason: { code: 503 } };
   orders.workBatches((events) => events.map(() => ++calls === 2 && rejected), options);
   await world.clock.advance(10_000);
   const { stopped, lag } = await lagOf(orders);
