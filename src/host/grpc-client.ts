@@ -42,11 +42,9 @@ export async function grpcClient(
   tls: EtcdTls | undefined,
 ): Promise<GrpcClient> {
   const grpc = await loadGrpc();
-  const clients = endpoints.map(
-    (endpoint) =>
-      new grpc.Client(endpoint, credentials(grpc, tls), channelOptions(endpoint, endpoints.length)),
-  );
-  return new GrpcJsClient(grpc, clients);
+  const create = (endpoint: string): Client =>
+    new grpc.Client(endpoint, credentials(grpc, tls), channelOptions(endpoint, endpoints.length));
+  return new GrpcJsClient(grpc, endpoints.map(create), endpoints.map(create));
 }
 
 /** Each channel accepts replies of any size and has its own connection. */
@@ -86,17 +84,28 @@ class GrpcJsClient implements GrpcClient {
   readonly #grpc: Grpc;
   readonly #clients: readonly Client[];
   /**
+   * These connect at their first call. etcd sends 16 KiB of each stream in turn, so on a shared
+   * connection a renewal would wait for every busy stream.
+   */
+  readonly #bulkClients: readonly Client[];
+  /**
    * The index of the current endpoint. It advances when that endpoint is unreachable or cannot
    * serve requests.
    */
   #at = 0;
 
-  constructor(grpc: Grpc, clients: readonly Client[]) {
+  constructor(grpc: Grpc, clients: readonly Client[], bulkClients: readonly Client[]) {
     this.#grpc = grpc;
     this.#clients = clients;
+    this.#bulkClients = bulkClients;
   }
 
-  unary(path: string, request: Uint8Array, signal?: AbortSignal): Promise<Uint8Array> {
+  unary(
+    path: string,
+    request: Uint8Array,
+    signal?: AbortSignal,
+    isBulk = false,
+  ): Promise<Uint8Array> {
     const client = this.#client();
     return new Promise((resolve, reject) => {
       const settle = (error: ServiceError | null, response?: Uint8Array): void => {
@@ -104,7 +113,7 @@ class GrpcJsClient implements GrpcClient {
         if (error === null) resolve(response ?? new Uint8Array());
         else reject(this.#handleError(client, error));
       };
-      const call = client.makeUnaryRequest(
+      const call = (isBulk ? this.#bulkClient() : client).makeUnaryRequest(
         path,
         toBuffer,
         (bytes: Buffer) => bytes,
@@ -115,9 +124,10 @@ class GrpcJsClient implements GrpcClient {
     });
   }
 
-  duplex(path: string, handler: GrpcStreamHandler): GrpcStream {
+  duplex(path: string, handler: GrpcStreamHandler, isBulk = false): GrpcStream {
     const client = this.#client();
-    const call = client.makeBidiStreamRequest(path, toBuffer, (bytes: Buffer) => bytes);
+    const sender = isBulk ? this.#bulkClient() : client;
+    const call = sender.makeBidiStreamRequest(path, toBuffer, (bytes: Buffer) => bytes);
     let over = false;
     const end = (status: GrpcStatus): void => {
       if (over) return;
@@ -154,22 +164,36 @@ class GrpcJsClient implements GrpcClient {
   }
 
   close(): void {
-    for (const client of this.#clients) client.close();
+    for (const client of [...this.#clients, ...this.#bulkClients]) client.close();
   }
 
   #client(): Client {
     return this.#clients[this.#at % this.#clients.length] as Client;
   }
 
+  /**
+   * Returns the main client while that is disconnected, so that an outage causes no extra attempts
+   * to connect. It also does so while the endpoint refuses a second connection.
+   */
+  #bulkClient(): Client {
+    const { READY, TRANSIENT_FAILURE } = this.#grpc.connectivityState;
+    const main = this.#client();
+    const bulk = this.#bulkClients[this.#at % this.#clients.length] as Client;
+    return stateOf(main) === READY && stateOf(bulk) !== TRANSIENT_FAILURE ? bulk : main;
+  }
+
   #handleError(client: Client, error: ServiceError): GrpcStatus {
     const unsent = error.code === UNAVAILABLE && UNSENT.test(error.details);
-    const state = client.getChannel().getConnectivityState(false);
-    const lost = state === this.#grpc.connectivityState.TRANSIENT_FAILURE;
+    const lost = stateOf(client) === this.#grpc.connectivityState.TRANSIENT_FAILURE;
     // A partitioned member still accepts connections but cannot serve requests.
     const cannotServe = error.code === UNAVAILABLE && CANNOT_SERVE.test(error.details);
     if ((lost || cannotServe) && client === this.#client()) this.#at++;
     return new GrpcStatus(error.code, error.details, unsent);
   }
+}
+
+function stateOf(client: Client): grpcJs.connectivityState {
+  return client.getChannel().getConnectivityState(false);
 }
 
 const UNAVAILABLE = 14;

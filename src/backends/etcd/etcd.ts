@@ -350,7 +350,7 @@ class Etcd implements Keyspace {
     switch (request.kind) {
       case "range":
         return convert.rangeResponse(
-          await this.#unary(METHODS.range, convert.rangeRequest(request), signal),
+          await this.#unary(METHODS.range, convert.rangeRequest(request), signal, isPage(request)),
         );
       case "put":
         return convert.putResponse(
@@ -362,7 +362,12 @@ class Etcd implements Keyspace {
       }
       case "txn":
         return convert.txnResponse(
-          await this.#unary(METHODS.txn, convert.txnRequest(request), signal),
+          await this.#unary(
+            METHODS.txn,
+            convert.txnRequest(request),
+            signal,
+            request.success.some(isPage),
+          ),
         );
       case "compact":
         return headerOnly(await this.#unary(METHODS.compact, request, signal));
@@ -479,9 +484,10 @@ class Etcd implements Keyspace {
     method: Method<Q, S>,
     request: Init<Q>,
     signal: AbortSignal,
+    isBulk = false,
   ): Promise<S> {
     const { client } = this.#options;
-    const bytes = await client.unary(method.path, method.request.encode(request), signal);
+    const bytes = await client.unary(method.path, method.request.encode(request), signal, isBulk);
     return this.#decode(method, bytes);
   }
 
@@ -512,6 +518,11 @@ class Etcd implements Keyspace {
   ): S {
     return decodeReply(`${path} at ${this.label}`, () => response.decode(bytes));
   }
+}
+
+/** etcd cannot limit a page in bytes, so the reply may be far larger than the caller wants. */
+function isPage(operation: contract.TxnOperation): boolean {
+  return operation.kind === "range" && operation.pageBytes !== undefined;
 }
 
 function headerOnly(response: Parameters<typeof convert.revisionOf>[0]): {

@@ -16,7 +16,12 @@ import type { Cancel, Clock } from "../../base/ports/clock.ts";
 import { METHODS, type WatchResponse } from "../../wire/etcd/messages.ts";
 import { batchEvents, revisionOf, watchCreate } from "./convert.ts";
 import { failureOf, decodeReply } from "./errors.ts";
-import type { GrpcStream, GrpcStatus, GrpcClient } from "../../base/ports/grpc.ts";
+import type {
+  GrpcStream,
+  GrpcStreamHandler,
+  GrpcStatus,
+  GrpcClient,
+} from "../../base/ports/grpc.ts";
 
 const OBJECT = "watch at etcd";
 /** Status codes after which the watch reconnects: CANCELLED, UNKNOWN, INTERNAL and UNAVAILABLE. */
@@ -88,14 +93,15 @@ export class EtcdWatch implements WatchHandle {
 
   #open(): void {
     this.#skip = this.#delivered;
-    const stream = this.#client.duplex(METHODS.watch.path, {
+    const handler: GrpcStreamHandler = {
       received: (bytes) => {
         if (this.#stream === stream && !this.#ended) this.#onData(bytes);
       },
       ended: (status) => {
         if (this.#stream === stream && !this.#ended) this.#onStreamEnd(status);
       },
-    });
+    };
+    const stream = this.#client.duplex(METHODS.watch.path, handler, this.#request.endsOnBurst);
     this.#stream = stream;
     stream.send(METHODS.watch.request.encode(watchCreate(this.#request, this.#next)));
   }

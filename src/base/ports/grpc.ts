@@ -31,11 +31,19 @@ export interface GrpcStream {
   cancel(): void;
 }
 
-/** A client for one service. Each call goes to one of the service's endpoints. */
+/**
+ * A client for one service. Each call goes to one of the service's endpoints. Calls with `isBulk`
+ * share a second connection, so that other replies do not wait behind theirs.
+ */
 export interface GrpcClient {
   /** Sends one request and resolves with the reply. Rejects with `GrpcStatus` if the call fails. `signal` cancels the call at the server. */
-  unary(path: string, request: Uint8Array, signal?: AbortSignal): Promise<Uint8Array>;
-  duplex(path: string, handler: GrpcStreamHandler): GrpcStream;
+  unary(
+    path: string,
+    request: Uint8Array,
+    signal?: AbortSignal,
+    isBulk?: boolean,
+  ): Promise<Uint8Array>;
+  duplex(path: string, handler: GrpcStreamHandler, isBulk?: boolean): GrpcStream;
   /** Resolves when the client is connected. Rejects with `GrpcStatus` on timeout. */
   ready(timeoutMs: number): Promise<void>;
   close(): void;

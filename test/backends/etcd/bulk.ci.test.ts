@@ -1,0 +1,54 @@
+/** Tests that topic events travel on a second connection, where they cannot delay renewals. */
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import { connect } from "../../../src/sdk/index.ts";
+import { type Link, TcpProxy } from "../../support/tcp-proxy.ts";
+import { until } from "../../support/until.ts";
+import { etcdMissing, startEtcd } from "./etcd-process.ts";
+
+const OPTIONS = { skip: etcdMissing, timeout: 60_000 };
+const PAYLOAD = "the payload";
+
+class ReplyRecorder extends TcpProxy {
+  readonly replies = new Map<Link, Buffer[]>();
+
+  protected override inspect(link: Link): void {
+    if (this.replies.has(link)) return;
+    this.replies.set(link, []);
+    link.server.on("data", (bytes: Buffer) => this.replies.get(link)?.push(bytes));
+  }
+}
+
+/** Reads one event from a page and one from a watch. Reports which connections carried events. */
+async function readEvents(t: TestContext, refusesSecond: boolean): Promise<boolean[]> {
+  const server = await startEtcd();
+  t.after(() => server.stop());
+  const proxy = await ReplyRecorder.start(`etcd://${server.endpoint}`);
+  t.after(() => proxy.close());
+  await using publisher = await connect(`etcd://${server.endpoint}`);
+  await using consumer = await connect(proxy.url);
+  await consumer.lock("report").acquire();
+  assert.equal(proxy.attempts, 1);
+  if (refusesSecond) proxy.port = 1;
+  let handled = 0;
+  await publisher.topic("orders").publish(PAYLOAD);
+  consumer.topic("orders").work(() => void handled++, { group: "billing" });
+  await until(
+    () => handled === 1,
+    () => `${handled} events were handled`,
+  );
+  await publisher.topic("orders").publish(PAYLOAD);
+  await until(
+    () => handled === 2,
+    () => `${handled} events were handled`,
+  );
+  return [...proxy.replies.values()].map((chunks) => Buffer.concat(chunks).includes(PAYLOAD));
+}
+
+test("[ETCD-14] topic events use only a second connection", OPTIONS, async (t) => {
+  assert.deepEqual(await readEvents(t, false), [false, true]);
+});
+
+test("[ETCD-14] topic events use the first connection if a second fails", OPTIONS, async (t) => {
+  assert.equal((await readEvents(t, true))[0], true);
+});
