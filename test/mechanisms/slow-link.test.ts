@@ -380,3 +380,29 @@ test("[WRK-8] refused payloads of many tenants do not starve another tenant", as
   await world.clock.advance(120_000);
   assert.equal(runs, COUNT);
 });
+
+test("[PROC-BULK] if a backend cannot limit a page in bytes, a reader asks for less after a timeout", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, stop] = [world, new AbortController()];
+  const text = { object: "a page", what: "had no reply", remedy: "Try again." };
+  const on = wrapped(q, (inner) => ({
+    call: async (request, options) => {
+      const reply = await inner.call({ ...request, pageBytes: undefined }, options);
+      const kvs = "kvs" in reply ? reply.kvs : [];
+      if (kvs.filter(({ value }) => value.length > VALUE.length).length < 8) return reply;
+      await clock.sleep(10_000);
+      throw fail("TIMEOUT", text);
+    },
+  }));
+  for (let at = 0; at < 31; at++) await many(() => q.topic("t").publish(""));
+  await many(() => q.topic("t").publish(VALUE.repeat(3)), 10);
+  let count = 0;
+  const reading = (async () => {
+    for await (const { payload } of topic(on, "t").read({ signal: stop.signal }))
+      if (payload !== "") count++;
+  })();
+  await clock.advance(120_000);
+  stop.abort();
+  await clock.runUntil(reading);
+  assert.equal(count, 10);
+});

@@ -52,6 +52,8 @@ export function createPacer({ layer }: PrimitiveObject, signal: AbortSignal | un
       largestBytes = Math.max(largestBytes / 2, ...sizes);
       return page;
     } finally {
+      // The page may have timed out because its segments are larger than estimated.
+      if (bulk === undefined) largestBytes = Math.max(largestBytes, SEGMENT_BYTES);
       batch.note(bulk ?? 0, clock.monotonicMs() - sentAtMs, bulk !== undefined);
       // A page that left most of its room unused must not grow the window.
       window.remove(call, bulk !== undefined && 2 * bulk >= bytes);
