@@ -55,8 +55,8 @@ export interface RangeRequest {
    */
   readonly bytesMax?: number | undefined;
   /**
-   * A Quorate store ends a page in key order with the value that reaches this many bytes in total.
-   * Other backends ignore it.
+   * Ends a page in key order with the value that reaches this many bytes in total.
+   * Only a Quorate store, PostgreSQL and Redis apply it.
    */
   readonly pageBytes?: number | undefined;
   readonly minModRevision?: number | undefined;

@@ -143,7 +143,7 @@ export function addTxn(
 /** Adds a read of the first page of `range`. See `paged-range.ts`. */
 export function addPage(command: Command, range: contract.RangeRequest): Reader<Page> {
   const read = new Branch(command, {}).add({ ...range, bytesMax: undefined });
-  command.steps[0] = { ...command.steps[0], paged: true };
+  command.steps[0] = { ...command.steps[0], paged: true, pageBytes: range.pageBytes };
   return (done) => {
     const { kind: _, ...page } = read(done) as contract.RangeResponse & { readonly kind: "range" };
     const { next } = done.answers[0] as { readonly next: string | null };

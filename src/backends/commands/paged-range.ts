@@ -19,6 +19,9 @@ export function isPaged({ end, sort, keysOnly, countOnly }: RangeRequest): boole
 const bytesOf = ({ kvs }: RangeResponse): number =>
   kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
 
+const roomAfter = ({ kvs }: RangeResponse, { pageBytes }: RangeRequest): number | undefined =>
+  pageBytes && kvs.reduce((room, { value }) => room - value.length, pageBytes);
+
 export async function readPaged(
   request: RangeRequest,
   readPage: (request: RangeRequest) => Promise<Page>,
@@ -30,12 +33,17 @@ export async function readPaged(
     for (let bytes = bytesOf(all); next !== undefined;) {
       if (bytes > bytesMax) throw tooManyBytes(bytesMax, false);
       const left = limit > 0 ? limit - all.kvs.length : undefined;
-      const countOnly = left === 0;
+      const pageBytes = roomAfter(all, request);
+      const isFull = all.kvs.length > 0 && pageBytes !== undefined && pageBytes <= 0;
+      if (isFull && request.skipCount === true && given <= 0)
+        return { ...all, count: all.count + 1, more: true };
+      const countOnly = left === 0 || isFull;
       const page: Page = await readPage({
         ...request,
         key: next,
         revision,
         limit: left,
+        pageBytes: countOnly ? undefined : pageBytes,
         countOnly,
       });
       const more = all.more || page.more || (countOnly && page.count > 0);

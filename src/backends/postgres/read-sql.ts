@@ -5,6 +5,7 @@
  *
  * Cost: a read at a past revision also scans the history since that revision.
  */
+import { BURST_BYTES } from "../../contract/watch-stream.ts";
 import { DELETED_MAX } from "../commands/dialect.ts";
 import { TERM_MS } from "../executor/port.ts";
 import { timeSql } from "./time-sql.ts";
@@ -142,10 +143,11 @@ declare
 begin
   if (step->'paged')::boolean then
     next := (select key from (
-      select key, sum(${ROW_BYTES} + length(key) + length(value)) over earlier as bytes_before
+      select key, sum(${ROW_BYTES} + length(key) + length(value)) over earlier as bytes_before,
+        sum(length(value)) over earlier as values_before
       from keys where key >= low and key < high and modified <= pinned
       window earlier as (order by key rows between unbounded preceding and 1 preceding) order by key limit most
-    ) sized where bytes_before >= ${PAGE_BYTES} limit 1);
+    ) sized where bytes_before >= ${PAGE_BYTES} or values_before >= (step->>'pageBytes')::numeric limit 1);
     high := coalesce(next, high);
   end if;
   case step->>'order'
@@ -174,13 +176,14 @@ declare
   high bytea := bound(step->>'end');
   since bigint := step->>'after';
   wanted bytea[] := array(select bytes(jsonb_array_elements_text(step->'keys')));
+  bytes_max bigint := case when step->'endsOnBurst' = 'true' then ${BURST_BYTES} else ${PAGE_BYTES} end;
   upto bigint := coalesce((select revision from (
       select revision, count(*) over earlier as changes,
         sum(coalesce(length((after).value), 0) + coalesce(length((before).value), 0)) over earlier as bytes
       from history where revision > since and key >= low and key < high
         and (wanted = '{}' or key = any (wanted))
       window earlier as (order by revision rows unbounded preceding)
-    ) sized where changes > ${CHANGES_AT_ONCE} or bytes >= ${PAGE_BYTES} limit 1), head);
+    ) sized where changes > ${CHANGES_AT_ONCE} or bytes >= bytes_max limit 1), head);
 begin
   return json_build_object('upTo', upto, 'changes', array(
     select json_build_array(revision, encode(key, 'escape'), shown(after),
@@ -240,12 +243,14 @@ end $$;
 const entrySql = (schema: string): string => `
 -- Executes read-only commands. Lock the keys table in an earlier statement (see rewrite_keys).
 -- Once the reply is large, the remaining commands are skipped and get null.
+-- A step with "endsOnBurst" gets null if its answer exceeds the room that such steps share.
 create or replace function ${schema}.read(commands jsonb) returns text language plpgsql stable
 ${settingsSql(schema)} as $$
 declare
   head bigint; now_ms bigint; expiry bigint;
   command jsonb; step jsonb; held jsonb;
   result json; answers json[]; results json[] := '{}'; size bigint := 0;
+  answered json; burst_room bigint := ${BURST_BYTES};
 begin
   if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
   select present.* into head, now_ms, expiry from present, meta where is_serving(move_phase);
@@ -262,7 +267,12 @@ begin
       answers := '{}';
       for s in 0 .. jsonb_array_length(command->'steps') - 1 loop
         step := command->'steps'->s;
-        answers := answers || case when held @> (step->'when') then answer(step, head, now_ms) end;
+        answered := case when held @> (step->'when') then answer(step, head, now_ms) end;
+        if step->'endsOnBurst' = 'true' then
+          if octet_length(answered::text) > burst_room then answered := null;
+          else burst_room := burst_room - octet_length(answered::text); end if;
+        end if;
+        answers := answers || answered;
       end loop;
       ${RESULT_SQL}
     end if;

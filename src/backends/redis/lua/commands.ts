@@ -5,6 +5,7 @@
  * Invariant: once a script has done `WORK_MAX`, it skips the remaining commands. The client sends
  * them again.
  */
+import { BURST_BYTES } from "../../../contract/watch-stream.ts";
 
 /** A page of a range or of changes ends at one of these sizes. */
 export const PAGE_KEYS = 2_000;
@@ -55,6 +56,16 @@ local function sortByAge(keys, current)
   end)
 end
 
+-- Returns how many of the first "most" keys it takes for their values to fill "room".
+local function countToFill(keys, most, room)
+  for i = 1, most do
+    local row = rows[keys[i]]
+    room = room - (#row + 1 - select(5, parse(row)))
+    if room <= 0 then return i end
+  end
+  return most
+end
+
 -- Returns the first rows of a range, possibly with extra ones. The client sorts them and applies the
 -- limit. Also returns the size of the range, and the key before which a page was cut.
 function steps.scan(step)
@@ -66,6 +77,7 @@ function steps.scan(step)
   local current = step.values and rows or fetchHeads(keys)
   local covered = step.values and fetch(keys, step.paged and ${PAGE_BYTES}) or #keys
   if step.paged then covered = math.min(covered, ${PAGE_KEYS}) end
+  if step.values and given(step.pageBytes) then covered = countToFill(keys, covered, step.pageBytes) end
   if step.order == 'age' then sortByAge(keys, current) end
   local found, rest = {}, keys[covered + 1] or false
   local function add(key, row) append(found, key, step.values and row or withoutValue(row)) end
@@ -83,15 +95,26 @@ function steps.scan(step)
   return {found, count, rest}
 end
 
+local burstRoom = ${BURST_BYTES}
+
 -- Returns the changes to a range after a revision, and the revision up to which they are complete.
+-- A step with "endsOnBurst" gets false if its changes exceed the room that such steps share.
 function steps.changes(step)
   local after, found, workMax = tonumber(step.after), {}, work + ${PAGE_KEYS}
   local isWanted = #step.keys > 0 and setOf(step.keys) or within(step.key, given(step['end']))
+  local roomBefore = burstRoom
   for last, _, _, packed in entriesAfter(after) do
     local list = decode(packed)
     for i = 1, #list, 4 do
       if list[i] > after and isWanted(list[i + 1]) then
         found[#found + 1] = {list[i], list[i + 1], list[i + 3], step.before and list[i + 2]}
+        if step.endsOnBurst then
+          burstRoom = burstRoom - #list[i + 1] - #(list[i + 3] or '') - #(step.before and list[i + 2] or '')
+          if burstRoom < 0 then
+            burstRoom = roomBefore
+            return false
+          end
+        end
       end
     end
     if work >= workMax then return {last, found} end

@@ -1,0 +1,60 @@
+/** PostgreSQL and Redis keep the replies to a topic's reader small enough for a slow link. */
+import assert from "node:assert/strict";
+import { utf8 } from "../../src/base/bytes.ts";
+import type { Keyspace } from "../../src/contract/keyspace.ts";
+import { BURST_BYTES } from "../../src/contract/watch-stream.ts";
+import { QuorateError } from "../../src/sdk/index.ts";
+import { onPostgres } from "./postgres/fixture.ts";
+import { onRedis, put } from "./redis/store.ts";
+
+const rangeOf = (name: string) => ({ key: utf8(`${name}/`), end: utf8(`${name}0`) });
+
+async function checkPages(keyspace: Keyspace): Promise<void> {
+  for (const [at, size] of [1, 1, 600_000, 600_000, 10, 10].entries())
+    await put(keyspace, `k/${at}`, "x".repeat(size));
+  const range = { kind: "range", ...rangeOf("k"), limit: 10 } as const;
+  for (const [at, pageBytes] of [0, 2, 3, 1_200_002, 1_200_003, 1_200_022].entries()) {
+    for (const skipCount of [true, false]) {
+      const { kvs, more, count } = await keyspace.call({ ...range, pageBytes, skipCount });
+      assert.deepEqual([kvs.length, more], [at + 1, at < 5]);
+      if (!skipCount) assert.equal(count, 6);
+    }
+  }
+}
+
+async function checkBursts(keyspace: Keyspace): Promise<void> {
+  const startRevision = await put(keyspace, "small/0", "x");
+  for (const key of ["a/0", "b/0", "large/0", "large/1"])
+    await put(keyspace, key, "x".repeat(0.75 * BURST_BYTES));
+  const firstBatch = async (name: string, endsOnBurst = true): Promise<number | string> => {
+    const watch = keyspace.watch({ ...rangeOf(name), startRevision, endsOnBurst });
+    try {
+      for await (const { events } of watch) return events.length;
+    } catch (error) {
+      if (QuorateError.is(error)) return error.code;
+    }
+    return assert.fail("expected a batch or an error code");
+  };
+  const together = await Promise.all(["large", "a", "b", "small"].map((name) => firstBatch(name)));
+  assert.deepEqual(together, ["SLOW_CONSUMER", 1, "SLOW_CONSUMER", 1]);
+  assert.equal(await firstBatch("b"), 1);
+  assert.equal(await firstBatch("large", false), 2);
+}
+
+const CHECKS = [
+  ["[WRK-8] a page ends with the value that reaches pageBytes", checkPages],
+  ["[WRK-8] watches with endsOnBurst share the room of one reply", checkBursts],
+] as const;
+
+onPostgres("bursts on PostgreSQL", 2, (test) => {
+  for (const [title, check] of CHECKS)
+    test(title, async ({ client }) => check((await client()).commitment.keyspace));
+});
+
+onRedis("bursts on Redis", (test) => {
+  for (const [title, check] of CHECKS)
+    test(title, async (scene) => {
+      const { url } = await scene.server();
+      await check((await scene.client(url)).commitment.keyspace);
+    });
+});
