@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { utf8 } from "../../src/base/bytes.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import { BURST_BYTES } from "../../src/contract/watch-stream.ts";
-import { QuorateError } from "../../src/sdk/index.ts";
+import { type Quorate, QuorateError } from "../../src/sdk/index.ts";
+import { TcpProxy } from "../support/tcp-proxy.ts";
 import { onPostgres } from "./postgres/fixture.ts";
 import { onRedis, put } from "./redis/store.ts";
 
@@ -41,17 +42,40 @@ async function checkBursts(keyspace: Keyspace): Promise<void> {
   assert.equal(await firstBatch("large", false), 2);
 }
 
+class CountingProxy extends TcpProxy {
+  get receivedBytes(): number {
+    return [...this.links].reduce((sum, { server }) => sum + server.bytesRead, 0);
+  }
+}
+
+async function checkMirror(url: string, client: (url: string) => Promise<Quorate>): Promise<void> {
+  const proxy = await CountingProxy.start(url);
+  try {
+    await using q = await client(proxy.url);
+    const other = await client(url);
+    await q.counter("c").add(1);
+    for (const key of ["a", "b"]) await put(other.commitment.keyspace, key, "x".repeat(100_000));
+    await q.counter("c").add(1);
+    assert.ok(proxy.receivedBytes < 100_000, `received ${proxy.receivedBytes} bytes`);
+  } finally {
+    proxy.close();
+  }
+}
+
+const MIRROR = "[WRK-8] a commit does not fetch the large values of other clients";
 const CHECKS = [
   ["[WRK-8] a page ends with the value that reaches pageBytes", checkPages],
   ["[WRK-8] watches with endsOnBurst share the room of one reply", checkBursts],
 ] as const;
 
 onPostgres("bursts on PostgreSQL", 2, (test) => {
+  test(MIRROR, ({ url, client }) => checkMirror(url, client));
   for (const [title, check] of CHECKS)
     test(title, async ({ client }) => check((await client()).commitment.keyspace));
 });
 
 onRedis("bursts on Redis", (test) => {
+  test(MIRROR, async (scene) => checkMirror((await scene.server()).url, (to) => scene.client(to)));
   for (const [title, check] of CHECKS)
     test(title, async (scene) => {
       const { url } = await scene.server();

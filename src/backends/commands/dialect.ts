@@ -10,6 +10,11 @@ export const DELETED_MAX = 10_000;
 export const RETENTION_MS = 300_000;
 /** The minimum time without a reply after which a connection counts as broken. */
 export const SILENCE_MS = 3_000;
+/**
+ * Only the executor's snapshots list changes whose values exceed this size in total. Another client
+ * reads its own keys again, so that its renewals do not wait behind the values of other clients.
+ */
+export const FOLLOWED_BYTES_MAX: number = 32 << 10;
 
 export interface Dialect {
   /** The server's name in errors. */

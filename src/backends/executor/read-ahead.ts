@@ -64,15 +64,17 @@ export function pageOf({ from, to, reverse }: Scan, isComplete: boolean, kvs: Ke
 function widen({ scan, missing = scan }: Read, extra: number, fetches: number): Scan {
   const { from, to, limit, reverse } = scan;
   // If the key is absent, the next key shows how far the gap extends. New keys often fill that gap.
+  if (isOneKey(scan) && fetches < 2)
+    return { from, to: endOfPrefix(from, from.indexOf("/")), limit: 1, reverse: false };
+  // More distant keys may have large values that no call needs, such as the events of a topic.
   if (isOneKey(scan))
-    return { from, to: endOfArea(from), limit: fetches < 2 ? 1 : extra, reverse: false };
+    return { from, to: endOfPrefix(from, from.lastIndexOf("/")), limit: extra, reverse: false };
   const rest = reverse ? { from, to: missing.to } : { from: missing.from, to };
   const most = 2 * Math.ceil(limit ?? Infinity) + extra;
   return { ...rest, limit: Number.isSafeInteger(most) ? most : undefined, reverse };
 }
 
-/** Returns the end of the range of keys that share the prefix of `key` up to its first slash. */
-function endOfArea(key: Bytes): Bytes {
-  const slash = key.indexOf("/");
+/** Returns the end of the range of keys that share the prefix of `key` up to the index `slash`. */
+function endOfPrefix(key: Bytes, slash: number): Bytes {
   return slash < 0 ? after(key) : (`${key.slice(0, slash)}0` as Bytes);
 }

@@ -181,7 +181,7 @@ export class Rounds {
         return await this.#commit(link, plan, isLocked);
       const isFollowing = isLocked || this.#role.isHeld;
       const hits = isFollowing ? [] : hitsOf(reads);
-      const request = this.#request(this.#scansFor(misses, fetches), scansFor(hits, fetches));
+      const request = this.#request(this.#scansFor(misses, fetches), scansFor(hits, 0));
       const sentAt = this.#options.clock.monotonicMs();
       const snapshot = await link.sync(request, takesLock);
       if (snapshot.changes === undefined) resets++;

@@ -10,7 +10,7 @@
  * - I3 A post is never stored after the executor has resigned and notified the waiting callers.
  * - I4 Scans of `posts` start at the present time, so dead rows of the past cost nothing.
  */
-import { RETENTION_MS } from "../commands/dialect.ts";
+import { FOLLOWED_BYTES_MAX, RETENTION_MS } from "../commands/dialect.ts";
 import { NOTICE_BYTES_MAX } from "../commands/notices.ts";
 import { TERM_MS } from "../executor/port.ts";
 import { FLUSH_SQL } from "./commit-sql.ts";
@@ -111,7 +111,7 @@ end $$;
 
 const pagesSql = (schema: string): string => `
 -- Returns the changes after "since", or null if they are too many or compacted.
-create or replace function ${schema}.changes_since(since bigint, head bigint) returns json
+create or replace function ${schema}.changes_since(since bigint, head bigint, bytes_max integer) returns json
 language plpgsql stable as $$
 declare
   change record; changes json[] := '{}'; size bigint := 0;
@@ -121,7 +121,7 @@ begin
     select from history where revision > since offset ${CHANGES_MAX}) then return null; end if;
   for change in select key, after from history where revision > since and key <> '' order by revision, ordinal loop
     size := size + coalesce(length((change.after).value), 0);
-    if size > ${CHANGES_BYTES_MAX} then return null; end if;
+    if size > bytes_max then return null; end if;
     changes := changes || coalesce(shown(change.after), json_build_array(encode(change.key, 'escape')));
   end loop;
   return to_json(changes);
@@ -164,7 +164,8 @@ create or replace function ${schema}.snapshot(request jsonb, out head bigint, ou
 begin
   perform require_serving();
   select * into head, now_ms, expiry from present;
-  changes := changes_since((request->'since')::bigint, head);
+  changes := changes_since((request->'since')::bigint, head,
+    case when request ? 'claim' then ${CHANGES_BYTES_MAX} else ${FOLLOWED_BYTES_MAX} end);
   pages := pages(case when changes is null then (request->'scans') || (request->'rescans') else request->'scans' end);
 end $$;
 

@@ -4,6 +4,7 @@
  *
  * Invariant: all conditions of a round are checked before its first write.
  */
+import { FOLLOWED_BYTES_MAX } from "../../commands/dialect.ts";
 import { PAGE_BYTES, PAGE_KEYS } from "./commands.ts";
 
 /** A snapshot lists no changes if there are more than these. The client then reads its keys again. */
@@ -20,15 +21,18 @@ local function changesSince(since)
   if since > meta.head or meta.head - since > ${CHANGES_MAX} or (since < meta.head and since + 1 < meta.compacted) then
     return false
   end
-  local found, bytes = {}, 0
+  local found, bytes, room = {}, 0, request.claim and math.huge or ${FOLLOWED_BYTES_MAX}
   for _, _, _, packed in entriesAfter(since) do
     bytes = bytes + #packed
     if bytes > ${CHANGES_BYTES_MAX} or packed == '' then return false end
     local list = decode(packed)
     for i = 1, #list, 4 do
-      if list[i] > since then append(found, list[i + 1], list[i + 3]) end
+      if list[i] > since then
+        append(found, list[i + 1], list[i + 3])
+        room = room - #(list[i + 3] or '')
+      end
     end
-    if #found > 2 * ${CHANGES_MAX} then return false end
+    if room < 0 or #found > 2 * ${CHANGES_MAX} then return false end
   end
   return found
 end
