@@ -79,6 +79,7 @@ export class Lane {
   #waiting: Entry[] = [];
   #sent: Entry[] = [];
   #running: Promise<void> | undefined;
+  #turnBeganAt = Infinity;
   #limitMs: number;
   /** When the first of the current series of failed attempts began. */
   #failingSince: number | undefined;
@@ -93,6 +94,11 @@ export class Lane {
 
   get isBusy(): boolean {
     return this.#running !== undefined;
+  }
+
+  /** How long the current borrower and its following batch have taken so far. */
+  get turnMs(): number {
+    return Math.max(0, this.#options.clock.monotonicMs() - this.#turnBeganAt);
   }
 
   /** The last error, if writes have been failing for `SILENCE_MS` and none has succeeded since. */
@@ -160,7 +166,7 @@ export class Lane {
     do {
       // Yield, so that callers that just got a reply can add commands to the next message.
       await new Promise<void>((resolve) => clock.soon(resolve));
-      const beganAt = clock.monotonicMs();
+      const beganAt = (this.#turnBeganAt = clock.monotonicMs());
       const borrower = this.#borrowers.shift();
       if (borrower !== undefined) await new Promise<void>(borrower);
       await connection.release();
@@ -169,6 +175,7 @@ export class Lane {
       this.#sent = [];
     } while (this.#waiting.length > 0 || this.#borrowers.length > 0);
     this.#running = undefined;
+    this.#turnBeganAt = Infinity;
   }
 
   async #sendNext(): Promise<void> {
