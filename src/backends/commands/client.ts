@@ -282,6 +282,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
       entry = {
         command,
         bytes,
+        pageBytes: request.kind === "range" ? request.pageBytes : undefined,
         state,
         isWanted: true,
         isUrgent,

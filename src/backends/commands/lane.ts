@@ -22,6 +22,8 @@ import { SILENCE_MS, hasNotRun, type Faults } from "./dialect.ts";
 const COMMANDS_MAX = 256;
 /** No more commands are added to a batch once its keys and values reach this size. */
 const BYTES_MAX = 2 << 20;
+/** Nor once its pages ask for this size, because a slow link must carry the reply in time. */
+const PAGE_BYTES_MAX = 64 << 10;
 /** These pauses can be short, because the dialer limits the connection attempts. */
 const PAUSES = { minMs: 4, maxMs: 250 };
 const LIMIT_MIN_MS = 1_000;
@@ -33,6 +35,7 @@ const LIMIT_GROWTH_MAX = 16;
 export interface Entry {
   readonly command: Command;
   readonly bytes: number;
+  readonly pageBytes?: number | undefined;
   readonly state: CallState;
   isWanted: boolean;
   /** True for a heartbeat, which must not wait behind a backlog. */
@@ -220,11 +223,12 @@ export class Lane {
   /** Moves the next batch to `#sent`. Returns false if there is none. */
   #take(): boolean {
     if (!this.#prune()) return false;
-    let [count, bytes] = [0, 0];
+    let [count, bytes, pageBytes] = [0, 0, 0];
     for (const entry of this.#waiting) {
       if (entry.isSuspect === true && count > 0) break;
       bytes += entry.bytes;
       if (++count === COMMANDS_MAX || bytes >= BYTES_MAX || entry.isSuspect === true) break;
+      if ((pageBytes += entry.pageBytes ?? 0) >= PAGE_BYTES_MAX) break;
     }
     this.#sent = this.#waiting.splice(0, count);
     for (const { state } of this.#sent) state.sent = true;
