@@ -56,7 +56,7 @@ export interface RangeRequest {
   readonly bytesMax?: number | undefined;
   /**
    * Ends a page in key order with the value that reaches this many bytes in total.
-   * Only a Quorate store, PostgreSQL and Redis apply it.
+   * etcd cannot do that, so such a page uses a second connection there.
    */
   readonly pageBytes?: number | undefined;
   readonly minModRevision?: number | undefined;

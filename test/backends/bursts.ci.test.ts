@@ -62,10 +62,10 @@ async function checkMirror(url: string, client: (url: string) => Promise<Quorate
   }
 }
 
-const MIRROR = "[WRK-8] a commit does not fetch the large values of other clients";
+const MIRROR = "[PROC-BULK] a commit does not fetch the large values of other clients";
 const CHECKS = [
-  ["[WRK-8] a page ends with the value that reaches pageBytes", checkPages],
-  ["[WRK-8] watches with endsOnBurst share the room of one reply", checkBursts],
+  ["[PROC-BULK] a page ends with the value that reaches pageBytes", checkPages],
+  ["[PROC-BULK] watches with endsOnBurst share the room of one reply", checkBursts],
 ] as const;
 
 onPostgres("bursts on PostgreSQL", 2, (test) => {

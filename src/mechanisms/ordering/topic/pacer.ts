@@ -26,7 +26,7 @@ export function createPacer({ layer }: PrimitiveObject, signal: AbortSignal | un
   let largestBytes = SEGMENT_BYTES;
   let recentEventBytes = 0;
   return async ({ head, from, limit }, read) => {
-    // Only a Quorate store limits a page in bytes, so the number of segments must fit too.
+    // etcd cannot limit a page in bytes, so the number of segments must fit too.
     const eventBytes = Math.max(recentEventBytes, head.bytes / Math.max(1, head.next - head.first));
     const segmentBytes = Math.max(1, largestBytes, eventBytes);
     const fitting = head.bytes <= batch.bytes ? limit : Math.ceil(batch.bytes / segmentBytes);

@@ -323,13 +323,14 @@ declare
   high bytea := bound(step->>'end');
   since bigint := step->>'after';
   wanted bytea[] := array(select bytes(jsonb_array_elements_text(step->'keys')));
+  bytes_max bigint := case when step->'endsOnBurst' = 'true' then 131072 else 4194304 end;
   upto bigint := coalesce((select revision from (
       select revision, count(*) over earlier as changes,
         sum(coalesce(length((after).value), 0) + coalesce(length((before).value), 0)) over earlier as bytes
       from history where revision > since and key >= low and key < high
         and (wanted = '{}' or key = any (wanted))
       window earlier as (order by revision rows unbounded preceding)
-    ) sized where changes > 500 or bytes >= 4194304 limit 1), head);
+    ) sized where changes > 500 or bytes >= bytes_max limit 1), head);
 begin
   return json_build_object('upTo', upto, 'changes', array(
     select json_build_array(revision, encode(key, 'escape'), shown(after),
@@ -341,10 +342,10 @@ end $$;
 
 
 --
--- Name: changes_since(bigint, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+-- Name: changes_since(bigint, bigint, integer); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
-CREATE FUNCTION quorate.changes_since(since bigint, head bigint) RETURNS json
+CREATE FUNCTION quorate.changes_since(since bigint, head bigint, bytes_max integer) RETURNS json
     LANGUAGE plpgsql STABLE
     AS $$
 declare
@@ -355,7 +356,7 @@ begin
     select from history where revision > since offset 512) then return null; end if;
   for change in select key, after from history where revision > since and key <> '' order by revision, ordinal loop
     size := size + coalesce(length((change.after).value), 0);
-    if size > 262144 then return null; end if;
+    if size > bytes_max then return null; end if;
     changes := changes || coalesce(shown(change.after), json_build_array(encode(change.key, 'escape')));
   end loop;
   return to_json(changes);
@@ -1150,6 +1151,7 @@ declare
   head bigint; now_ms bigint; expiry bigint;
   command jsonb; step jsonb; held jsonb;
   result json; answers json[]; results json[] := '{}'; size bigint := 0;
+  answered json; burst_room bigint := 131072;
 begin
   if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
   select present.* into head, now_ms, expiry from present, meta where is_serving(move_phase);
@@ -1166,7 +1168,12 @@ begin
       answers := '{}';
       for s in 0 .. jsonb_array_length(command->'steps') - 1 loop
         step := command->'steps'->s;
-        answers := answers || case when held @> (step->'when') then answer(step, head, now_ms) end;
+        answered := case when held @> (step->'when') then answer(step, head, now_ms) end;
+        if step->'endsOnBurst' = 'true' then
+          if octet_length(answered::text) > burst_room then answered := null;
+          else burst_room := burst_room - octet_length(answered::text); end if;
+        end if;
+        answers := answers || answered;
       end loop;
       result := json_build_object('revision', head, 'held', held, 'answers', answers);
   if command ? 'bytesMax' and octet_length(result::text) > 5 * (command->'bytesMax')::numeric then
@@ -1389,10 +1396,11 @@ declare
 begin
   if (step->'paged')::boolean then
     next := (select key from (
-      select key, sum(64 + length(key) + length(value)) over earlier as bytes_before
+      select key, sum(64 + length(key) + length(value)) over earlier as bytes_before,
+        sum(length(value)) over earlier as values_before
       from keys where key >= low and key < high and modified <= pinned
       window earlier as (order by key rows between unbounded preceding and 1 preceding) order by key limit most
-    ) sized where bytes_before >= 4194304 limit 1);
+    ) sized where bytes_before >= 4194304 or values_before >= (step->>'pageBytes')::numeric limit 1);
     high := coalesce(next, high);
   end if;
   case step->>'order'
@@ -1523,7 +1531,8 @@ CREATE FUNCTION quorate.snapshot(request jsonb, OUT head bigint, OUT now_ms bigi
 begin
   perform require_serving();
   select * into head, now_ms, expiry from present;
-  changes := changes_since((request->'since')::bigint, head);
+  changes := changes_since((request->'since')::bigint, head,
+    case when request ? 'claim' then 262144 else 32768 end);
   pages := pages(case when changes is null then (request->'scans') || (request->'rescans') else request->'scans' end);
 end $$;
 
@@ -2004,12 +2013,13 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798589811118	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798589811144	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798589811144	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383538393831313133337d",3,3,1,0)
-3	3	1798589811144	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798589811144	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3120313030303030302031203020302030203020302030",3,3,1,0)
-3	5	1798589811144	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+2	1	1798746854070	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798746854098	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798746854098	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383734363835343038372c227061796c6f6164223a2273746f726564227d",3,3,1,0)
+3	3	1798746854098	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798746854098	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3120313030303030302031203020302030203020302030",3,3,1,0)
+3	5	1798746854098	\\x712f656d61696c732f743030303030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030303030306c666c732f","\\\\x31",3,3,1,0)
+3	6	1798746854098	\\x712f656d61696c732f486370	\N	("\\\\x712f656d61696c732f486370","\\\\x32393937393131342031203020302030203020302030203009",3,3,1,0)
 \.
 
 
@@ -2021,10 +2031,11 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383538393831313133337d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383734363835343038372c227061796c6f6164223a2273746f726564227d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f67	\\x3120313030303030302031203020302030203020302030	3	3	1	0
-\\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
+\\x712f656d61696c732f743030303030303030306c666c732f	\\x31	3	3	1	0
+\\x712f656d61696c732f486370	\\x32393937393131342031203020302030203020302030203009	3	3	1	0
 \.
 
 
@@ -2041,7 +2052,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	1980b44c-1214-4187-8ec9-c026dcde24a4	1798589811080654	1	2026-12-30 00:16:49.256355+00	16798/00000001/7724551163142306186	[]	0	0	0	none		
+1	1	16c09c0c-c877-4226-8858-942d17f2981f	1798746854024514	1	2026-12-31 19:54:12.208811+00	16798/00000001/7725291904882129420	[]	0	0	0	none		
 \.
 
 
@@ -2050,7 +2061,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1wm41du3wfgvdwb1bc62vwxgp","salt":"c12b11973df473e4f85311612896e57d","attempt":1,"until":1798589811177,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"7cbeiamns1sb1d15nv9xtacf0","salt":"6e605e0f95da4e45ef0363f2cc2f4f98","attempt":1,"until":1798746854130,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -2067,9 +2078,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-6757856524623079619	1	1798589811104	[]
-6757856524623079619	2	1798589811118	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-5596164754236493830	1	1798589811144	"2"
+8144479801151990030	1	1798746854051	[]
+8144479801151990030	2	1798746854070	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+8265012100126123467	1	1798746854098	"2"
 \.
 
 
@@ -2078,8 +2089,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent, lane, id_mark, key_mark) FROM stdin;
-1	1798589811178	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1wm41du3wfgvdwb1bc62vwxgp","state":{"print":"","claim":"1wm41du3wfgvdwb1bc62vwxgp","salt":"c12b11973df473e4f85311612896e57d","attempt":1,"until":1798589811177,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f	\N	\N	\N
-3	1798589811185	assignment/queue/steps@5	{"procedure":"assignment/queue/steps@5","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"171xzofam5olr311s1xn9inyz"},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f	\N	\N	\N
+1	1798746854132	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"7cbeiamns1sb1d15nv9xtacf0","state":{"print":"","claim":"7cbeiamns1sb1d15nv9xtacf0","salt":"6e605e0f95da4e45ef0363f2cc2f4f98","attempt":1,"until":1798746854130,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f	\N	\N	\N
+3	1798746854139	assignment/queue/steps@5	{"procedure":"assignment/queue/steps@5","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"1xsbhbyrb2vz71ib9z8htngfqu"},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f	\N	\N	\N
 \.
 
 
