@@ -47,8 +47,8 @@ function linked(world: Virtual, bytesPerMs = 100, latencyMs = 1): OnCommitment {
   }));
 }
 
-function pumped(world: Virtual): OnCommitment {
-  const { commitment } = linked(world);
+function pumped(world: Virtual, bytesPerMs?: number, latencyMs?: number): OnCommitment {
+  const { commitment } = linked(world, bytesPerMs, latencyMs);
   const { keyspace, clock, entropy } = commitment;
   const run = optimistic(keyspace, { clock, entropy, now: () => clock.wallMs() });
   return { commitment: { ...commitment, keyspace: { ...keyspace, run, batchesCalls: true } } };
@@ -405,4 +405,40 @@ test("[PROC-BULK] if a backend cannot limit a page in bytes, a reader asks for l
   stop.abort();
   await clock.runUntil(reading);
   assert.equal(count, 10);
+});
+
+const Numbers = define.queue("a", { payload: z.number() });
+
+/** Leaves 21 ready jobs that were first refused `ageMs` ago, and a valid job behind them. */
+async function addRefused({ q, clock }: Virtual, ageMs: number): Promise<void> {
+  const [jobs, stop] = [q.queue("a"), new AbortController()];
+  await many(() => jobs.add("no number"), 21);
+  q.queue(Numbers).work(() => {}, { concurrency: 64, signal: stop.signal });
+  await clock.advance(2_000);
+  stop.abort();
+  await clock.advance(ageMs);
+  await jobs.add(0);
+}
+
+test("[WRK-8] a worker that joins an old one after 50 minutes gets all refused jobs", async () => {
+  await using world = await virtual();
+  await addRefused(world, 3_000_000);
+  queue(linked(world), Numbers).work(() => {});
+  await world.clock.advance(2_000);
+  let runs = 0;
+  queue(linked(world), "a").work(() => void runs++);
+  await world.clock.advance(1_300_000);
+  assert.equal(runs, 21);
+});
+
+test("[WRK-8] refusals do not conflict with a steady producer on an optimistic backend", async () => {
+  await using world = await virtual();
+  await addRefused(world, 300_000);
+  let runs = 0;
+  queue(pumped(world, Infinity, 20), Numbers).work(() => void runs++, { concurrency: 8 });
+  for (let at = 0; at < 200; at++) {
+    await world.q.queue("a").add(at);
+    await world.clock.advance(30);
+  }
+  assert.ok(runs > 50, `${runs} runs`);
 });

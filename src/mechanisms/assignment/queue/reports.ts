@@ -32,6 +32,7 @@ import {
   LOG_LINES_MAX,
   notesSchema,
   PLAIN,
+  priorityText,
   ranges,
   retryDelay,
   STATE_LETTERS,
@@ -202,25 +203,31 @@ function refuse(jobs: Jobs, job: Job, tries: Tries, { job: name, error }: Report
   if (!route?.isEndless) jobs.put(keys.refused(name), "");
   else if (jobs.get(keys.refused(name)) === undefined) jobs.put(keys.refused(name), "e");
   const isEndless = isOutbox(jobs) && job.retry[0] === Number.MAX_SAFE_INTEGER;
-  const isFinal = !isEndless && now - refusedAt >= REFUSED_MS;
+  const leftMs = isEndless ? REFUSED_MS : refusedAt + REFUSED_MS - now;
+  const isFinal = leftMs <= 0;
   const waitedMs = now - (route?.isEndless ? job.addedAt : refusedAt);
-  const backoffMs = refusalBackoffMs(jobs, job, waitedMs);
+  // During a deployment, a job may need several more offers to reach a new worker before it fails.
+  const mostMs = Math.min(waitedMs / 2, Math.max(REFUSED_BACKOFF_MS, leftMs / 2));
+  const backoffMs = refusalBackoffMs(jobs, job, mostMs);
   // Add jitter. Idle workers take turns, so a fixed delay could pick the same worker every time.
   const delayMs = Math.max(REFUSED_RETRY_MS, backoffMs) * jitterOf(jobNumber(name) + waitedMs);
   endAttempt(jobs, name, job, { ...tries, error, refusedAt }, isFinal, now + Math.ceil(delayMs));
 }
 
 /** Refused jobs go before newer ones. If they form a backlog, their retries would starve those. */
-function refusalBackoffMs(jobs: Jobs, job: Job, waitedMs: number): number {
+function refusalBackoffMs(jobs: Jobs, job: Job, mostMs: number): number {
   const ready = ranges.ready(job.tenant ?? "");
   const wasRefused = (entry: { readonly value: Bytes } | undefined): boolean =>
     entry !== undefined && triesOf(entry.value).refusedAt !== undefined;
   // A backlog can span tenants, so the scan continues with the next tenant.
   const [next] = jobs.scan(STATE_LETTERS.ready, 1, undefined, `${job.tenant ?? ""}/`);
   if (!wasRefused(next)) return 0;
-  const halfMs = Math.min(waitedMs, REFUSED_MS) / 2;
-  // While newer jobs wait, a short limit would let a large backlog starve them.
-  return halfMs > REFUSED_BACKOFF_MS && wasRefused(jobs.last(ready)) ? REFUSED_BACKOFF_MS : halfMs;
+  if (mostMs <= REFUSED_BACKOFF_MS) return mostMs;
+  // While other jobs wait, a short limit would let a large backlog starve them.
+  // Look behind the backlog first. On etcd, a read of the last ready job conflicts with every add.
+  const newest = jobs.last(ranges.refused)?.key.slice((jobs.prefix + ranges.refused).length) ?? "";
+  const [behind] = jobs.scan(ready, 1, undefined, priorityText(job.priority) + newest);
+  return behind === undefined && wasRefused(jobs.last(ready)) ? REFUSED_BACKOFF_MS : mostMs;
 }
 
 function succeed(jobs: Jobs, job: Job, tries: Tries, report: Report): void {
