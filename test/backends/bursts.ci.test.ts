@@ -1,5 +1,8 @@
 /** PostgreSQL and Redis keep the replies to a topic's reader small enough for a slow link. */
 import assert from "node:assert/strict";
+import { mock } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Lane } from "../../src/backends/commands/lane.ts";
 import { utf8 } from "../../src/base/bytes.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import { BURST_BYTES } from "../../src/contract/watch-stream.ts";
@@ -81,4 +84,20 @@ onRedis("bursts on Redis", (test) => {
       const { url } = await scene.server();
       await check((await scene.client(url)).commitment.keyspace);
     });
+});
+
+// This test has its own suite, because its spy must see only one client.
+onRedis("slow commits on Redis", (test) => {
+  test("[PROC-BULK] a page waits for a slow commit, but only for a limited time", async (scene) => {
+    const lend = scene.atEnd(mock.method(Lane.prototype, "lend"), (spy) => spy.mock.restore());
+    const q = await scene.client((await scene.server()).url);
+    await q.counter("c").add(1);
+    const commits = lend.mock.calls.at(-1)?.this as Lane;
+    await commits.lend(async () => {
+      await sleep(350);
+      const beganAt = performance.now();
+      await q.commitment.keyspace.call({ kind: "range", ...rangeOf("k"), pageBytes: 1 });
+      assert.ok(performance.now() - beganAt > 900);
+    });
+  });
 });

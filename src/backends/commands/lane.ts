@@ -22,8 +22,11 @@ import { SILENCE_MS, hasNotRun, type Faults } from "./dialect.ts";
 const COMMANDS_MAX = 256;
 /** No more commands are added to a batch once its keys and values reach this size. */
 const BYTES_MAX = 2 << 20;
-/** Nor once its pages ask for this size, because a slow link must carry the reply in time. */
-const PAGE_BYTES_MAX = 64 << 10;
+/**
+ * A slow link must carry each reply in time, so the pages of a batch ask for about `bytesMin`.
+ * Directly after a quick batch, they may ask for as much as would take `withinMs` at its rate.
+ */
+const PAGES = { bytesMin: 64 << 10, withinMs: 300, growthMax: 8 };
 /** These pauses can be short, because the dialer limits the connection attempts. */
 const PAUSES = { minMs: 4, maxMs: 250 };
 const LIMIT_MIN_MS = 1_000;
@@ -83,6 +86,7 @@ export class Lane {
   #sent: Entry[] = [];
   #running: Promise<void> | undefined;
   #turnBeganAt = Infinity;
+  #pageBytesMax = PAGES.bytesMin;
   #limitMs: number;
   /** When the first of the current series of failed attempts began. */
   #failingSince: number | undefined;
@@ -174,11 +178,19 @@ export class Lane {
       if (borrower !== undefined) await new Promise<void>(borrower);
       await connection.release();
       await this.#sendNext();
-      this.#shedding.noteBatch(this.#sent.length, clock.monotonicMs() - beganAt);
+      this.#noteBatch(clock.monotonicMs() - beganAt);
       this.#sent = [];
     } while (this.#waiting.length > 0 || this.#borrowers.length > 0);
     this.#running = undefined;
     this.#turnBeganAt = Infinity;
+    this.#pageBytesMax = PAGES.bytesMin;
+  }
+
+  #noteBatch(tookMs: number): void {
+    this.#shedding.noteBatch(this.#sent.length, tookMs);
+    const bytes = this.#sent.reduce((sum, { pageBytes = 0 }) => sum + pageBytes, 0);
+    const growth = Math.min(PAGES.withinMs / tookMs, PAGES.growthMax);
+    this.#pageBytesMax = Math.max(PAGES.bytesMin, bytes * growth);
   }
 
   async #sendNext(): Promise<void> {
@@ -228,7 +240,7 @@ export class Lane {
       if (entry.isSuspect === true && count > 0) break;
       bytes += entry.bytes;
       if (++count === COMMANDS_MAX || bytes >= BYTES_MAX || entry.isSuspect === true) break;
-      if ((pageBytes += entry.pageBytes ?? 0) >= PAGE_BYTES_MAX) break;
+      if ((pageBytes += entry.pageBytes ?? 0) >= this.#pageBytesMax) break;
     }
     this.#sent = this.#waiting.splice(0, count);
     for (const { state } of this.#sent) state.sent = true;
