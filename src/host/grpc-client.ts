@@ -113,7 +113,8 @@ class GrpcJsClient implements GrpcClient {
         if (error === null) resolve(response ?? new Uint8Array());
         else reject(this.#handleError(client, error));
       };
-      const call = (isBulk ? this.#bulkClient() : client).makeUnaryRequest(
+      const sender = isBulk ? this.#bulkClient() : client;
+      const call = sender.makeUnaryRequest(
         path,
         toBuffer,
         (bytes: Buffer) => bytes,
@@ -121,6 +122,7 @@ class GrpcJsClient implements GrpcClient {
         settle,
       );
       const stopWaiting = onAbort(signal, () => call.cancel());
+      this.#limitHandshake(sender, call, reject);
     });
   }
 
@@ -134,6 +136,7 @@ class GrpcJsClient implements GrpcClient {
       over = true;
       handler.ended(status);
     };
+    this.#limitHandshake(sender, call, end);
     call.on("data", (bytes: Buffer) => handler.received(bytes));
     call.on("error", (error: ServiceError) => end(this.#handleError(client, error)));
     call.on("end", () => end(new GrpcStatus(UNAVAILABLE, "the stream was ended", false)));
@@ -182,6 +185,23 @@ class GrpcJsClient implements GrpcClient {
     return stateOf(main) === READY && stateOf(bulk) !== TRANSIENT_FAILURE ? bulk : main;
   }
 
+  /**
+   * grpc-js waits without a limit for a frozen member to finish its handshake. This ends the call
+   * instead, and selects the next member.
+   */
+  #limitHandshake(sender: Client, call: { cancel(): void }, end: (why: GrpcStatus) => void): void {
+    const { IDLE, CONNECTING } = this.#grpc.connectivityState;
+    const [state, at] = [stateOf(sender), this.#at];
+    if (this.#clients.length === 1 || (state !== IDLE && state !== CONNECTING)) return;
+    const giveUp = (): void => {
+      if (stateOf(sender) !== CONNECTING) return;
+      if (this.#at === at) this.#at++;
+      end(new GrpcStatus(UNAVAILABLE, `no handshake within ${HANDSHAKE_MS} ms`, false));
+      call.cancel();
+    };
+    setTimeout(giveUp, HANDSHAKE_MS).unref();
+  }
+
   #handleError(client: Client, error: ServiceError): GrpcStatus {
     const unsent = error.code === UNAVAILABLE && UNSENT.test(error.details);
     const lost = stateOf(client) === this.#grpc.connectivityState.TRANSIENT_FAILURE;
@@ -196,6 +216,7 @@ function stateOf(client: Client): grpcJs.connectivityState {
   return client.getChannel().getConnectivityState(false);
 }
 
+const HANDSHAKE_MS = 3_000;
 const UNAVAILABLE = 14;
 const UNSENT = /^(No connection established|Name resolution failed|Channel has been shut down)/;
 /** Matches the errors of a member that is partitioned or shutting down. */
