@@ -60,6 +60,15 @@ async function checkMirror(url: string, client: (url: string) => Promise<Quorate
     for (const key of ["a", "b"]) await put(other.commitment.keyspace, key, "x".repeat(100_000));
     await q.counter("c").add(1);
     assert.ok(proxy.receivedBytes < 100_000, `received ${proxy.receivedBytes} bytes`);
+    // The mirror knows that the next job's key is absent, until a snapshot omits the job's value.
+    const payloads = ["small", "x".repeat(50_000)];
+    await q.queue("w").add("small");
+    await other.queue("w").add(payloads[1] as string);
+    const seen: unknown[] = [];
+    await new Promise<void>((resolve) => {
+      q.queue("w").work(({ payload }) => (seen.push(payload) === 2 ? resolve() : undefined));
+    });
+    assert.deepEqual(seen, payloads);
   } finally {
     proxy.close();
   }

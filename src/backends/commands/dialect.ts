@@ -11,8 +11,8 @@ export const RETENTION_MS = 300_000;
 /** The minimum time without a reply after which a connection counts as broken. */
 export const SILENCE_MS = 3_000;
 /**
- * Only the executor's snapshots list changes whose values exceed this size in total. Another client
- * reads its own keys again, so that its renewals do not wait behind the values of other clients.
+ * A snapshot's changes omit the values that do not fit into this size, so that renewals do not wait
+ * behind the values of other clients. The executor's snapshots are exempt.
  */
 export const FOLLOWED_BYTES_MAX: number = 32 << 10;
 

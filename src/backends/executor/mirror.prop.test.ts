@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
-import type { Bytes } from "../../base/bytes.ts";
+import { after, type Bytes } from "../../base/bytes.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import { Mirror } from "./mirror.ts";
-import type { Change, Range } from "./port.ts";
+import type { Change, Omission, Range } from "./port.ts";
 
 /** In key order. Some of them are adjacent, with no key between them. */
 const BOUNDS = ["", "a", "a\0", "a\0\0", "a/1", "b", "b\0", "c", "\xff", "\xff\xff"] as Bytes[];
@@ -18,6 +18,7 @@ const snapshots = fc.array(
     writes: fc.array(fc.tuple(fc.constantFrom(...KEYS), fc.constantFrom(0n, 7n, undefined)), {
       maxLength: 4,
     }),
+    omitted: fc.subarray([0, 1, 2, 3]),
     hasChanges: fc.constantFrom(true, true, true, false),
     pages: fc.array(fc.record({ from: bound, to: bound }), { maxLength: 2 }),
   }),
@@ -34,11 +35,15 @@ test("[EXE-16] the mirror knows exactly the ranges that it has loaded, and equal
       const stored = (range: Range): KeyValue[] =>
         boundsIn(range).flatMap((key) => store.get(key) ?? []);
       let revision = 0;
-      for (const { writes, hasChanges, pages } of steps) {
-        const changes = writes.map(([key, lease]): Change => {
+      for (const { writes, omitted, hasChanges, pages } of steps) {
+        const changes = writes.map(([key, lease], at): Change | Omission => {
           const kv = { key, value: key, createRevision: 1, modRevision: ++revision, version: 1 };
           store.set(key, lease === undefined ? undefined : { ...kv, lease });
-          return { key, kv: store.get(key) };
+          // The model can forget a key only if its bound stands for no other key.
+          if (!omitted.includes(at) || !BOUNDS.includes(after(key)))
+            return { key, kv: store.get(key) };
+          known.delete(key);
+          return { key, kv: "omitted" };
         });
         mirror.advance({
           revision,

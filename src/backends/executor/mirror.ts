@@ -6,7 +6,7 @@
  * - I2 Entries outside the known ranges are guesses, and may be stale.
  * - I3 Known ranges neither overlap nor touch.
  */
-import type { Bytes } from "../../base/bytes.ts";
+import { after, type Bytes } from "../../base/bytes.ts";
 import { OrderedMap } from "../../base/ordered-map.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { Page, Range, Snapshot, Verdict } from "./port.ts";
@@ -67,8 +67,9 @@ export class Mirror {
     if (changes === undefined && verdict?.kind === "committed") this.#forgetRanges();
     else if (changes === undefined) this.#forget();
     for (const { key, kv } of changes ?? []) {
-      const isKnown = this.unknownPart({ from: key, to: `${key}\0` as Bytes }) === undefined;
-      if (isKnown || this.get(key) !== undefined) this.set(key, kv);
+      const isKnown = this.unknownPart({ from: key, to: after(key) }) === undefined;
+      if (kv === "omitted") this.#forgetKey(key);
+      else if (isKnown || this.get(key) !== undefined) this.set(key, kv);
     }
     for (const page of pages) this.#load(page);
     this.revision = revision;
@@ -77,6 +78,16 @@ export class Mirror {
   /** Limits memory use. Call it only after calls finish, so that one call's reads always fit. */
   trim(): void {
     if (this.#bytes > BYTES_MAX) this.#forget();
+  }
+
+  /** Deletes the entry of `key`, and splits the known range around it. */
+  #forgetKey(key: Bytes): void {
+    this.set(key, undefined);
+    const [end, start] = this.#known.first(after(key)) ?? [];
+    if (end === undefined || start === undefined || start > key) return;
+    this.#deleteRange(start, end);
+    this.#addRange(start, key);
+    this.#addRange(after(key), end);
   }
 
   #forgetRanges(): void {
@@ -110,11 +121,20 @@ export class Mirror {
     for (;;) {
       const [end, start] = this.#known.first(from) ?? [];
       if (end === undefined || start === undefined || start > to) break;
-      this.#known.delete(end);
-      this.#bytes -= OVERHEAD_BYTES + start.length + end.length;
+      this.#deleteRange(start, end);
       if (start < from) from = start;
       if (end > to) to = end as Bytes;
     }
+    this.#addRange(from, to);
+  }
+
+  #deleteRange(from: Bytes, to: string): void {
+    this.#known.delete(to);
+    this.#bytes -= OVERHEAD_BYTES + from.length + to.length;
+  }
+
+  #addRange(from: Bytes, to: string): void {
+    if (from >= to) return;
     this.#known.set(to, from);
     this.#bytes += OVERHEAD_BYTES + from.length + to.length;
   }

@@ -153,7 +153,7 @@ export interface SyncRequest {
   /** The revision of the client's mirror. */
   readonly since: number;
   readonly scans: readonly Scan[];
-  /** More scans, which the backend runs only if it returns no `changes`. */
+  /** More scans, which the backend runs only if it omits `changes` or one of their values. */
   readonly rescans: readonly Scan[];
   readonly claim: Claim | undefined;
 }
@@ -161,7 +161,7 @@ export interface SyncRequest {
 export interface Snapshot {
   readonly revision: number;
   /** The changes after `since`, in order. A backend may leave them out at any time. */
-  readonly changes: readonly Change[] | undefined;
+  readonly changes: readonly (Change | Omission)[] | undefined;
   readonly pages: readonly Page[];
   readonly term: Term | undefined;
   /** Only the holder of the term gets posts. The most urgent come first. */
@@ -174,6 +174,12 @@ export interface Change {
   readonly key: Bytes;
   /** Undefined if the key was deleted. */
   readonly kv: KeyValue | undefined;
+}
+
+/** A change whose value the backend has left out. */
+export interface Omission {
+  readonly key: Bytes;
+  readonly kv: "omitted";
 }
 
 /** A change by a round. Its revisions assume that the round follows `since` and its headroom. */

@@ -52,7 +52,7 @@ const HEADROOM_SIZES = 16;
 /** After two refusals within this many commits, `LOCKED_ROUNDS` rounds take the commit lock first. */
 const REFUSALS_APART = 4;
 const LOCKED_ROUNDS = 16;
-/** An attempt takes the commit lock after this many snapshots that omit their `changes`. */
+/** An attempt takes the commit lock after this many snapshots that make the mirror forget its reads. */
 const RESETS_MAX = 3;
 /** After this many fetches, an executor takes no new posts, and no longer puts off the commit lock. */
 const FETCHES_MAX = 8;
@@ -184,7 +184,7 @@ export class Rounds {
       const request = this.#request(this.#scansFor(misses, fetches), scansFor(hits, 0));
       const sentAt = this.#options.clock.monotonicMs();
       const snapshot = await link.sync(request, takesLock);
-      if (snapshot.changes === undefined) resets++;
+      if (forgetsAny(snapshot, reads)) resets++;
       if (takesLock && (snapshot.hasWaited || snapshot.revision !== request.since))
         this.#noteContention(snapshot, sentAt);
       this.#observe(snapshot);
@@ -387,6 +387,14 @@ function isComplete({ needsCommit, evaluation }: Plan): boolean {
 
 function hitsOf(reads: readonly Read[]): readonly Read[] {
   return reads.filter(({ missing }) => missing === undefined);
+}
+
+function forgetsAny({ changes }: Snapshot, reads: readonly Read[]): boolean {
+  if (changes === undefined) return true;
+  return changes.some(
+    ({ key, kv }) =>
+      kv === "omitted" && reads.some(({ range }) => range.from <= key && key < range.to),
+  );
 }
 
 function isSmall({ reads, bytes }: Evaluation, times = 1): boolean {

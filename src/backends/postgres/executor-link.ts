@@ -40,7 +40,9 @@ interface LinkOptions {
 interface SyncReply extends Reply {
   /** The revision before the round's writes. */
   readonly base: number;
-  readonly changes: readonly (Row | readonly [deleted: string])[] | null;
+  readonly changes:
+    | readonly (Row | readonly [deleted: string] | readonly [omitted: string, value: null])[]
+    | null;
   readonly pages: readonly (readonly [isComplete: boolean, rows: readonly Row[]])[];
   readonly term: port.Term | null;
   readonly posts: readonly [caller: string, sequence: number, until: number, calls: string][];
@@ -237,10 +239,11 @@ function snapshotOf({ scans, rescans }: port.SyncRequest, reply: SyncReply): por
   const requested = [...scans, ...rescans];
   return {
     revision: reply.base,
-    changes: reply.changes?.map((row) => ({
-      key: unescapeBytes(row[0]),
-      kv: row.length === 1 ? undefined : keyValue(DIALECT, row),
-    })),
+    changes: reply.changes?.map((row) => {
+      const key = unescapeBytes(row[0]);
+      if (row.length === 2) return { key, kv: "omitted" };
+      return { key, kv: row.length === 1 ? undefined : keyValue(DIALECT, row) };
+    }),
     pages: reply.pages.map(([isComplete, rows], at) =>
       pageOf(
         requested[at] as port.Scan,

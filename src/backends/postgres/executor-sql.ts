@@ -110,21 +110,29 @@ end $$;
 `;
 
 const pagesSql = (schema: string): string => `
--- Returns the changes after "since", or null if they are too many or compacted.
-create or replace function ${schema}.changes_since(since bigint, head bigint, bytes_max integer) returns json
-language plpgsql stable as $$
+-- Returns the changes after "since", or null if they are too many or compacted. A change whose value
+-- does not fit into "room" has the form [key, null].
+create or replace function ${schema}.changes_since(since bigint, head bigint, room integer,
+  out listed json, out is_complete boolean) language plpgsql stable as $$
 declare
-  change record; changes json[] := '{}'; size bigint := 0;
+  change record; changes json[] := '{}'; size integer; total bigint := 0; sent bigint := 0;
 begin
-  if since = head then return '[]'; end if;
+  is_complete := since = head;
+  if is_complete then listed := '[]'; return; end if;
   if head - since not between 0 and ${CHANGES_MAX} or since + 1 < (select compacted from meta) or exists (
-    select from history where revision > since offset ${CHANGES_MAX}) then return null; end if;
+    select from history where revision > since offset ${CHANGES_MAX}) then return; end if;
   for change in select key, after from history where revision > since and key <> '' order by revision, ordinal loop
-    size := size + coalesce(length((change.after).value), 0);
-    if size > bytes_max then return null; end if;
-    changes := changes || coalesce(shown(change.after), json_build_array(encode(change.key, 'escape')));
+    size := coalesce(length((change.after).value), 0);
+    total := total + size;
+    if total > ${CHANGES_BYTES_MAX} then return; end if;
+    if sent + size > room then
+      changes := changes || json_build_array(encode(change.key, 'escape'), null);
+    else
+      sent := sent + size;
+      changes := changes || coalesce(shown(change.after), json_build_array(encode(change.key, 'escape')));
+    end if;
   end loop;
-  return to_json(changes);
+  listed := to_json(changes); is_complete := sent = total;
 end $$;
 
 -- Runs scans of the form [from, to, limit, reverse] until the result is large. Each result is a
@@ -161,12 +169,15 @@ const syncSql = (schema: string): string => `
 -- Returns what the sender's mirror lacks, from one snapshot.
 create or replace function ${schema}.snapshot(request jsonb, out head bigint, out now_ms bigint, out expiry bigint,
   out changes json, out pages json) language plpgsql stable as $$
+declare
+  followed record;
 begin
   perform require_serving();
   select * into head, now_ms, expiry from present;
-  changes := changes_since((request->'since')::bigint, head,
+  followed := changes_since((request->'since')::bigint, head,
     case when request ? 'claim' then ${CHANGES_BYTES_MAX} else ${FOLLOWED_BYTES_MAX} end);
-  pages := pages(case when changes is null then (request->'scans') || (request->'rescans') else request->'scans' end);
+  changes := followed.listed;
+  pages := pages(case when followed.is_complete then request->'scans' else (request->'scans') || (request->'rescans') end);
 end $$;
 
 -- Returns the posts that wait for the sender, the most urgent first.

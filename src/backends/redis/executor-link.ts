@@ -240,6 +240,11 @@ function encodeExpected({ keys, ranges }: port.Expectation): object {
   };
 }
 
+function changeOf(key: Bytes, row: RedisReply): port.Change | port.Omission {
+  if (row === 0) return { key, kv: "omitted" };
+  return { key, kv: row === null ? undefined : kvOf(key, row) };
+}
+
 function snapshotOf(request: port.SyncRequest, { reply, hasWaited }: Sent): port.Snapshot {
   const [revision, changes, pages, term, posts] = reply as [
     number,
@@ -251,10 +256,7 @@ function snapshotOf(request: port.SyncRequest, { reply, hasWaited }: Sent): port
   const requested = [...request.scans, ...request.rescans];
   return {
     revision,
-    changes:
-      changes === null
-        ? undefined
-        : mapPairs(changes, (key, row) => ({ key, kv: row === null ? undefined : kvOf(key, row) })),
+    changes: changes === null ? undefined : mapPairs(changes, changeOf),
     pages: pages.map(([isComplete, rows], at) =>
       pageOf(requested[at] as port.Scan, isComplete === 1, mapPairs(rows, kvOf)),
     ),

@@ -28,6 +28,8 @@ export interface StoreOptions {
   readonly holdersMax: number;
   /** A snapshot lists no changes if there are more than these. */
   readonly changesMax: number;
+  /** Decides for each change in a snapshot whether its value is left out. */
+  readonly omitsValue?: (() => boolean) | undefined;
   /** A snapshot takes no further page, and a page no further key, after this many keys. */
   readonly pageKeysMax: number;
   readonly now: () => number;
@@ -97,8 +99,13 @@ export class Store {
     const all = this.history
       .slice(this.history.findLastIndex((c) => c.revision <= since) + 1)
       .flatMap((c) => c.changes);
-    const changes = all.length <= this.#options.changesMax ? all : undefined;
-    const pages = this.#pages(changes === undefined ? [...scans, ...rescans] : scans);
+    const { changesMax, omitsValue } = this.#options;
+    const listed = all.map((c) =>
+      c.kv && omitsValue?.() ? ({ key: c.key, kv: "omitted" } as const) : c,
+    );
+    const changes = all.length <= changesMax ? listed : undefined;
+    const isComplete = changes?.every(({ kv }) => kv !== "omitted");
+    const pages = this.#pages(isComplete ? scans : [...scans, ...rescans]);
     const [term, posts] = [this.#term(caller), this.#postsFor(caller)];
     return { revision: this.revision, changes, pages, term, posts };
   }

@@ -44,6 +44,7 @@ export async function runExecutors(seed: number, bug: Partial<Safeguards> = {}):
     safeguards: { ...SAFEGUARDS, ...bug },
     holdersMax: random.pick([1, 2, 2, 3]),
     changesMax: random.pick([0, 6, 512, 512]),
+    omitsValue: seed % 3 === 0 ? () => random.chance(1, 3) : undefined,
     pageKeysMax: random.pick([1, 5, 1_000, 1_000]),
   });
   world.hasBypass = random.chance(1, 2);
