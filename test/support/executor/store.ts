@@ -93,6 +93,11 @@ export class Store {
       .map(([name]) => name);
   }
 
+  /** The highest slowness of a holder, or 1. */
+  get slowness(): number {
+    return Math.max(1, ...this.holders.map((name) => this.#terms.get(name)?.slowness ?? 1));
+  }
+
   sync(caller: string, request: port.SyncRequest): Omit<port.Snapshot, "hasWaited"> {
     this.#claim(caller, request.claim);
     const { since, scans, rescans } = request;

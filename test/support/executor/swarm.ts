@@ -30,7 +30,7 @@ const FAULTS_MS = 1_500;
 const CALM_MS = 300;
 /** After the load stops, every call must end within this time. */
 const FINISH_MS = 4_000;
-/** After the last call, the executor must resign within this time. */
+/** After the last call, the executor must resign within this time, multiplied by its slowness. */
 const RESIGN_MS = 2_500;
 const EAGER: RolePolicy = { periodMs: 500, claimsAt: 0, resignsBelow: 1 };
 const FICKLE: RolePolicy = { periodMs: 30, claimsAt: 1, resignsBelow: 4 };
@@ -97,7 +97,7 @@ class Swarm {
     await world.run(FINISH_MS);
     history.check();
     assert(history.pending.length === 0, `EXE-7: call ${history.pending[0]?.id} does not end`);
-    await world.run(RESIGN_MS);
+    await world.run(RESIGN_MS * store.slowness);
     assert(store.holders.length === 0, "EXE-8: an idle store has an executor");
     const requests = (): number => world.clients.flatMap((each) => each.requests).length;
     const before = requests();
