@@ -1,13 +1,13 @@
 /** PostgreSQL and Redis keep the replies to a topic's reader small enough for a slow link. */
 import assert from "node:assert/strict";
 import { mock } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { Lane } from "../../src/backends/commands/lane.ts";
 import { utf8 } from "../../src/base/bytes.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import { BURST_BYTES } from "../../src/contract/watch-stream.ts";
 import { type Quorate, QuorateError } from "../../src/sdk/index.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
+import { until } from "../support/until.ts";
 import { onPostgres } from "./postgres/fixture.ts";
 import { onRedis, put } from "./redis/store.ts";
 
@@ -103,7 +103,10 @@ onRedis("slow commits on Redis", (test) => {
     await q.counter("c").add(1);
     const commits = lend.mock.calls.at(-1)?.this as Lane;
     await commits.lend(async () => {
-      await sleep(350);
+      await until(
+        () => commits.turnMs > 300,
+        () => `the commit has taken ${commits.turnMs} ms`,
+      );
       const beganAt = performance.now();
       await q.commitment.keyspace.call({ kind: "range", ...rangeOf("k"), pageBytes: 1 });
       assert.ok(performance.now() - beganAt > 900);

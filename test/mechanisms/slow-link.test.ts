@@ -347,38 +347,36 @@ test("[PROC-BULK] slow replies on a fast link do not make a burst of large jobs 
   assert.equal((await world.q.queue("a").explain()).ready, COUNT);
 });
 
+const Numbers = define.queue("a", { payload: z.number() });
+
+/** Runs a worker that accepts only numbers, behind a link with a delay. Returns how many jobs it ran. */
+async function countRuns(world: Virtual, delayMs: number, forMs: number): Promise<number> {
+  let runs = 0;
+  queue(linked(world, Infinity, delayMs), Numbers).work(() => void runs++);
+  await world.clock.advance(forMs);
+  return runs;
+}
+
 test("[WRK-8] a backlog of refused payloads does not starve newer jobs", async () => {
   await using world = await virtual();
   await many(() => world.q.queue("a").add("no number"), 50);
   await many((at) => world.q.queue("a").add(at));
-  let runs = 0;
   // The worker needs 10 s to refuse all payloads once.
-  const Jobs = define.queue("a", { payload: z.number() });
-  queue(linked(world, Infinity, 100), Jobs).work(() => void runs++);
-  await world.clock.advance(120_000);
-  assert.equal(runs, COUNT);
+  assert.equal(await countRuns(world, 100, 120_000), COUNT);
 });
 
 test("[WRK-8] newer jobs run although a worker needs over a minute to refuse a backlog once", async () => {
   await using world = await virtual();
   await many(() => world.q.queue("a").add("no number"), 100);
   await many((at) => world.q.queue("a").add(at));
-  let runs = 0;
-  const Jobs = define.queue("a", { payload: z.number() });
-  queue(linked(world, Infinity, 400), Jobs).work(() => void runs++);
-  await world.clock.advance(1_800_000);
-  assert.equal(runs, COUNT);
+  assert.equal(await countRuns(world, 400, 1_800_000), COUNT);
 });
 
 test("[WRK-8] refused payloads of many tenants do not starve another tenant", async () => {
   await using world = await virtual();
   await many((at) => world.q.queue("a").add("no number", { tenant: `t${at}` }), 50);
   await many((at) => world.q.queue("a").add(at, { tenant: "valid" }));
-  let runs = 0;
-  const Jobs = define.queue("a", { payload: z.number() });
-  queue(linked(world, Infinity, 100), Jobs).work(() => void runs++);
-  await world.clock.advance(120_000);
-  assert.equal(runs, COUNT);
+  assert.equal(await countRuns(world, 100, 120_000), COUNT);
 });
 
 test("[PROC-BULK] if a backend cannot limit a page in bytes, a reader asks for less after a timeout", async () => {
@@ -406,8 +404,6 @@ test("[PROC-BULK] if a backend cannot limit a page in bytes, a reader asks for l
   await clock.runUntil(reading);
   assert.equal(count, 10);
 });
-
-const Numbers = define.queue("a", { payload: z.number() });
 
 /** Leaves 21 ready jobs that were first refused `ageMs` ago, and a valid job behind them. */
 async function addRefused({ q, clock }: Virtual, ageMs: number): Promise<void> {
