@@ -37,6 +37,7 @@ import type { Cluster } from "../store/service/cluster/cluster.ts";
 import { EtcdContext, type EtcdSettings } from "./etcd/context.ts";
 import { etcdMethods } from "./etcd/services.ts";
 import { withForwarding } from "../store/service/cluster/forwarding.ts";
+import { LeaderGuard } from "./grpc/leader-guard.ts";
 import type { Methods, MethodsFor } from "./grpc/method.ts";
 import { FairScheduler } from "../store/service/fair-scheduler.ts";
 import { limitWatches } from "../store/service/watch-limit.ts";
@@ -255,6 +256,7 @@ class Running implements RunningServer {
   readonly #cluster: Cluster;
   /** A driver that forwards requests to the leader when necessary. */
   readonly #forwarding: Driver;
+  readonly #leaderGuard: LeaderGuard | undefined;
   readonly #hasEtcdApi: boolean;
   readonly #settings: EtcdSettings;
   readonly #clients: Clients;
@@ -285,6 +287,8 @@ class Running implements RunningServer {
     this.driver = driver;
     this.#listeners = bound.map(({ listener }) => listener);
     this.#hasEtcdApi = options.etcdApi === true;
+    if (cluster.isClustered)
+      this.#leaderGuard = new LeaderGuard(driver, hostClock, options.electionMs);
     this.#settings = {
       version: options.reportVersion ?? ETCD_VERSION,
       watchProgressMs: options.watchProgressMs ?? WATCH_PROGRESS_MS,
@@ -435,6 +439,7 @@ class Running implements RunningServer {
     if (this.#draining) return void socket.destroy();
     const connection = new Http2Connection(client, first, {
       methodsFor: this.#etcdApi(client.peerName),
+      leaderGuard: this.#leaderGuard,
       authenticator: this.#authenticator,
       metrics: this.#rpcs,
       scheduler: this.#scheduler,

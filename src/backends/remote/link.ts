@@ -16,6 +16,7 @@
  * - I7 Connection attempts back off until a request succeeds. A handshake alone is no success. Only
  *   the attempt to reach a newly reported leader never waits.
  * - I8 Once a login has worked, a refused login is treated as a lost connection.
+ * - I9 A client with a watch leaves a member that has known no leader for `LEADERLESS_MAX_MS`.
  */
 import { toArray } from "../../base/bytes.ts";
 import { QuorateError, type Failure } from "../../base/errors.ts";
@@ -71,6 +72,8 @@ export const SILENCE_MAX_MS = 8_000;
  * cluster has usually replaced a failed leader.
  */
 const FAILOVER_TIMEOUTS = { pingAfterMs: 400, silenceMaxMs: 1_000 };
+/** How long a watch stays on a member that knows no leader. A normal election ends sooner. */
+const LEADERLESS_MAX_MS = 2_000;
 
 export type WatchMessage = Extract<
   ServerMessage,
@@ -99,6 +102,8 @@ export interface LinkEvents {
   refused(failure: Failure): void;
   /** Returns true if the client is waiting for a reply or for watch events. */
   expecting(): boolean;
+  /** Returns true if a watch is open. */
+  watching(): boolean;
 }
 
 /**
@@ -144,6 +149,8 @@ export class Link {
   #backlog = 0;
   #lastReceivedMs = 0;
   #pingSent = false;
+  /** When to leave the connected member. Undefined unless it has announced that it has no leader. */
+  #leaveAtMs: number | undefined;
   #cancelRetry: Cancel = () => {};
   #cancelRedirect: Cancel = () => {};
   #cancelLivenessCheck: Cancel = () => {};
@@ -379,6 +386,7 @@ export class Link {
     if (cluster !== (this.#cluster ?? cluster)) this.#events.replaced();
     this.#cluster = cluster;
     this.#backlog = 0;
+    this.#leaveAtMs = undefined;
     // The handshake does not show whether the login works again.
     if (!QuorateError.is(this.#lastError?.cause, "UNAUTHENTICATED")) this.#lastError = undefined;
     this.isServerDraining = false;
@@ -501,6 +509,9 @@ export class Link {
         return;
       case "members":
         this.#endpoints.learn(message.urls);
+        // A standalone server announces neither members nor a leader.
+        if (message.urls.length === 0 || message.leaderUrls.length > 0) this.#leaveAtMs = undefined;
+        else this.#leaveAtMs ??= this.#options.clock.monotonicMs() + LEADERLESS_MAX_MS;
         return this.#onLeaderAnnounced(message.leaderUrls);
       case "hello":
       case "pong":
@@ -569,10 +580,20 @@ export class Link {
         this.#pingSent = true;
         this.send({ kind: "ping" });
       }
+      this.#leaveIfLeaderless();
       this.#cancelLivenessCheck = clock.after(pingAfterMs / 2, check, { idle: true });
     };
     this.#cancelLivenessCheck();
     this.#cancelLivenessCheck = clock.after(this.#timeouts.pingAfterMs / 2, check, { idle: true });
+  }
+
+  /** A partitioned member still replies to pings, but its watches get no events. */
+  #leaveIfLeaderless(): void {
+    if (this.#leaveAtMs === undefined || this.#isRedirecting || !this.#events.watching()) return;
+    const nowMs = this.#options.clock.monotonicMs();
+    if (nowMs < this.#leaveAtMs) return;
+    this.#leaveAtMs = nowMs + LEADERLESS_MAX_MS;
+    this.#scheduleRedirect([]);
   }
 
   get #timeouts(): typeof FAILOVER_TIMEOUTS {

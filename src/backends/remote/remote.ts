@@ -187,6 +187,7 @@ class Remote implements Keyspace {
       readyToRetry: () => this.#sendParked(),
       refused: (reason) => this.#failAll(reason),
       expecting: () => this.#waiting.size > 0 || this.#watches.count > 0,
+      watching: () => this.#watches.count > 0,
     });
     this.#watches = new RemoteWatches(
       (message) => this.#sendForWatch(message),

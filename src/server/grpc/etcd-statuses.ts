@@ -100,6 +100,7 @@ export type EtcdErrorName =
   | "memberNotFound"
   | "learnerNotReady"
   | "tooManyLearners"
+  | "noLeader"
   | "notLeader"
   | "notForLearners"
   | "wrongVersion"
@@ -122,6 +123,7 @@ const BY_NAME: Readonly<Record<EtcdErrorName, StatusEntry>> = {
     "can only promote a learner member which is in sync with leader",
   ),
   tooManyLearners: failedPrecondition("too many learner members in cluster"),
+  noLeader: [GRPC.unavailable, "etcdserver: no leader"],
   notLeader: failedPrecondition("not leader"),
   notForLearners: failedPrecondition("rpc not supported for learner"),
   wrongVersion: [GRPC.invalidArgument, "etcdserver: wrong downgrade target version format"],

@@ -25,6 +25,7 @@ import {
 import type { Authenticator } from "../../store/service/auth/authenticator.ts";
 import { type CallOwner, GrpcCall, type LargeResponse } from "../grpc/call.ts";
 import { etcdError } from "../grpc/etcd-statuses.ts";
+import type { LeaderGuard } from "../grpc/leader-guard.ts";
 import type { Methods, MethodsFor, Sender } from "../grpc/method.ts";
 import type { RpcMetrics } from "../grpc/metrics.ts";
 import { httpRefusal, isGrpc, routeOf } from "../grpc/route.ts";
@@ -55,6 +56,8 @@ const SESSION_BYTES: number = 48 << 10;
 /** What a connection needs from its server. */
 export interface Http2Parts {
   readonly methodsFor: MethodsFor;
+  /** Undefined on a standalone server. */
+  readonly leaderGuard: LeaderGuard | undefined;
   readonly authenticator: Authenticator;
   readonly metrics: RpcMetrics;
   readonly scheduler: FairScheduler;
@@ -153,6 +156,7 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
   closed(call: GrpcCall): void {
     this.#ready.delete(call);
     this.#calls.delete(call);
+    this.#parts.leaderGuard?.streams.delete(call);
   }
 
   /** Works until nothing is left or the connection's slice of time is over. */
@@ -211,7 +215,10 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
     const { methodsFor, metrics } = this.#parts;
     if (this.#methods === undefined || this.#methods.token !== token)
       this.#methods = { token, of: methodsFor(token) };
-    const call = new GrpcCall(stream, routeOf(headers, this.#methods.of, metrics), this, sender);
+    const route = routeOf(headers, this.#methods.of, metrics);
+    const guard = headers["hasleader"] === "true" ? this.#parts.leaderGuard : undefined;
+    const call = new GrpcCall(stream, guard?.check(route) ?? route, this, sender);
+    if (guard !== undefined && "open" in route.method) guard.streams.add(call);
     this.#calls.add(call);
     call.start();
   }

@@ -233,6 +233,9 @@ interface Timing {
   readonly heartbeatTicks?: number;
 }
 
+/** The default election timeout. */
+export const ELECTION_MS = 500;
+
 /**
  * Returns the Raft timing, with two ticks per heartbeat. Shorter ticks would spread election
  * timeouts better, but wake the process more often.
@@ -240,7 +243,7 @@ interface Timing {
 function timingOf(cluster: ClusterOptions | undefined): Timing {
   if (cluster === undefined) return { tickMs: undefined };
   const heartbeatMs = cluster.heartbeatMs ?? 50;
-  const electionMs = cluster.electionMs ?? 500;
+  const electionMs = cluster.electionMs ?? ELECTION_MS;
   const tickMs = heartbeatMs / 2;
   return { tickMs, heartbeatTicks: 2, electionTicks: Math.max(3, Math.round(electionMs / tickMs)) };
 }

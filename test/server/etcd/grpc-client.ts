@@ -102,6 +102,10 @@ export class GrpcClient {
     for (const each of ["token", "authorization"]) this.#metadata.remove(each);
     if (token !== undefined) this.#metadata.set(name, token);
   }
+  /** Makes later calls fail on a member that knows no leader. */
+  requireLeader(): void {
+    this.#metadata.set("hasleader", "true");
+  }
   call<Q extends object, S extends object>(
     shape: Shape<Q, S>,
     request: Init<Q>,

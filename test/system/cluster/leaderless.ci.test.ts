@@ -1,0 +1,67 @@
+/** Partitions a member from its peers, while its idle clients can still reach it. */
+import assert from "node:assert/strict";
+import { afterEach, describe, test } from "node:test";
+import { utf8 } from "../../../src/base/bytes.ts";
+import { connect } from "../../../src/sdk/index.ts";
+import { METHODS } from "../../../src/wire/etcd/messages.ts";
+import { GrpcClient } from "../../server/etcd/grpc-client.ts";
+import { ProcessCluster, type Process } from "./processes.ts";
+
+const NO_LEADER = { code: 14, details: "etcdserver: no leader" };
+const LIMIT = { timeout: 60_000 };
+const key = utf8("k");
+
+const urlOf = (members: readonly Process[]): string =>
+  `quorate://${members.map(({ client }) => client).join()}`;
+
+describe("a member without a leader", { timeout: 480_000 }, () => {
+  const cluster = ProcessCluster.forSuite({ linked: true });
+  afterEach(() => cluster.links.heal());
+
+  /** Returns all members, starting with one that has `role`. */
+  async function startingWith(role: string): Promise<readonly [Process, ...Process[]]> {
+    const leader = await cluster.leader();
+    const [one, other] = cluster.members.filter((each) => each !== leader) as [Process, Process];
+    return role === "leader" ? [leader, one, other] : [one, other, leader];
+  }
+
+  for (const role of ["leader", "follower"]) {
+    test(`[REM-7] a client that only watches leaves a partitioned ${role}`, LIMIT, async (t) => {
+      const [member, ...others] = await startingWith(role);
+      const reader = await connect(urlOf([member, ...others]));
+      t.after(() => reader.close());
+      const watch = reader.commitment.keyspace.watch({ key });
+      await watch.ready;
+      await cluster.links.ruleAllLinks(member.name, { kind: "hold" });
+      const writer = await connect(urlOf([await cluster.leader(others)]));
+      t.after(() => writer.close());
+      const { revision } = await writer.commitment.keyspace.call({ kind: "put", key, value: key });
+      const first = await watch[Symbol.asyncIterator]().next();
+      assert.equal(first.value?.events[0]?.kv.modRevision, revision);
+    });
+
+    test(`[CLS-6] a partitioned ${role} fails only calls with hasleader`, LIMIT, async (t) => {
+      const [member] = await startingWith(role);
+      const [strict, plain] = [new GrpcClient(member.client), new GrpcClient(member.client)];
+      for (const client of [strict, plain]) t.after(() => client.close());
+      strict.requireLeader();
+      const [ended, kept] = [strict.openStream(METHODS.watch), plain.openStream(METHODS.watch)];
+      for (const watch of [ended, kept]) {
+        watch.send({ create: { key } });
+        await watch.next();
+      }
+
+      await cluster.links.ruleAllLinks(member.name, { kind: "hold" });
+      assert.deepEqual(await ended.end(), NO_LEADER);
+      assert.deepEqual(await strict.openStream(METHODS.watch).end(), NO_LEADER);
+      const read = { key, serializable: true };
+      assert.deepEqual(await strict.expectError(METHODS.range, read), NO_LEADER);
+      await plain.call(METHODS.range, read);
+
+      await cluster.links.heal();
+      await cluster.leader();
+      await strict.call(METHODS.put, { key, value: key });
+      assert.equal((await kept.next()).events.length, 1);
+    });
+  }
+});
