@@ -3,13 +3,14 @@
  * loaded only when connecting to etcd.
  *
  * A call counts as certainly unsent only if the error message from grpc-js says that there was no
- * connection.
+ * connection, or if its channel has been connecting ever since the call began.
  */
 import type * as grpcJs from "@grpc/grpc-js";
 import type { ChannelCredentials, ChannelOptions, Client, ServiceError } from "@grpc/grpc-js";
 import { driverError } from "./driver-error.ts";
 import {
   GrpcStatus,
+  type GrpcCallKind,
   type GrpcStream,
   type GrpcStreamHandler,
   type GrpcClient,
@@ -88,11 +89,15 @@ class GrpcJsClient implements GrpcClient {
    * connection a renewal would wait for every busy stream.
    */
   readonly #bulkClients: readonly Client[];
+  /** The bulk clients whose current handshake has taken too long. */
+  readonly #hung = new Set<Client>();
   /**
    * The index of the current endpoint. It advances when that endpoint is unreachable or cannot
    * serve requests.
    */
   #at = 0;
+  /** Each of these ends a read in flight. */
+  readonly #reads = new Set<() => void>();
 
   constructor(grpc: Grpc, clients: readonly Client[], bulkClients: readonly Client[]) {
     this.#grpc = grpc;
@@ -104,12 +109,13 @@ class GrpcJsClient implements GrpcClient {
     path: string,
     request: Uint8Array,
     signal?: AbortSignal,
-    isBulk = false,
+    { isBulk = false, isRead = false }: GrpcCallKind = {},
   ): Promise<Uint8Array> {
     const client = this.#client();
     return new Promise((resolve, reject) => {
       const settle = (error: ServiceError | null, response?: Uint8Array): void => {
         stopWaiting();
+        this.#reads.delete(abandon);
         if (error === null) resolve(response ?? new Uint8Array());
         else reject(this.#handleError(client, error));
       };
@@ -119,9 +125,15 @@ class GrpcJsClient implements GrpcClient {
         toBuffer,
         (bytes: Buffer) => bytes,
         request,
+        this.#metadata(isRead),
         settle,
       );
       const stopWaiting = onAbort(signal, () => call.cancel());
+      const abandon = (): void => {
+        reject(new GrpcStatus(UNAVAILABLE, "the member cannot serve requests", false));
+        call.cancel();
+      };
+      if (isRead) this.#reads.add(abandon);
       this.#limitHandshake(sender, call, reject);
     });
   }
@@ -129,7 +141,12 @@ class GrpcJsClient implements GrpcClient {
   duplex(path: string, handler: GrpcStreamHandler, isBulk = false): GrpcStream {
     const client = this.#client();
     const sender = isBulk ? this.#bulkClient() : client;
-    const call = sender.makeBidiStreamRequest(path, toBuffer, (bytes: Buffer) => bytes);
+    const call = sender.makeBidiStreamRequest(
+      path,
+      toBuffer,
+      (bytes: Buffer) => bytes,
+      this.#metadata(true),
+    );
     let over = false;
     const end = (status: GrpcStatus): void => {
       if (over) return;
@@ -175,31 +192,47 @@ class GrpcJsClient implements GrpcClient {
   }
 
   /**
-   * Returns the main client while that is disconnected, so that an outage causes no extra attempts
-   * to connect. It also does so while the endpoint refuses a second connection.
+   * With `needsLeader`, a member without a leader refuses the call or ends the stream. Otherwise a
+   * partitioned member stays silent, and the client never leaves it.
    */
-  #bulkClient(): Client {
-    const { READY, TRANSIENT_FAILURE } = this.#grpc.connectivityState;
-    const main = this.#client();
-    const bulk = this.#bulkClients[this.#at % this.#clients.length] as Client;
-    return stateOf(main) === READY && stateOf(bulk) !== TRANSIENT_FAILURE ? bulk : main;
+  #metadata(needsLeader: boolean): grpcJs.Metadata {
+    const metadata = new this.#grpc.Metadata();
+    if (needsLeader && this.#clients.length > 1) metadata.set("hasleader", "true");
+    return metadata;
   }
 
   /**
-   * grpc-js waits without a limit for a frozen member to finish its handshake. This ends the call
-   * instead, and selects the next member.
+   * Returns the main client while that is disconnected, so that an outage causes no extra attempts
+   * to connect. It also does so while a second connection is refused or hangs.
+   */
+  #bulkClient(): Client {
+    const { CONNECTING, READY, TRANSIENT_FAILURE } = this.#grpc.connectivityState;
+    const main = this.#client();
+    const bulk = this.#bulkClients[this.#at % this.#clients.length] as Client;
+    if (stateOf(bulk) !== CONNECTING) this.#hung.delete(bulk);
+    const isUsable = stateOf(bulk) !== TRANSIENT_FAILURE && !this.#hung.has(bulk);
+    return stateOf(main) === READY && isUsable ? bulk : main;
+  }
+
+  /**
+   * grpc-js waits for a handshake without a limit. This ends the call instead. Its retry goes to the
+   * next member, or to the main client if `sender` is a bulk client.
    */
   #limitHandshake(sender: Client, call: { cancel(): void }, end: (why: GrpcStatus) => void): void {
     const { IDLE, CONNECTING } = this.#grpc.connectivityState;
-    const [state, at] = [stateOf(sender), this.#at];
-    if (this.#clients.length === 1 || (state !== IDLE && state !== CONNECTING)) return;
-    const giveUp = (): void => {
-      if (stateOf(sender) !== CONNECTING) return;
-      if (this.#at === at) this.#at++;
-      end(new GrpcStatus(UNAVAILABLE, `no handshake within ${HANDSHAKE_MS} ms`, false));
+    const [isBulk, at, deadline] = [sender !== this.#client(), this.#at, Date.now() + HANDSHAKE_MS];
+    // This sees every change of state, so it never ends a call that a connection has carried.
+    const check = (timeout?: Error): void => {
+      const state = stateOf(sender);
+      if (state !== IDLE && state !== CONNECTING) return;
+      if (timeout === undefined)
+        return sender.getChannel().watchConnectivityState(state, deadline, check);
+      if (isBulk) this.#hung.add(sender);
+      else if (this.#at === at) this.#at++;
+      end(new GrpcStatus(UNAVAILABLE, `no handshake within ${HANDSHAKE_MS} ms`, true));
       call.cancel();
     };
-    setTimeout(giveUp, HANDSHAKE_MS).unref();
+    if (isBulk || this.#clients.length > 1) check();
   }
 
   #handleError(client: Client, error: ServiceError): GrpcStatus {
@@ -207,7 +240,11 @@ class GrpcJsClient implements GrpcClient {
     const lost = stateOf(client) === this.#grpc.connectivityState.TRANSIENT_FAILURE;
     // A partitioned member still accepts connections but cannot serve requests.
     const cannotServe = error.code === UNAVAILABLE && CANNOT_SERVE.test(error.details);
-    if ((lost || cannotServe) && client === this.#client()) this.#at++;
+    if ((lost || cannotServe) && client === this.#client()) {
+      this.#at++;
+      // A partitioned member holds its reads for seconds, and a renewal may wait for one of them.
+      if (cannotServe && this.#clients.length > 1) for (const abandon of this.#reads) abandon();
+    }
     return new GrpcStatus(error.code, error.details, unsent);
   }
 }

@@ -45,7 +45,7 @@ import { changesState, closedError, connectStep } from "../../contract/await-rep
 import { watchStream } from "../../contract/watch-stream.ts";
 import * as convert from "./convert.ts";
 import { failureOf, decodeReply } from "./errors.ts";
-import { GrpcStatus, type GrpcClient } from "../../base/ports/grpc.ts";
+import { GrpcStatus, type GrpcCallKind, type GrpcClient } from "../../base/ports/grpc.ts";
 import { CLOSED_KEY, Gate } from "./gate.ts";
 import { performMove, type Send } from "./moves.ts";
 import { isAboutTokenBase, readTokenBase } from "./token-base.ts";
@@ -350,7 +350,7 @@ class Etcd implements Keyspace {
     switch (request.kind) {
       case "range":
         return convert.rangeResponse(
-          await this.#unary(METHODS.range, convert.rangeRequest(request), signal, isPage(request)),
+          await this.#unary(METHODS.range, convert.rangeRequest(request), signal, kindOf(request)),
         );
       case "put":
         return convert.putResponse(
@@ -362,12 +362,7 @@ class Etcd implements Keyspace {
       }
       case "txn":
         return convert.txnResponse(
-          await this.#unary(
-            METHODS.txn,
-            convert.txnRequest(request),
-            signal,
-            request.success.some(isPage),
-          ),
+          await this.#unary(METHODS.txn, convert.txnRequest(request), signal, kindOf(request)),
         );
       case "compact":
         return headerOnly(await this.#unary(METHODS.compact, request, signal));
@@ -484,10 +479,10 @@ class Etcd implements Keyspace {
     method: Method<Q, S>,
     request: Init<Q>,
     signal: AbortSignal,
-    isBulk = false,
+    kind?: GrpcCallKind,
   ): Promise<S> {
     const { client } = this.#options;
-    const bytes = await client.unary(method.path, method.request.encode(request), signal, isBulk);
+    const bytes = await client.unary(method.path, method.request.encode(request), signal, kind);
     return this.#decode(method, bytes);
   }
 
@@ -518,6 +513,11 @@ class Etcd implements Keyspace {
   ): S {
     return decodeReply(`${path} at ${this.label}`, () => response.decode(bytes));
   }
+}
+
+function kindOf(request: contract.TxnOperation): GrpcCallKind {
+  const operations = request.kind === "txn" ? request.success : [request];
+  return { isBulk: operations.some(isPage), isRead: !changesState(request) };
 }
 
 /** etcd cannot limit a page in bytes, so the reply may be far larger than the caller wants. */

@@ -31,6 +31,12 @@ export interface GrpcStream {
   cancel(): void;
 }
 
+export interface GrpcCallKind {
+  readonly isBulk?: boolean;
+  /** A read is safe to repeat, so it fails early if its member has no leader. */
+  readonly isRead?: boolean;
+}
+
 /**
  * A client for one service. Each call goes to one of the service's endpoints. Calls with `isBulk`
  * share a second connection, so that other replies do not wait behind theirs.
@@ -41,7 +47,7 @@ export interface GrpcClient {
     path: string,
     request: Uint8Array,
     signal?: AbortSignal,
-    isBulk?: boolean,
+    kind?: GrpcCallKind,
   ): Promise<Uint8Array>;
   duplex(path: string, handler: GrpcStreamHandler, isBulk?: boolean): GrpcStream;
   /** Resolves when the client is connected. Rejects with `GrpcStatus` on timeout. */

@@ -20,7 +20,7 @@ class ReplyRecorder extends TcpProxy {
 }
 
 /** Reads one event from a page and one from a watch. Reports which connections carried events. */
-async function readEvents(t: TestContext, refusesSecond: boolean): Promise<boolean[]> {
+async function readEvents(t: TestContext, second?: "away" | "hung"): Promise<boolean[]> {
   const server = await startEtcd();
   t.after(() => server.stop());
   const proxy = await ReplyRecorder.start(`etcd://${server.endpoint}`);
@@ -29,7 +29,10 @@ async function readEvents(t: TestContext, refusesSecond: boolean): Promise<boole
   await using consumer = await connect(proxy.url);
   await consumer.lock("report").acquire();
   assert.equal(proxy.attempts, 1);
-  if (refusesSecond) proxy.port = 1;
+  const detour = await TcpProxy.start(`etcd://${server.endpoint}`);
+  t.after(() => detour.close());
+  detour.set(second ?? "up");
+  proxy.port = Number(new URL(detour.url).port);
   let handled = 0;
   await publisher.topic("orders").publish(PAYLOAD);
   consumer.topic("orders").work(() => void handled++, { group: "billing" });
@@ -46,9 +49,13 @@ async function readEvents(t: TestContext, refusesSecond: boolean): Promise<boole
 }
 
 test("[ETCD-14] topic events use only a second connection", OPTIONS, async (t) => {
-  assert.deepEqual(await readEvents(t, false), [false, true]);
+  assert.deepEqual(await readEvents(t), [false, true]);
 });
 
 test("[ETCD-14] topic events use the first connection if a second fails", OPTIONS, async (t) => {
-  assert.equal((await readEvents(t, true))[0], true);
+  assert.equal((await readEvents(t, "away"))[0], true);
+});
+
+test("[ETCD-14] topic events use the first connection if a second hangs", OPTIONS, async (t) => {
+  assert.equal((await readEvents(t, "hung"))[0], true);
 });
