@@ -223,7 +223,8 @@ class Reader {
   readonly #pace: Pacer;
   readonly #positions: Map<number, number>;
   #first: TopicState | undefined;
-  #created = 0;
+  /** A revision at which the topic existed, or 0. */
+  #existedAt = 0;
   #most = AT_FIRST;
   /** The revision of the latest page. The watch may repeat segments up to it. */
   #readAt = 0;
@@ -250,8 +251,9 @@ class Reader {
     if (epoch !== this.#epoch) await this.#goBack(state, epoch);
     if (this.#isOutdated) return { revision: 0, isBehind: true };
     for (const { lastMs } of state.heads.values()) this.#saw(state.revision, lastMs);
-    if (this.#created !== 0 && this.#created !== state.created) throw this.#deleted();
-    this.#created = state.created;
+    const isSame = state.created !== 0 && state.created <= this.#existedAt;
+    if (this.#existedAt !== 0 && !isSame) throw this.#deleted();
+    this.#existedAt = state.created;
     this.#first ??= state;
     const isBounded = this.#options.follow === false;
     const { heads } = isBounded ? this.#first : state;
@@ -302,7 +304,9 @@ class Reader {
     const nothing = (): Promise<{ revision: number }> => Promise.resolve({ revision });
     const range = { key, end: prefixEnd(key), endsOnBurst: true };
     for await (const update of readAndWatch(on, nothing, range, { signal, after: revision })) {
-      if (update.kind === "current" || update.events.some((each) => this.#isSuspect(each))) return;
+      if (update.kind === "current") return;
+      this.#existedAt ||= update.events.find(({ kind }) => kind === "put")?.kv.modRevision ?? 0;
+      if (this.#areSuspect(update.events)) return;
       const byPartition = new Map<number, KeyValue[]>();
       for (const { kind, kv } of update.events) {
         const number = layout.partitionNumber.read(layout.partitionOfSegment(kv));
@@ -321,14 +325,18 @@ class Reader {
   }
 
   /**
-   * Reports whether a change may mean that the topic was deleted: the last segment that the reader
-   * has seen is gone, or a new segment has earlier positions.
+   * Reports whether changes may mean that the topic was deleted: the last segment of a partition is
+   * gone, or a new segment has earlier positions.
    */
-  #isSuspect({ kind, kv }: WatchEvent): boolean {
-    const position = this.#positions.get(layout.partitionOfSegment(kv)) ?? 0;
-    const end = layout.endOfSegment(kv);
-    if (kind === "delete") return end === position;
-    return kv.version === 1 && kv.modRevision > this.#readAt && startOf(kv) < position;
+  #areSuspect(events: readonly WatchEvent[]): boolean {
+    const lastEnds = new Map<number, number>();
+    return events.some(({ kind, kv }) => {
+      const [partition, end] = [layout.partitionOfSegment(kv), layout.endOfSegment(kv)];
+      const position = this.#positions.get(partition) ?? 0;
+      if (kind === "delete") return end === position || end === lastEnds.get(partition);
+      lastEnds.set(partition, Math.max(end, lastEnds.get(partition) ?? position));
+      return kv.version === 1 && kv.modRevision > this.#readAt && startOf(kv) < position;
+    });
   }
 
   get #isOutdated(): boolean {
@@ -356,7 +364,7 @@ class Reader {
       this.#positions.set(partition, Math.min(position, first));
     }
     this.#first &&= state;
-    [this.#epoch, this.#created, this.#seen] = [epoch, 0, { revision: 0, timeMs: 0 }];
+    [this.#epoch, this.#existedAt, this.#seen] = [epoch, 0, { revision: 0, timeMs: 0 }];
   }
 
   #take(

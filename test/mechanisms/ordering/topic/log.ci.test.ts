@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keysOf, upTo } from "../../../support/shorthands.ts";
+import type { WatchBatch } from "../../../../src/contract/keyspace.ts";
 import type { StandardSchema } from "../../../../src/mechanisms/kit/standard-schema.ts";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import { define } from "../../../../src/sdk/index.ts";
@@ -256,6 +257,43 @@ test("[TOP-13] deleting a topic cancels its upkeep, and ends a reader of an empt
   await log.delete();
   await clock.advance(3_600_000);
   assert.deepEqual(await keysOf(q, ""), []);
+});
+
+test("[TOP-13] a reader that began before its topic existed learns of the deletion", async () => {
+  await using world = await virtual();
+  const log = world.q.topic("t", { partitions: 1 });
+  const reader = log.read();
+  const first = reader.next();
+  await world.clock.settle();
+  await log.publish("old");
+  assert.equal((await first).value?.payload, "old");
+  await log.delete();
+  await log.publishMany(upTo(2).map((payload) => ({ payload })));
+  await assert.rejects(reader.next(), { code: "CANCELLED" });
+});
+
+test("[TOP-13] a reader notices a deletion between the events of one batch", async () => {
+  await using world = await virtual();
+  const log = world.q.topic("t", { partitions: 1 });
+  await log.create();
+  // A watch that is behind gets several revisions in one batch.
+  const late = wrapped(world.q, (inner) => ({
+    watch: (...all) => {
+      const watch = inner.watch(...all);
+      async function* merged(): AsyncGenerator<WatchBatch> {
+        const events = [];
+        for await (const batch of watch)
+          if (events.push(...batch.events) >= 3) yield { ...batch, events: events.splice(0) };
+      }
+      return { ...watch, [Symbol.asyncIterator]: merged };
+    },
+  }));
+  const ended = assert.rejects(topic(late, "t").read().next(), { code: "CANCELLED" });
+  await world.clock.settle();
+  await log.publish("old");
+  await log.delete();
+  await log.publishMany(upTo(2).map((payload) => ({ payload })));
+  await world.clock.runUntil(ended);
 });
 
 test("[TOP-14] an unreadable event counts as missed, and a topic with an unreadable head can be deleted", async () => {
