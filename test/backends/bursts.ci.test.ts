@@ -69,6 +69,14 @@ async function checkMirror(url: string, client: (url: string) => Promise<Quorate
       q.queue("w").work(({ payload }) => (seen.push(payload) === 2 ? resolve() : undefined));
     });
     assert.deepEqual(seen, payloads);
+    // An omitted value must not make the client fetch other values again.
+    await q.queue("large").add("x".repeat(200_000), { id: "job" });
+    await q.queue("large").add("", { id: "job" });
+    await q.queue("large").add("", { id: "job" });
+    const before = proxy.receivedBytes;
+    await put(other.commitment.keyspace, "a", "x".repeat(40_000));
+    await q.queue("large").add("", { id: "job" });
+    assert.ok(proxy.receivedBytes - before < 100_000, `${proxy.receivedBytes - before} bytes`);
   } finally {
     proxy.close();
   }

@@ -153,7 +153,7 @@ export interface SyncRequest {
   /** The revision of the client's mirror. */
   readonly since: number;
   readonly scans: readonly Scan[];
-  /** More scans, which the backend runs only if it omits `changes` or one of their values. */
+  /** More scans, which the backend runs only if it returns no `changes`. */
   readonly rescans: readonly Scan[];
   readonly claim: Claim | undefined;
 }

@@ -180,8 +180,11 @@ export class Rounds {
       if (plan.needsCommit && takesLock === isLocked && (misses.length === 0 || mayGuess))
         return await this.#commit(link, plan, isLocked);
       const isFollowing = isLocked || this.#role.isHeld;
-      const hits = isFollowing ? [] : hitsOf(reads);
-      const request = this.#request(this.#scansFor(misses, fetches), scansFor(hits, 0));
+      const hits = isFollowing ? [] : scansFor(hitsOf(reads), 0);
+      const scans = this.#scansFor(misses, fetches);
+      // Large values that keep changing are omitted in turn, so fetch all reads from one snapshot.
+      const request =
+        resets > 1 ? this.#request([...scans, ...hits], []) : this.#request(scans, hits);
       const sentAt = this.#options.clock.monotonicMs();
       const snapshot = await link.sync(request, takesLock);
       if (forgetsAny(snapshot, reads)) resets++;

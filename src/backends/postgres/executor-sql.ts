@@ -112,19 +112,18 @@ end $$;
 const pagesSql = (schema: string): string => `
 -- Returns the changes after "since", or null if they are too many or compacted. A change whose value
 -- does not fit into "room" has the form [key, null].
-create or replace function ${schema}.changes_since(since bigint, head bigint, room integer,
-  out listed json, out is_complete boolean) language plpgsql stable as $$
+create or replace function ${schema}.changes_since(since bigint, head bigint, room integer) returns json
+language plpgsql stable as $$
 declare
   change record; changes json[] := '{}'; size integer; total bigint := 0; sent bigint := 0;
 begin
-  is_complete := since = head;
-  if is_complete then listed := '[]'; return; end if;
+  if since = head then return '[]'; end if;
   if head - since not between 0 and ${CHANGES_MAX} or since + 1 < (select compacted from meta) or exists (
-    select from history where revision > since offset ${CHANGES_MAX}) then return; end if;
+    select from history where revision > since offset ${CHANGES_MAX}) then return null; end if;
   for change in select key, after from history where revision > since and key <> '' order by revision, ordinal loop
     size := coalesce(length((change.after).value), 0);
     total := total + size;
-    if total > ${CHANGES_BYTES_MAX} then return; end if;
+    if total > ${CHANGES_BYTES_MAX} then return null; end if;
     if sent + size > room then
       changes := changes || json_build_array(encode(change.key, 'escape'), null);
     else
@@ -132,7 +131,7 @@ begin
       changes := changes || coalesce(shown(change.after), json_build_array(encode(change.key, 'escape')));
     end if;
   end loop;
-  listed := to_json(changes); is_complete := sent = total;
+  return to_json(changes);
 end $$;
 
 -- Runs scans of the form [from, to, limit, reverse] until the result is large. Each result is a
@@ -169,15 +168,12 @@ const syncSql = (schema: string): string => `
 -- Returns what the sender's mirror lacks, from one snapshot.
 create or replace function ${schema}.snapshot(request jsonb, out head bigint, out now_ms bigint, out expiry bigint,
   out changes json, out pages json) language plpgsql stable as $$
-declare
-  followed record;
 begin
   perform require_serving();
   select * into head, now_ms, expiry from present;
-  followed := changes_since((request->'since')::bigint, head,
+  changes := changes_since((request->'since')::bigint, head,
     case when request ? 'claim' then ${CHANGES_BYTES_MAX} else ${FOLLOWED_BYTES_MAX} end);
-  changes := followed.listed;
-  pages := pages(case when followed.is_complete then request->'scans' else (request->'scans') || (request->'rescans') end);
+  pages := pages(case when changes is null then (request->'scans') || (request->'rescans') else request->'scans' end);
 end $$;
 
 -- Returns the posts that wait for the sender, the most urgent first.

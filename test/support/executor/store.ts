@@ -109,8 +109,7 @@ export class Store {
       c.kv && omitsValue?.() ? ({ key: c.key, kv: "omitted" } as const) : c,
     );
     const changes = all.length <= changesMax ? listed : undefined;
-    const isComplete = changes?.every(({ kv }) => kv !== "omitted");
-    const pages = this.#pages(isComplete ? scans : [...scans, ...rescans]);
+    const pages = this.#pages(changes === undefined ? [...scans, ...rescans] : scans);
     const [term, posts] = [this.#term(caller), this.#postsFor(caller)];
     return { revision: this.revision, changes, pages, term, posts };
   }

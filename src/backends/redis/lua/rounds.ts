@@ -16,14 +16,12 @@ export const ROUNDS_SUFFIX = "r";
 
 export const ROUNDS_LUA: string = `
 -- Returns key, row, and so on. Returns false if the changes are too many, compacted or lost. A skip
--- of revisions is always longer than ${CHANGES_MAX}. A row that does not fit is replaced by 0. The second
--- result is true if nothing is left out.
+-- of revisions is always longer than ${CHANGES_MAX}. A row that does not fit is replaced by 0.
 local function changesSince(since)
   if since > meta.head or meta.head - since > ${CHANGES_MAX} or (since < meta.head and since + 1 < meta.compacted) then
     return false
   end
   local found, bytes, room = {}, 0, request.claim and math.huge or ${FOLLOWED_BYTES_MAX}
-  local isComplete = true
   for _, _, _, packed in entriesAfter(since) do
     bytes = bytes + #packed
     if bytes > ${CHANGES_BYTES_MAX} or packed == '' then return false end
@@ -31,13 +29,13 @@ local function changesSince(since)
     for i = 1, #list, 4 do
       if list[i] > since then
         local row, size = list[i + 3], #(list[i + 3] or '')
-        if size > room then row, isComplete = 0, false else room = room - size end
+        if size > room then row = 0 else room = room - size end
         append(found, list[i + 1], row)
       end
     end
     if #found > 2 * ${CHANGES_MAX} then return false end
   end
-  return found, isComplete
+  return found
 end
 
 -- Runs scans of the form from, to, limit, reverse until the result is large. Each page says whether
@@ -73,11 +71,10 @@ end
 -- Returns what the caller's mirror lacks, after "change" has run.
 local function withSnapshot(change)
   claimTerm(request.claim)
-  local base, pages = meta.head, {}
-  local changed, isComplete = changesSince(request.since)
+  local base, changed, pages = meta.head, changesSince(request.since), {}
   local left = {keys = ${2 * PAGE_KEYS}, bytes = ${4 * PAGE_BYTES}}
   addPages(pages, request.scans, left)
-  if not isComplete then addPages(pages, request.rescans, left) end
+  if not changed then addPages(pages, request.rescans, left) end
   local verdict = change() or false
   return {base, changed, pages, term(), postsForCaller(), verdict}
 end

@@ -345,20 +345,19 @@ end $$;
 -- Name: changes_since(bigint, bigint, integer); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
-CREATE FUNCTION quorate.changes_since(since bigint, head bigint, room integer, OUT listed json, OUT is_complete boolean) RETURNS record
+CREATE FUNCTION quorate.changes_since(since bigint, head bigint, room integer) RETURNS json
     LANGUAGE plpgsql STABLE
     AS $$
 declare
   change record; changes json[] := '{}'; size integer; total bigint := 0; sent bigint := 0;
 begin
-  is_complete := since = head;
-  if is_complete then listed := '[]'; return; end if;
+  if since = head then return '[]'; end if;
   if head - since not between 0 and 512 or since + 1 < (select compacted from meta) or exists (
-    select from history where revision > since offset 512) then return; end if;
+    select from history where revision > since offset 512) then return null; end if;
   for change in select key, after from history where revision > since and key <> '' order by revision, ordinal loop
     size := coalesce(length((change.after).value), 0);
     total := total + size;
-    if total > 262144 then return; end if;
+    if total > 262144 then return null; end if;
     if sent + size > room then
       changes := changes || json_build_array(encode(change.key, 'escape'), null);
     else
@@ -366,7 +365,7 @@ begin
       changes := changes || coalesce(shown(change.after), json_build_array(encode(change.key, 'escape')));
     end if;
   end loop;
-  listed := to_json(changes); is_complete := sent = total;
+  return to_json(changes);
 end $$;
 
 
@@ -1535,15 +1534,12 @@ end $$;
 CREATE FUNCTION quorate.snapshot(request jsonb, OUT head bigint, OUT now_ms bigint, OUT expiry bigint, OUT changes json, OUT pages json) RETURNS record
     LANGUAGE plpgsql STABLE
     AS $$
-declare
-  followed record;
 begin
   perform require_serving();
   select * into head, now_ms, expiry from present;
-  followed := changes_since((request->'since')::bigint, head,
+  changes := changes_since((request->'since')::bigint, head,
     case when request ? 'claim' then 262144 else 32768 end);
-  changes := followed.listed;
-  pages := pages(case when followed.is_complete then request->'scans' else (request->'scans') || (request->'rescans') end);
+  pages := pages(case when changes is null then (request->'scans') || (request->'rescans') else request->'scans' end);
 end $$;
 
 
@@ -2023,13 +2019,13 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798747955338	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798747955365	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798747955365	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383734373935353335342c227061796c6f6164223a2273746f726564227d",3,3,1,0)
-3	3	1798747955365	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798747955365	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3120313030303030302031203020302030203020302030",3,3,1,0)
-3	5	1798747955365	\\x712f656d61696c732f743030303030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030303030306c666c732f","\\\\x31",3,3,1,0)
-3	6	1798747955365	\\x712f656d61696c732f486370	\N	("\\\\x712f656d61696c732f486370","\\\\x32393937393133322031203020302030203020302030203009",3,3,1,0)
+2	1	1798759335461	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798759335502	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798759335502	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383735393333353438362c227061796c6f6164223a2273746f726564227d",3,3,1,0)
+3	3	1798759335502	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798759335502	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3120313030303030302031203020302030203020302030",3,3,1,0)
+3	5	1798759335502	\\x712f656d61696c732f743030303030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030303030306c666c732f","\\\\x31",3,3,1,0)
+3	6	1798759335502	\\x712f656d61696c732f486370	\N	("\\\\x712f656d61696c732f486370","\\\\x32393937393332322031203020302030203020302030203009",3,3,1,0)
 \.
 
 
@@ -2041,11 +2037,11 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383734373935353335342c227061796c6f6164223a2273746f726564227d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383735393333353438362c227061796c6f6164223a2273746f726564227d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f67	\\x3120313030303030302031203020302030203020302030	3	3	1	0
 \\x712f656d61696c732f743030303030303030306c666c732f	\\x31	3	3	1	0
-\\x712f656d61696c732f486370	\\x32393937393133322031203020302030203020302030203009	3	3	1	0
+\\x712f656d61696c732f486370	\\x32393937393332322031203020302030203020302030203009	3	3	1	0
 \.
 
 
@@ -2062,7 +2058,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	6e6d8c02-c61b-4c12-8f86-5791b6e19877	1798747955291709	1	2026-12-31 20:12:32.80607+00	16798/00000001/7725291904882129420	[]	0	0	0	none		
+1	1	91515dbe-7b68-491b-b695-325657616907	1798759335402965	1	2026-12-31 23:22:12.548545+00	16798/00000001/7725608744396231922	[]	0	0	0	none		
 \.
 
 
@@ -2071,7 +2067,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1et4me9df6t371dbadsmkxae64","salt":"dc4c276f013fa7989a0408550eddb293","attempt":1,"until":1798747955399,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1ueuxjrkjbnli10jw0751yqh9l","salt":"8ecbfb677cdd8ed191b61cc557abfc90","attempt":1,"until":1798759335544,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -2088,9 +2084,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-2398118251228566699	1	1798747955320	[]
-2398118251228566699	2	1798747955338	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-3480132887016022708	1	1798747955365	"2"
+7474159207798568630	1	1798759335439	[]
+7474159207798568630	2	1798759335461	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+3879524743404113165	1	1798759335502	"2"
 \.
 
 
@@ -2099,8 +2095,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent, lane, id_mark, key_mark) FROM stdin;
-1	1798747955401	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1et4me9df6t371dbadsmkxae64","state":{"print":"","claim":"1et4me9df6t371dbadsmkxae64","salt":"dc4c276f013fa7989a0408550eddb293","attempt":1,"until":1798747955399,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f	\N	\N	\N
-3	1798747955407	assignment/queue/steps@5	{"procedure":"assignment/queue/steps@5","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"1bbq3q9rq07u2134lwl954igii"},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f	\N	\N	\N
+1	1798759335547	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1ueuxjrkjbnli10jw0751yqh9l","state":{"print":"","claim":"1ueuxjrkjbnli10jw0751yqh9l","salt":"8ecbfb677cdd8ed191b61cc557abfc90","attempt":1,"until":1798759335544,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f	\N	\N	\N
+3	1798759335557	assignment/queue/steps@5	{"procedure":"assignment/queue/steps@5","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"113qhbhvlsdgov53yp6jcjnfx"},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f	\N	\N	\N
 \.
 
 
