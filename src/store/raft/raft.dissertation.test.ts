@@ -180,6 +180,19 @@ describe("§4 Cluster membership changes", () => {
     }
   });
 
+  test("[RAFT-MEMBER-8] a partitioned learner forgets its leader, and catches up afterwards", () => {
+    const cluster = electedCluster(THREE);
+    add(cluster, 4);
+    cluster.isolate(4);
+    cluster.propose(1, "x");
+    cluster.settle();
+    cluster.tick(4, 30);
+    assert.equal(cluster.member(4).raft.leader, 0);
+    cluster.heal();
+    cluster.beat(6);
+    assert.deepEqual([cluster.member(4).raft.leader, cluster.member(4).state], [1, "x;"]);
+  });
+
   test("[RAFT-MEMBER-9] an impossible membership change fails with INVALID", () => {
     const cluster = electedCluster([1]);
     for (const wanted of [

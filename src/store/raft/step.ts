@@ -3,7 +3,13 @@ import { assert, must, unreachable } from "../../base/assert.ts";
 import { failure } from "../../base/errors.ts";
 import { isVoter } from "./configuration.ts";
 import type { Core } from "./core.ts";
-import { startPreVote, countOwnVote, hasWon, onLeaderUnreachable } from "./election.ts";
+import {
+  startPreVote,
+  countOwnVote,
+  hasWon,
+  mayCampaign,
+  onLeaderUnreachable,
+} from "./election.ts";
 import type { Admitted, RaftInput } from "./inputs.ts";
 import { afterCommit, proposeChange } from "./membership.ts";
 import { NOBODY, type MemberId } from "./messages.ts";
@@ -110,7 +116,9 @@ function tick(core: Core, count: number): void {
   if (core.role !== "leader") {
     if (core.sinceContact < core.electionTimeout) return;
     core.sinceContact = 0;
-    startPreVote(core);
+    if (mayCampaign(core)) startPreVote(core);
+    // Forget a silent leader, so that the clients of a partitioned member learn of the partition.
+    else if (core.leader !== NOBODY && !core.isLoading) core.becomeFollower(core.term, NOBODY);
     return;
   }
   if (core.sinceContact >= core.options.electionTicks && !checkQuorum(core)) {
