@@ -328,6 +328,7 @@ class Running implements RunningServer {
     this.#http = new HttpRouter(gateway, this.#pages, scheduler, {
       driver: this.#forwarding,
       authenticator,
+      leaderGuard: this.#leaderGuard,
       byToken: parts.byToken,
       members: () => cluster.members(),
       allowOrigins: options.allowOrigins ?? [],

@@ -27,6 +27,8 @@ import type { Driver } from "../../store/driver/api.ts";
 import { wrapDriver } from "../../store/driver/wrap.ts";
 import { asUser } from "../../store/service/auth/as-user.ts";
 import type { Authenticator } from "../../store/service/auth/authenticator.ts";
+import { KEYSPACE_PATH } from "../../wire/http/messages.ts";
+import type { LeaderGuard } from "../grpc/leader-guard.ts";
 import { digestOf } from "../token-file.ts";
 import type { HttpRequest, HttpResponse } from "./exchange.ts";
 import { identifier, loggingIn } from "./identify.ts";
@@ -36,6 +38,8 @@ export interface ProtocolParts {
   /** Forwards requests to the leader. */
   readonly driver: Driver;
   readonly authenticator: Authenticator;
+  /** Undefined on a standalone server. */
+  readonly leaderGuard: LeaderGuard | undefined;
   /** Looks a request up in the token file, if there is one. */
   readonly byToken: ((request: RequestHead) => Permission | undefined) | undefined;
   readonly members: NonNullable<Grant["members"]>;
@@ -109,7 +113,27 @@ export function protocolServer(parts: ProtocolParts): ServeProtocol {
       logAction: actionsTo(parts.log),
     }),
   );
-  return (request, response, client) => serveNode(app, request, response, client);
+  return (request, response, client) => {
+    if (parts.leaderGuard !== undefined && request.url?.startsWith(KEYSPACE_PATH) === true)
+      closeWhenLeaderless(parts.leaderGuard, response);
+    return serveNode(app, request, response, client);
+  };
+}
+
+/**
+ * Closes the connection of a watch when the member has no leader. After a normal end, the client
+ * would reuse the connection and reach this member again.
+ */
+function closeWhenLeaderless({ streams }: LeaderGuard, response: HttpResponse): void {
+  if (response.destroyed) return;
+  const stream = {
+    end(): void {
+      // A pending call has sent no headers. It fails with its own error, which may be definite.
+      if (response.headersSent && !response.writableEnded) response.destroy();
+    },
+  };
+  streams.add(stream);
+  response.once("close", () => streams.delete(stream));
 }
 
 function callerOf({ driver, warn }: ProtocolParts, identify: () => Identity): Caller {

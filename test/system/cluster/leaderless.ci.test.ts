@@ -1,9 +1,13 @@
 /** Partitions a member from its peers, while its idle clients can still reach it. */
 import assert from "node:assert/strict";
-import { afterEach, describe, test } from "node:test";
+import { once } from "node:events";
+import { type AddressInfo, createConnection, createServer } from "node:net";
+import { pipeline } from "node:stream";
+import { afterEach, describe, test, type TestContext } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
+import { encodeBody, KEYSPACE_PATH } from "../../../src/wire/http/messages.ts";
 import { GrpcClient } from "../../server/etcd/grpc-client.ts";
 import { ProcessCluster, type Process } from "./processes.ts";
 
@@ -13,6 +17,17 @@ const key = utf8("k");
 
 const urlOf = (members: readonly Process[]): string =>
   `quorate://${members.map(({ client }) => client).join()}`;
+
+/** Starts a TCP load balancer that sends each new connection to `pick()`. Returns its URL. */
+async function startBalancer(t: TestContext, pick: () => Process): Promise<string> {
+  const server = createServer((socket) => {
+    const { hostname, port } = new URL(`http://${pick().client}`);
+    pipeline(socket, createConnection(Number(port), hostname), socket, () => {});
+  });
+  t.after(() => void server.close());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
 
 describe("a member without a leader", { timeout: 480_000 }, () => {
   const cluster = ProcessCluster.forSuite({ linked: true });
@@ -24,6 +39,32 @@ describe("a member without a leader", { timeout: 480_000 }, () => {
     const [one, other] = cluster.members.filter((each) => each !== leader) as [Process, Process];
     return role === "leader" ? [leader, one, other] : [one, other, leader];
   }
+
+  test("[HTB-4] a watch over HTTP leaves a partitioned member", LIMIT, async (t) => {
+    const [member, ...others] = await startingWith("follower");
+    let target = member;
+    const reader = await connect(await startBalancer(t, () => target));
+    t.after(() => reader.close());
+    const watch = reader.commitment.keyspace.watch({ key });
+    await watch.ready;
+    await cluster.links.ruleAllLinks(member.name, { kind: "hold" });
+    target = await cluster.leader(others);
+    const writer = await connect(urlOf([target]));
+    t.after(() => writer.close());
+    const { revision } = await writer.commitment.keyspace.call({ kind: "put", key, value: key });
+    const first = await watch[Symbol.asyncIterator]().next();
+    assert.equal(first.value?.events[0]?.kv.modRevision, revision);
+
+    // The member also closes a watch that starts during the partition.
+    const late = await fetch(`http://${member.client}${KEYSPACE_PATH}`, {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: encodeBody({ kind: "watch", request: { key } }),
+    });
+    await assert.rejects(late.text(), /terminated/);
+    const status = await fetch(`http://${member.client}/v1/status`);
+    assert.match(await status.text(), /"leader":null/);
+  });
 
   for (const role of ["leader", "follower"]) {
     test(`[REM-7] a client that only watches leaves a partitioned ${role}`, LIMIT, async (t) => {
