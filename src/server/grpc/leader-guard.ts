@@ -12,37 +12,58 @@ import type { Cancel, Clock } from "../../base/ports/clock.ts";
 import type { Driver } from "../../store/driver/api.ts";
 import { ELECTION_MS } from "../../store/driver/driver.ts";
 import { etcdError } from "./etcd-statuses.ts";
-import type { Outgoing } from "./method.ts";
-import type { Route } from "./route.ts";
+import type { RpcStatus } from "./status.ts";
 
 const ELECTIONS = 3;
 
+interface Stream {
+  end(reason: RpcStatus): void;
+}
+
 export class LeaderGuard {
-  /** The open streams that require a leader. Their connections add and remove them. */
-  readonly streams: Set<Pick<Outgoing<object>, "end">> = new Set();
+  readonly #streams = new Set<Stream>();
+  readonly #clock: Clock;
+  readonly #waitMs: number;
   #hasLeader: boolean;
-  #cancelTimer: Cancel = () => {};
+  #cancelTimer: Cancel | undefined;
 
   constructor(driver: Driver, clock: Clock, electionMs: number = ELECTION_MS) {
-    const endStreams = (): void => {
-      for (const stream of this.streams) stream.end(etcdError("noLeader"));
-      startTimer();
-    };
-    const startTimer = (): void => {
-      this.#cancelTimer = clock.after(ELECTIONS * electionMs, endStreams, { idle: true });
-    };
+    [this.#clock, this.#waitMs] = [clock, ELECTIONS * electionMs];
     this.#hasLeader = driver.memberState().leader !== 0;
-    if (!this.#hasLeader) startTimer();
     driver.onMemberState(({ leader }) => {
-      const hadLeader = this.#hasLeader;
       this.#hasLeader = leader !== 0;
-      if (this.#hasLeader) this.#cancelTimer();
-      else if (hadLeader) startTimer();
+      this.#updateTimer();
     });
   }
 
-  /** Returns `route`, or a route that rejects the call if this member knows no leader. */
-  check(route: Route): Route {
-    return this.#hasLeader ? route : { ...route, method: etcdError("noLeader") };
+  /** The error for a new call, or undefined if this member knows a leader. */
+  get refusal(): RpcStatus | undefined {
+    return this.#hasLeader ? undefined : etcdError("noLeader");
+  }
+
+  /** Adds a stream that requires a leader. The caller must delete it when it closes. */
+  add(stream: Stream): void {
+    this.#streams.add(stream);
+    this.#updateTimer();
+  }
+
+  delete(stream: Stream): void {
+    this.#streams.delete(stream);
+  }
+
+  #updateTimer(): void {
+    if (this.#hasLeader || this.#streams.size === 0) {
+      this.#cancelTimer?.();
+      this.#cancelTimer = undefined;
+    } else
+      this.#cancelTimer ??= this.#clock.after(this.#waitMs, () => this.#endStreams(), {
+        idle: true,
+      });
+  }
+
+  #endStreams(): void {
+    this.#cancelTimer = undefined;
+    for (const stream of this.#streams) stream.end(etcdError("noLeader"));
+    this.#updateTimer();
   }
 }

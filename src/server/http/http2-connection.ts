@@ -156,7 +156,7 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
   closed(call: GrpcCall): void {
     this.#ready.delete(call);
     this.#calls.delete(call);
-    this.#parts.leaderGuard?.streams.delete(call);
+    this.#parts.leaderGuard?.delete(call);
   }
 
   /** Works until nothing is left or the connection's slice of time is over. */
@@ -217,8 +217,14 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
       this.#methods = { token, of: methodsFor(token) };
     const route = routeOf(headers, this.#methods.of, metrics);
     const guard = headers["hasleader"] === "true" ? this.#parts.leaderGuard : undefined;
-    const call = new GrpcCall(stream, guard?.check(route) ?? route, this, sender);
-    if (guard !== undefined && "open" in route.method) guard.streams.add(call);
+    const refusal = guard?.refusal;
+    const call = new GrpcCall(
+      stream,
+      refusal ? { ...route, method: refusal } : route,
+      this,
+      sender,
+    );
+    if (guard !== undefined && "open" in route.method) guard.add(call);
     this.#calls.add(call);
     call.start();
   }

@@ -124,7 +124,7 @@ export function protocolServer(parts: ProtocolParts): ServeProtocol {
  * Closes the connection of a watch when the member has no leader. After a normal end, the client
  * would reuse the connection and reach this member again.
  */
-function closeWhenLeaderless({ streams }: LeaderGuard, response: HttpResponse): void {
+function closeWhenLeaderless(guard: LeaderGuard, response: HttpResponse): void {
   if (response.destroyed) return;
   const stream = {
     end(): void {
@@ -132,8 +132,8 @@ function closeWhenLeaderless({ streams }: LeaderGuard, response: HttpResponse): 
       if (response.headersSent && !response.writableEnded) response.destroy();
     },
   };
-  streams.add(stream);
-  response.once("close", () => streams.delete(stream));
+  guard.add(stream);
+  response.once("close", () => guard.delete(stream));
 }
 
 function callerOf({ driver, warn }: ProtocolParts, identify: () => Identity): Caller {

@@ -132,7 +132,15 @@ export class HttpRouter {
     if (method === undefined) return sendStatus(response, 404);
     if (request.method !== "POST") return sendStatus(response, 405, { Allow: "POST" });
     const sender = senderOf(this.#protocol.authenticator, client, request.headers.authorization);
-    this.#track(serveJson(request, response, method, this.#scheduler, sender), response);
+    const needsLeader = request.headers["grpc-metadata-hasleader"] === "true";
+    const guard = needsLeader ? this.#protocol.leaderGuard : undefined;
+    if (guard?.refusal !== undefined) return sendError(response, guard.refusal);
+    const call = serveJson(request, response, method, this.#scheduler, sender);
+    this.#track(call, response);
+    if (guard === undefined || method.kind === "unary") return;
+    const stream = { end: call.drain.bind(call) };
+    guard.add(stream);
+    response.once("close", () => guard.delete(stream));
   }
 
   #track(call: Pick<JsonCall, "drain">, response: HttpResponse): void {

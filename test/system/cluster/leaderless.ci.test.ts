@@ -91,10 +91,19 @@ describe("a member without a leader", { timeout: 480_000 }, () => {
         watch.send({ create: { key } });
         await watch.next();
       }
+      const watchJson = (): Promise<Response> =>
+        fetch(`http://${member.client}/v3/watch`, {
+          method: "POST",
+          headers: { "grpc-metadata-hasleader": "true" },
+          body: JSON.stringify({ create_request: { key: btoa(key) } }),
+        });
+      const json = await watchJson();
 
       await cluster.links.ruleAllLinks(member.name, { kind: "hold" });
       assert.deepEqual(await ended.end(), NO_LEADER);
       assert.deepEqual(await strict.openStream(METHODS.watch).end(), NO_LEADER);
+      assert.match(await json.text(), /"created":true.*no leader/s);
+      assert.equal((await watchJson()).status, 503);
       const read = { key, serializable: true };
       assert.deepEqual(await strict.expectError(METHODS.range, read), NO_LEADER);
       await plain.call(METHODS.range, read);
