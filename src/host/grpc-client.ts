@@ -96,6 +96,8 @@ class GrpcJsClient implements GrpcClient {
    * serve requests.
    */
   #at = 0;
+  /** The clients that have been asked whether they know a leader, and have yet to reply. */
+  readonly #probed = new Set<Client>();
   /** Each of these ends a read in flight. */
   readonly #reads = new Set<() => void>();
 
@@ -240,12 +242,45 @@ class GrpcJsClient implements GrpcClient {
     const lost = stateOf(client) === this.#grpc.connectivityState.TRANSIENT_FAILURE;
     // A partitioned member still accepts connections but cannot serve requests.
     const cannotServe = error.code === UNAVAILABLE && CANNOT_SERVE.test(error.details);
-    if ((lost || cannotServe) && client === this.#client()) {
-      this.#at++;
-      // A partitioned member holds its reads for seconds, and a renewal may wait for one of them.
-      if (cannotServe && this.#clients.length > 1) for (const abandon of this.#reads) abandon();
+    if (client === this.#client()) {
+      if (lost) this.#at++;
+      else if (cannotServe) this.#findServingMember();
     }
     return new GrpcStatus(error.code, error.details, unsent);
+  }
+
+  /**
+   * Moves to the first other member that replies and knows a leader. During an election, the current
+   * member may be healthy while the next one is the leader that has failed.
+   */
+  #findServingMember(): void {
+    const { CANCELLED, DEADLINE_EXCEEDED, INTERNAL } = this.#grpc.status;
+    // Other errors, such as a missing permission, come after the member's check for a leader.
+    const failures = [UNAVAILABLE, CANCELLED, DEADLINE_EXCEEDED, INTERNAL];
+    const from = this.#at;
+    for (let to = from + 1; to < from + this.#clients.length; to++) {
+      const other = this.#clients[to % this.#clients.length] as Client;
+      if (this.#probed.has(other) || stateOf(other) === this.#grpc.connectivityState.SHUTDOWN)
+        continue;
+      this.#probed.add(other);
+      const onReply = (error: ServiceError | null): void => {
+        this.#probed.delete(other);
+        if (this.#at !== from || (error !== null && failures.includes(error.code))) return;
+        this.#at = to;
+        // A partitioned member holds its reads for seconds, and a renewal may wait for one of them.
+        for (const abandon of this.#reads) abandon();
+      };
+      const [metadata, options] = [this.#metadata(true), { deadline: Date.now() + HANDSHAKE_MS }];
+      other.makeUnaryRequest(
+        STATUS_PATH,
+        toBuffer,
+        toBuffer,
+        Buffer.of(),
+        metadata,
+        options,
+        onReply,
+      );
+    }
   }
 }
 
@@ -253,6 +288,7 @@ function stateOf(client: Client): grpcJs.connectivityState {
   return client.getChannel().getConnectivityState(false);
 }
 
+const STATUS_PATH = "/etcdserverpb.Maintenance/Status";
 const HANDSHAKE_MS = 3_000;
 const UNAVAILABLE = 14;
 const UNSENT = /^(No connection established|Name resolution failed|Channel has been shut down)/;

@@ -6,6 +6,15 @@ import { utf8 } from "../../../src/base/bytes.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { etcd } from "../../../src/sdk/etcd.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
+import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { until } from "../../support/until.ts";
+
+const NO_LEADER = { code: status.UNAVAILABLE, details: "etcdserver: no leader" };
+const COUNTED = Buffer.from(
+  METHODS.txn.response.encode({ succeeded: true, responses: [{ range: { count: 7 } }] }),
+);
+/** The start of the HTTP/2 frame with which a client finishes its handshake. */
+const SETTINGS_ACK = "\0\0\0\x04\x01";
 
 interface Member {
   readonly endpoint: string;
@@ -38,9 +47,6 @@ async function startMember(onRange: (done: sendUnaryData<Buffer>) => void): Prom
 }
 
 test("[ETCD-9] the client switches to another member if its member is reachable but has no leader", async (t) => {
-  const counted = Buffer.from(
-    METHODS.txn.response.encode({ succeeded: true, responses: [{ range: { count: 7 } }] }),
-  );
   /** The number of requests to each member, before and after the partition. */
   const before = [0, 0];
   const after = [0, 0];
@@ -50,10 +56,8 @@ test("[ETCD-9] the client switches to another member if its member is reachable 
       startMember((done) => {
         const requests = partitioned < 0 ? before : after;
         requests[at] = (requests[at] ?? 0) + 1;
-        if (at !== partitioned) return done(null, counted);
-        if (requests[at] === 1)
-          return done({ code: status.UNAVAILABLE, details: "etcdserver: no leader" });
-        done({ code: status.INVALID_ARGUMENT, details: "asked again" });
+        if (at !== partitioned) return done(null, COUNTED);
+        done(NO_LEADER);
       }),
     ),
   );
@@ -68,7 +72,34 @@ test("[ETCD-9] the client switches to another member if its member is reachable 
   await count();
   partitioned = before.findIndex((requests) => requests > 0);
   assert.equal(await count(), 7);
-  assert.deepEqual([after[partitioned], after[1 - partitioned]], [1, 1]);
+  const refused = after[partitioned];
+  await count();
+  assert.deepEqual([after[partitioned], after[1 - partitioned]], [refused, 2]);
+});
+
+test("[ETCD-9] an election does not move the client to a frozen member", async (t) => {
+  let refusals = 0;
+  const { server, endpoint } = await startMember((done) =>
+    refusals-- > 0 ? done(NO_LEADER) : done(null, COUNTED),
+  );
+  t.after(() => server.forceShutdown());
+  const frozen = await TcpProxy.start(`etcd://${endpoint}`);
+  t.after(() => frozen.close());
+  frozen.set("hung");
+  await using q = await connect(`etcd://${endpoint},${new URL(frozen.url).host}`);
+  // This member finishes its handshake, and then never replies.
+  let isConnected = false;
+  frozen.onSent = (text) => {
+    isConnected ||= text.includes(SETTINGS_ACK);
+    return isConnected ? "swallow" : undefined;
+  };
+  frozen.set("up");
+  await until(
+    () => isConnected,
+    () => "the second member has no connection",
+  );
+  refusals = 3;
+  assert.equal((await q.commitment.keyspace.call({ kind: "range", key: utf8("a") })).count, 7);
 });
 
 test("[ETCD-10] the client ignores http_proxy when etcd is on the local machine", async (t) => {
