@@ -20,7 +20,7 @@ export interface Risk extends Shortfall {
 }
 
 /** INFO has everything else. Providers often hide CONFIG, but rarely INFO. */
-const SETTINGS = ["appendfsync", "no-appendfsync-on-rewrite"];
+const SETTINGS = ["appendonly", "appendfsync", "no-appendfsync-on-rewrite"];
 const decoder = new TextDecoder();
 
 /** Returns the text of a string reply, and "" for any other. */
@@ -103,7 +103,10 @@ function persistenceRisk(facts: ServerFacts): Risk | undefined {
     reason: `a crash can lose writes (${why})`,
     fix,
   });
-  const [appends, flushes] = [facts.get("aof_enabled"), facts.get("appendfsync")];
+  // While Redis loads its log after a restart, INFO says that the log is off.
+  const isLoadingLog = facts.get("loading") === "1" && facts.get("appendonly") !== "no";
+  const appends = isLoadingLog ? "1" : facts.get("aof_enabled");
+  const flushes = facts.get("appendfsync");
   if (appends === "0") return risk("appendonly is no", "set appendonly yes and appendfsync always");
   if (appends !== "1" || flushes === undefined) return risk("the server hides its persistence");
   if (flushes !== "always") return risk(`appendfsync is ${flushes}`, "set appendfsync always");

@@ -63,6 +63,18 @@ describe("the guarantee on Redis", { skip: redisMissing, concurrency: 3 }, () =>
     assert.deepEqual(scene.warnings, []);
   });
 
+  test("[RDG-1] a durable server keeps its guarantee while it loads its log", async (t) => {
+    const scene = new Scene(t);
+    // Loading takes 4 s, and Redis serves its clients after every 1,024 commands.
+    const server = await scene.server([...DURABLE, "key-load-delay 200"]);
+    const q = await scene.client(server.url);
+    await server.command("EVAL", "for i = 1, 20000 do redis.call('INCR', 'filler') end", 0);
+    await server.kill();
+    await Promise.all([server.restart(), q.counter("n").get({ timeoutMs: 120_000 })]);
+    assert.doesNotMatch(scene.warnings.join("\n"), /has changed/);
+    assert.equal(levelOf(q), "linearizable disk");
+  });
+
   test("[RDG-1] only a single server that is known to flush each write is linearizable", async (t) => {
     const scene = new Scene(t);
     const server = await scene.server([...DURABLE, ...VOLATILE, NO_CONFIG]);
