@@ -50,7 +50,17 @@ export interface Refused<R extends string> {
  * the backend lacks a required guarantee.
  */
 export function objectOf(on: OnCommitment, kind: Kind, name: Name): PrimitiveObject {
-  return new PrimitiveObject(on, kind, name);
+  const object = new PrimitiveObject(on, kind, name);
+  requireGuarantee(object.layer, kind.requires, object.object);
+  return object;
+}
+
+/**
+ * Creates an object that an existing handle uses. It does not check the guarantee again, so the
+ * handle keeps working if the backend's guarantee has fallen since.
+ */
+export function relatedObject(layer: CommitmentLayer, kind: Kind, name: Name): PrimitiveObject {
+  return new PrimitiveObject({ commitment: layer }, kind, name);
 }
 
 /** Throws INVALID unless `on` is a connection. It is often a promise of one. */
@@ -77,12 +87,12 @@ export class PrimitiveObject {
   #urgent: PrimitiveObject | undefined;
 
   constructor(on: OnCommitment, given: Kind, name: Name, isUrgent = false) {
-    const { name: kind, keyPrefix = kind, itemName = "item", requires } = given;
+    const { name: kind, keyPrefix = kind, itemName = "item" } = given;
     requireConnection(kind, on);
     this.name = nameText(name, kind);
     this.object = `${kind} ${this.name}`;
     this.itemName = itemName;
-    this.layer = requireGuarantee(on.commitment, requires, this.object);
+    this.layer = on.commitment;
     this.prefix = prefixOf(keyPrefix, this.name);
     this.isUrgent = isUrgent;
     this.#kind = given;

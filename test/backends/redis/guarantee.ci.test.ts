@@ -113,13 +113,27 @@ describe("the guarantee on Redis", { skip: redisMissing, concurrency: 3 }, () =>
       const server = await scene.server([...DURABLE, ...VOLATILE]);
       const q = await scene.client(server.url);
       const held = await q.lock("a").acquire();
+      const [jobs, events] = [q.queue("jobs"), q.topic("events")];
       await apply(server, scene);
       await until(
         () => scene.warnings.length > 0,
         () => "a warning",
       );
       assert.match(await refusal("GUARANTEE", () => q.lock("b")), reason);
+      await refusal("GUARANTEE", () => q.group("b", { partitions: 1 }));
       await held.release();
+      // Existing handles go on, also with the other objects that they use.
+      await Promise.all([jobs.add("first"), events.publish("event")]);
+      const seen = new Set<unknown>();
+      jobs.work(async ({ payload, onSuccess }) => {
+        if (payload === "first") await onSuccess.add("jobs", "second");
+        seen.add(payload);
+      });
+      events.work(({ payload }) => void seen.add(payload), { group: "g" });
+      await until(
+        () => seen.size === 3,
+        () => `only ${[...seen].join()} ran`,
+      );
       const other = await scene.client(server.url, ACCEPT);
       assert.ok((await other.lock("a").tryAcquire()).ok);
       assert.equal(scene.warnings.length, 1);

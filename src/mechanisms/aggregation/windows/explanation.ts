@@ -11,7 +11,7 @@ import {
   formatDuration,
   joinFacts,
 } from "../../kit/explanation.ts";
-import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
+import { relatedObject, type PrimitiveObject } from "../../kit/object.ts";
 import { slowWaitMs, waitOf } from "../../kit/slowness.ts";
 import { findOldest } from "../../ordering/topic/consumer/lag.ts";
 import { TOPIC } from "../../ordering/topic/definition.ts";
@@ -78,7 +78,7 @@ export async function explainWindows(
   const suspects = states
     .map((each, partition) => ({ ...each, partition, lag: each.head - each.position }))
     .toSorted((a, b) => a.highestMs - b.highestMs);
-  const source = job && objectOf({ commitment: on.layer }, TOPIC, job.form.source);
+  const source = job && relatedObject(on.layer, TOPIC, job.form.source);
   const oldestAt = source && (await findOldest(source, suspects, options ?? {}));
   const wait = oldestAt && waitOf(nowMs - Number(oldestAt), slowMs);
   const watermarkAt = watermarkMs > 0 ? dateOf(watermarkMs) : undefined;

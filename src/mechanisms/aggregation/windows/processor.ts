@@ -19,7 +19,7 @@ import { REFUSED_RETRY_MS } from "../../kit/attempt-history.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { warn } from "../../kit/warn.ts";
 import { follow, followRange } from "../../kit/follow.ts";
-import { objectOf, type PrimitiveObject, runProcedure } from "../../kit/object.ts";
+import { relatedObject, type PrimitiveObject, runProcedure } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import { isTemporaryForMember } from "../../kit/retry-waiting.ts";
 import { TOPIC, topicRefOf } from "../../ordering/topic/definition.ts";
@@ -59,7 +59,7 @@ export class Processor {
     onFailure: (why: string) => void,
   ) {
     this.#on = on;
-    this.#source = objectOf({ commitment: on.layer }, TOPIC, definition.form.source);
+    this.#source = relatedObject(on.layer, TOPIC, definition.form.source);
     this.#definition = definition;
     this.#signal = signal;
     this.#onFailure = onFailure;
@@ -91,7 +91,7 @@ export class Processor {
   async #checkRetention(): Promise<void> {
     const call = { signal: this.#signal };
     for (const output of OUTPUTS.map((name) => this.#definition[name])) {
-      const on = objectOf({ commitment: this.#on.layer }, TOPIC, output.name);
+      const on = relatedObject(this.#on.layer, TOPIC, output.name);
       const { settings } = output.retention ? await this.#retry(() => readState(on, call)) : {};
       if (settings) await this.#retry(() => openTopic(on, topicRefOf(output), settings, call));
     }

@@ -13,6 +13,7 @@ import { waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import {
   objectOf,
+  relatedObject,
   type PrimitiveObject,
   type Refused,
   runProcedure,
@@ -156,12 +157,7 @@ async function flush(
   let call: CallOptions = { signal: options.signal, timeoutMs: options.timeoutMs };
   const form = definition ? parseDefinition(definition).form : await readForm(on, call);
   // The events that a transaction has published come before the flush.
-  if (form)
-    call = await waitForStaged(
-      on,
-      call,
-      objectOf({ commitment: on.layer }, TOPIC, form.source).inSql,
-    );
+  if (form) call = await waitForStaged(on, call, relatedObject(on.layer, TOPIC, form.source).inSql);
   // A worker that has just been started may not have created the job yet.
   if (definition && form) await on.run(declare, { prefix, form }, call);
   const { result, revision } = await runProcedure(on, requestFlush, { prefix }, call);

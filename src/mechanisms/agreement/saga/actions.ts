@@ -14,7 +14,7 @@ import { policyOf } from "../../assignment/queue/policy.ts";
 import { tenantFor } from "../../assignment/queue/producer.ts";
 import type { JobData } from "../../assignment/queue/running-job.ts";
 import { errorText } from "../../kit/error-text.ts";
-import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
+import { relatedObject, type PrimitiveObject } from "../../kit/object.ts";
 import { JobError, unstorableResult } from "../../kit/outcome.ts";
 import { type StandardSchema, validateWithSchema } from "../../kit/standard-schema.ts";
 import { storedResult, tryValidate } from "../../kit/typed-values.ts";
@@ -192,7 +192,7 @@ export class Actions {
   }
 
   #sagaNamed(name: string): PrimitiveObject {
-    return objectOf({ commitment: this.#on.layer }, SAGA, name).unordered;
+    return relatedObject(this.#on.layer, SAGA, name).unordered;
   }
 
   async #dataOf(assignment: Assignment, signal: AbortSignal): Promise<Data> {

@@ -16,13 +16,14 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import type { Name } from "../../kit/name.ts";
+import { requireGuarantee } from "../../kit/object.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import type { Work } from "../../kit/worker.ts";
 import { defineGroup, type GroupDefinition, type GroupOptions, topicNameOf } from "./definition.ts";
 import { explainGroup, type GroupExplanation } from "./explanation.ts";
 import { groupLeases, type GroupLeases } from "./lease.ts";
 import type { GroupMemberOptions } from "./member.ts";
-import { groupObject, type OwnedPartition, workPartitions } from "./partitions.ts";
+import { GROUP, groupObject, type OwnedPartition, workPartitions } from "./partitions.ts";
 import { survey } from "./procedures.ts";
 import { topicPartitions } from "./topic-partitions.ts";
 
@@ -59,6 +60,7 @@ export function group(
   const { name, partitions } = definition;
   const topic = topicNameOf(definition);
   const object = groupObject(on, name, topic);
+  requireGuarantee(object.layer, GROUP.requires, object.object);
   const requirePartitions = (): number => {
     if (partitions !== undefined) return partitions;
     throw object.invalid("has no partitions to share", "Give the option partitions or topic.");

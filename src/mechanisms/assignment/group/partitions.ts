@@ -5,7 +5,7 @@
 import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../../contract/layer.ts";
 import { keyPart } from "../../kit/name.ts";
-import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object.ts";
+import { type Kind, PrimitiveObject } from "../../kit/object.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import type { Work } from "../../kit/worker.ts";
 import { assignPartitions } from "./assignor.ts";
@@ -53,10 +53,10 @@ export interface Partitioning {
 
 /**
  * Returns the object of a group. A topic's group is named `<topic>/<group>`. A `/` in `group` is
- * escaped, so that groups of different topics never share a name.
+ * escaped, so that groups of different topics never share a name. It checks no guarantee.
  */
 export function groupObject(on: OnCommitment, group: string, topic?: string): PrimitiveObject {
-  return objectOf(on, GROUP, topic === undefined ? group : `${topic}/${keyPart(group)}`);
+  return new PrimitiveObject(on, GROUP, topic === undefined ? group : `${topic}/${keyPart(group)}`);
 }
 
 interface Entry {

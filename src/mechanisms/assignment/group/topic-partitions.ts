@@ -3,7 +3,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { follow } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import { objectOf } from "../../kit/object.ts";
+import { relatedObject } from "../../kit/object.ts";
 import { TOPIC, topicDefinitionOf, topicRefOf } from "../../ordering/topic/definition.ts";
 import { settingsKey, settingsRecord } from "../../ordering/topic/layout.ts";
 import { openTopic, waitForTopic } from "../../ordering/topic/open.ts";
@@ -20,7 +20,7 @@ export async function topicPartitions(
   { mayWait, ...call }: CallOptions & { readonly mayWait: boolean },
 ): Promise<number> {
   const definition = topicDefinitionOf(given as Name);
-  const topic = objectOf(on, TOPIC, definition.name);
+  const topic = relatedObject(on.commitment, TOPIC, definition.name);
   let { kv } = await topic.read(settingsKey(topic.prefix), call);
   if (kv === undefined && definition !== given) {
     if (!mayWait)
@@ -37,7 +37,7 @@ export async function untilOtherNumber(
   partitions: number,
   signal: AbortSignal,
 ): Promise<void> {
-  const topic = objectOf(on, TOPIC, name);
+  const topic = relatedObject(on.commitment, TOPIC, name);
   for await (const { kv } of follow(topic, settingsKey(topic.prefix), { signal }))
     if (kv !== undefined && settingsRecord.decode(kv).partitions !== partitions) return;
 }

@@ -3,7 +3,7 @@ import { utf8 } from "../../../base/bytes.ts";
 import { idle, sleep } from "../../../base/ports/clock.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import { type Name, nameText } from "../../kit/name.ts";
-import { objectOf, type PrimitiveObject, waitForStaged } from "../../kit/object.ts";
+import { relatedObject, type PrimitiveObject, waitForStaged } from "../../kit/object.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { unstorableResult } from "../../kit/outcome.ts";
 import { isTransient } from "../../kit/transient.ts";
@@ -67,7 +67,7 @@ export class StagedChanges implements OnSuccess {
   ): Promise<void> {
     await this.#stage(async () => {
       const definition = definitionOf(queue);
-      const target = objectOf({ commitment: this.#on.layer }, QUEUE, definition.name);
+      const target = relatedObject(this.#on.layer, QUEUE, definition.name);
       requireKnownOptions(target.object, options, JOB_OPTIONS);
       const job = await prepareJob(target, definition, payload, options);
       this.#targets.set(target.prefix, target);

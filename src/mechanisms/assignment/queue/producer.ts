@@ -22,7 +22,7 @@ import { type DeferredCall, type JoinOptions, scopeOf } from "../../../contract/
 import { exceedsLimit } from "../../kit/batch.ts";
 import { currentTraceparent } from "../../kit/diagnostics.ts";
 import { keyPart, type Name } from "../../kit/name.ts";
-import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
+import { relatedObject, type PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
 import { sizesOf } from "./backlog.ts";
@@ -235,7 +235,7 @@ export async function prepareParts(
         `Use ${CHILD_POLICIES.join(", ")}.`,
       );
     const definition = definitionOf(queue);
-    const own = objectOf({ commitment: on.layer }, QUEUE, definition.name);
+    const own = relatedObject(on.layer, QUEUE, definition.name);
     const prepared = await prepareJob(own, definition, payload, child);
     parts.push({ prefix: own.prefix, ...prepared, onFailure });
     if (below.length > 0) parts.push(await prepareParts(own, definition, below, depth + 1));
@@ -250,7 +250,7 @@ export function queuesOf(on: PrimitiveObject, children: readonly ChildJob[]): Jo
     ...below.flatMap(namesOf),
   ];
   const names = new Set(children.flatMap(namesOf));
-  return [...names].map((name) => objectOf({ commitment: on.layer }, QUEUE, name).inSql);
+  return [...names].map((name) => relatedObject(on.layer, QUEUE, name).inSql);
 }
 
 /**

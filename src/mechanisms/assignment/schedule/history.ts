@@ -13,7 +13,7 @@ import type { Tx } from "../../../contract/procedure.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { shorten } from "../../kit/error-text.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
+import { relatedObject, type PrimitiveObject } from "../../kit/object.ts";
 import { record } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import { QUEUE } from "../queue/definition.ts";
@@ -88,7 +88,7 @@ export async function readLastRuns(on: PrimitiveObject, call: CallOptions): Prom
     }));
   const target = kvs[0] && scheduleState.read(kvs[0])?.plan.target;
   if (target === undefined) return runs;
-  const queue = objectOf({ commitment: on.layer }, QUEUE, target.queue);
+  const queue = relatedObject(on.layer, QUEUE, target.queue);
   const idStart = `${on.name}@`;
   const plannedAtOf = (id: string): Date | undefined =>
     id.startsWith(idStart) ? is.date.read(id.slice(idStart.length)) : undefined;

@@ -14,7 +14,13 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { watchKey } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import {
+  objectOf,
+  relatedObject,
+  type Kind,
+  type PrimitiveObject,
+  type Refused,
+} from "../../kit/object.ts";
 import { prepareJob } from "../queue/producer.ts";
 import { definitionOf, QUEUE, type QueueDefinition } from "../queue/definition.ts";
 import { type Accepted, type Deleted, deleteResult, notFound } from "../../kit/results.ts";
@@ -217,7 +223,7 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
       requireCanAddJobs(object, options);
       const { overlap = "allow" } = options ?? {};
       const definition = definitionOf(queue);
-      const to = objectOf(on, QUEUE, definition.name);
+      const to = relatedObject(object.layer, QUEUE, definition.name);
       const { job } = await prepareJob(to, definition, payload, { key: jobKey, tenant });
       // Each run starts its own trace. Otherwise one trace would grow for as long as the schedule.
       const untraced = { ...job, traceparent: undefined };

@@ -13,7 +13,7 @@ import { formatValue, requireKnownOptions } from "../../../contract/call-options
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { warn } from "../../kit/warn.ts";
-import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import { relatedObject, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { isTemporary } from "../../kit/retry-waiting.ts";
 import { SHARDS } from "./map.ts";
 import { indexOf, isBoundary, positionOf, type ShardRange, within } from "./ranges.ts";
@@ -72,7 +72,7 @@ export class Router implements ShardRouter {
 
   /** Follows the map from `first` on, until `signal` aborts or the connection closes. */
   constructor({ layer, name }: PrimitiveObject, first: View, signal: CallOptions["signal"]) {
-    this.#on = objectOf({ commitment: { ...layer, clock: idle(layer.clock) } }, SHARDS, name);
+    this.#on = relatedObject({ ...layer, clock: idle(layer.clock) }, SHARDS, name);
     this.#view = first;
     const following = layer.anySignal([signal, layer.closing, this.#stop.signal]);
     void this.#follow(following.signal).finally(following.stop);

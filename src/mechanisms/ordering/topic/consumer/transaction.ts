@@ -7,7 +7,7 @@ import { OPEN_END } from "../../../../contract/requests.ts";
 import { changesOf, runAttempts } from "../../../agreement/transact/transact.ts";
 import type { Attempt, Transaction } from "../../../agreement/transact/transaction.ts";
 import type { JoinOptions } from "../../../../contract/sql.ts";
-import { objectOf, type PrimitiveObject, waitForStaged } from "../../../kit/object.ts";
+import { relatedObject, type PrimitiveObject, waitForStaged } from "../../../kit/object.ts";
 import { TOPIC, topicDefinitionOf, topicRefOf } from "../definition.ts";
 import { joinEvents, prepareEvent } from "../events.ts";
 import type { TopicRef } from "../layout.ts";
@@ -92,7 +92,7 @@ async function collect<R>(
     if (hasEnded)
       throw on.invalid("publish was used after its callback had ended", "Await all work in it.");
     const definition = topicDefinitionOf(given);
-    const to = objectOf({ commitment: on.layer }, TOPIC, definition.name);
+    const to = relatedObject(on.layer, TOPIC, definition.name);
     requireKnownOptions(to.object, routing, { key: true, partition: true });
     const event = Promise.resolve(prepareEvent(to, definition, payload, routing));
     // If the callback throws, nobody awaits the schema's result.
@@ -109,9 +109,7 @@ async function collect<R>(
   const appends = [];
   for (const { topic, events } of staged.values())
     appends.push({ topic, events: joinEvents(await Promise.all(events)) });
-  const topics = [...staged.keys()].map(
-    (name) => objectOf({ commitment: on.layer }, TOPIC, name).inSql,
-  );
+  const topics = [...staged.keys()].map((name) => relatedObject(on.layer, TOPIC, name).inSql);
   return { value, appends, topics };
 }
 
