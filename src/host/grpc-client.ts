@@ -3,7 +3,8 @@
  * loaded only when connecting to etcd.
  *
  * A call counts as certainly unsent only if the error message from grpc-js says that there was no
- * connection, or if its channel has been connecting ever since the call began.
+ * connection, or if its channel has been connecting ever since the call began. A call that a learner
+ * has refused counts as unsent too.
  */
 import type * as grpcJs from "@grpc/grpc-js";
 import type { ChannelCredentials, ChannelOptions, Client, ServiceError } from "@grpc/grpc-js";
@@ -43,17 +44,25 @@ export async function grpcClient(
   tls: EtcdTls | undefined,
 ): Promise<GrpcClient> {
   const grpc = await loadGrpc();
-  const create = (endpoint: string): Client =>
-    new grpc.Client(endpoint, credentials(grpc, tls), channelOptions(endpoint, endpoints.length));
-  return new GrpcJsClient(grpc, endpoints.map(create), endpoints.map(create));
+  const create = (endpoint: string): Client => {
+    const isReady = (): boolean => stateOf(client) === grpc.connectivityState.READY;
+    const limited = closingSilentSockets(credentials(grpc, tls), isReady);
+    const client = new grpc.Client(endpoint, limited, channelOptions(endpoint, endpoints.length));
+    return client;
+  };
+  return new GrpcJsClient(grpc, endpoints, create);
 }
 
-/** Each channel accepts replies of any size and has its own connection. */
+/**
+ * Each channel accepts replies of any size and has its own connection. If a host name has several
+ * addresses, each channel tries them in its own order.
+ */
 const CHANNEL = {
   "grpc.max_receive_message_length": -1,
   "grpc.use_local_subchannel_pool": 1,
   "grpc.keepalive_time_ms": 10_000,
   "grpc.keepalive_timeout_ms": 5_000,
+  "grpc.service_config": '{"loadBalancingConfig":[{"pick_first":{"shuffleAddressList":true}}]}',
 };
 
 /**
@@ -78,17 +87,47 @@ function credentials(grpc: Grpc, tls: EtcdTls | undefined): ChannelCredentials {
   return grpc.credentials.createSsl(buffer(tls.ca), buffer(tls.key), buffer(tls.cert));
 }
 
+/**
+ * Makes a channel close each new socket whose peer sends nothing, and then connect again. grpc-js
+ * would wait for a frozen member without a limit, and only its credentials give access to the socket.
+ */
+function closingSilentSockets(
+  given: ChannelCredentials,
+  isReady: () => boolean,
+): ChannelCredentials {
+  // This method is experimental, so a later version of grpc-js may lack it.
+  if (typeof given._createSecureConnector !== "function") return given;
+  const createConnector = given._createSecureConnector.bind(given);
+  given._createSecureConnector = (...args) => {
+    const connector = createConnector(...args);
+    const connect = connector.connect.bind(connector);
+    connector.connect = (socket) =>
+      new Promise((resolve, reject) => {
+        const closeIfSilent = (): void => {
+          // Other runtimes may not count the bytes of a socket that HTTP/2 has taken over.
+          if (socket.bytesRead > 0 || isReady()) return;
+          reject(new Error(`no handshake within ${SILENCE_MS} ms`));
+          socket.destroy();
+        };
+        setTimeout(closeIfSilent, SILENCE_MS).unref();
+        connect(socket).then(resolve, reject);
+      });
+    return connector;
+  };
+  return given;
+}
+
 const toBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
 class GrpcJsClient implements GrpcClient {
   readonly #grpc: Grpc;
-  readonly #clients: readonly Client[];
+  readonly #clients: Client[];
   /**
    * These connect at their first call. etcd sends 16 KiB of each stream in turn, so on a shared
    * connection a renewal would wait for every busy stream.
    */
-  readonly #bulkClients: readonly Client[];
+  readonly #bulkClients: Client[];
   /** The bulk clients whose current handshake has taken too long. */
   readonly #hung = new Set<Client>();
   /**
@@ -96,15 +135,22 @@ class GrpcJsClient implements GrpcClient {
    * serve requests.
    */
   #at = 0;
-  /** The clients that have been asked whether they know a leader, and have yet to reply. */
+  /** The clients that have been asked whether they can serve requests, and have yet to reply. */
   readonly #probed = new Set<Client>();
   /** Each of these ends a read in flight. */
   readonly #reads = new Set<() => void>();
+  /** Creates another client for the endpoint. Undefined if there are several endpoints. */
+  readonly #createAnother: (() => Client) | undefined;
+  /** The clients that the last redial replaced. They stay open, so that their writes can finish. */
+  #replaced: readonly Client[] = [];
+  #nextRedialMs = -Infinity;
 
-  constructor(grpc: Grpc, clients: readonly Client[], bulkClients: readonly Client[]) {
+  constructor(grpc: Grpc, endpoints: readonly string[], create: (endpoint: string) => Client) {
+    const [only] = endpoints.length === 1 ? endpoints : [];
     this.#grpc = grpc;
-    this.#clients = clients;
-    this.#bulkClients = bulkClients;
+    this.#clients = endpoints.map(create);
+    this.#bulkClients = endpoints.map(create);
+    this.#createAnother = only === undefined ? undefined : () => create(only);
   }
 
   unary(
@@ -186,7 +232,13 @@ class GrpcJsClient implements GrpcClient {
   }
 
   close(): void {
-    for (const client of [...this.#clients, ...this.#bulkClients]) client.close();
+    for (const client of [
+      ...this.#clients,
+      ...this.#bulkClients,
+      ...this.#replaced,
+      ...this.#probed,
+    ])
+      client.close();
   }
 
   #client(): Client {
@@ -199,7 +251,7 @@ class GrpcJsClient implements GrpcClient {
    */
   #metadata(needsLeader: boolean): grpcJs.Metadata {
     const metadata = new this.#grpc.Metadata();
-    if (needsLeader && this.#clients.length > 1) metadata.set("hasleader", "true");
+    if (needsLeader) metadata.set("hasleader", "true");
     return metadata;
   }
 
@@ -217,8 +269,8 @@ class GrpcJsClient implements GrpcClient {
   }
 
   /**
-   * grpc-js waits for a handshake without a limit. This ends the call instead. Its retry goes to the
-   * next member, or to the main client if `sender` is a bulk client.
+   * Ends a call that waits too long for a handshake. Its retry goes to the next member, or to the
+   * main client if `sender` is a bulk client.
    */
   #limitHandshake(sender: Client, call: { cancel(): void }, end: (why: GrpcStatus) => void): void {
     const { IDLE, CONNECTING } = this.#grpc.connectivityState;
@@ -238,49 +290,89 @@ class GrpcJsClient implements GrpcClient {
   }
 
   #handleError(client: Client, error: ServiceError): GrpcStatus {
-    const unsent = error.code === UNAVAILABLE && UNSENT.test(error.details);
+    // A learner refuses a request before it executes anything, so any request can be retried.
+    const isLearner = LEARNER.test(error.details);
+    const code = isLearner ? UNAVAILABLE : error.code;
+    const unsent = isLearner || (code === UNAVAILABLE && UNSENT.test(error.details));
     const lost = stateOf(client) === this.#grpc.connectivityState.TRANSIENT_FAILURE;
     // A partitioned member still accepts connections but cannot serve requests.
-    const cannotServe = error.code === UNAVAILABLE && CANNOT_SERVE.test(error.details);
+    const cannotServe = isLearner || (code === UNAVAILABLE && CANNOT_SERVE.test(error.details));
     if (client === this.#client()) {
       if (lost) this.#at++;
       else if (cannotServe) this.#findServingMember();
     }
-    return new GrpcStatus(error.code, error.details, unsent);
+    return new GrpcStatus(code, error.details, unsent);
   }
 
   /**
-   * Moves to the first other member that replies and knows a leader. During an election, the current
-   * member may be healthy while the next one is the leader that has failed.
+   * Moves to the first other member that can serve requests. During an election, the current member
+   * may be healthy while the next one is the leader that has failed.
    */
   #findServingMember(): void {
-    const { CANCELLED, DEADLINE_EXCEEDED, INTERNAL } = this.#grpc.status;
-    // Other errors, such as a missing permission, come after the member's check for a leader.
-    const failures = [UNAVAILABLE, CANCELLED, DEADLINE_EXCEEDED, INTERNAL];
+    if (this.#createAnother !== undefined) return this.#redial(this.#createAnother);
     const from = this.#at;
     for (let to = from + 1; to < from + this.#clients.length; to++) {
       const other = this.#clients[to % this.#clients.length] as Client;
-      if (this.#probed.has(other) || stateOf(other) === this.#grpc.connectivityState.SHUTDOWN)
-        continue;
-      this.#probed.add(other);
-      const onReply = (error: ServiceError | null): void => {
-        this.#probed.delete(other);
-        if (this.#at !== from || (error !== null && failures.includes(error.code))) return;
+      if (this.#probed.has(other) || this.#isClosed) continue;
+      this.#probe(other, (canServe) => {
+        if (!canServe || this.#at !== from) return;
         this.#at = to;
-        // A partitioned member holds its reads for seconds, and a renewal may wait for one of them.
-        for (const abandon of this.#reads) abandon();
-      };
-      const [metadata, options] = [this.#metadata(true), { deadline: Date.now() + HANDSHAKE_MS }];
-      other.makeUnaryRequest(
-        STATUS_PATH,
-        toBuffer,
-        toBuffer,
-        Buffer.of(),
-        metadata,
-        options,
-        onReply,
-      );
+        this.#abandonReads();
+      });
     }
+  }
+
+  /**
+   * Moves to a new connection if its member can serve requests. A single endpoint may be a load
+   * balancer, which then leads to another member.
+   */
+  #redial(create: () => Client): void {
+    if (this.#probed.size > 0 || performance.now() < this.#nextRedialMs || this.#isClosed) return;
+    this.#nextRedialMs = performance.now() + REDIAL_MS;
+    const fresh = create();
+    this.#probe(fresh, (canServe) => {
+      if (!canServe || this.#isClosed) return fresh.close();
+      for (const client of this.#replaced) client.close();
+      this.#replaced = [
+        ...this.#clients.splice(0, 1, fresh),
+        ...this.#bulkClients.splice(0, 1, create()),
+      ];
+      this.#hung.clear();
+      this.#abandonReads();
+    });
+  }
+
+  /**
+   * Sends a read without a key. A learner or a member without a leader refuses it for that reason.
+   * Any other member only reports the missing key or login.
+   */
+  #probe(client: Client, done: (canServe: boolean) => void): void {
+    const { CANCELLED, DEADLINE_EXCEEDED, INTERNAL } = this.#grpc.status;
+    const failures = [UNAVAILABLE, CANCELLED, DEADLINE_EXCEEDED, INTERNAL];
+    const onReply = (error: ServiceError | null): void => {
+      this.#probed.delete(client);
+      done(error === null || !(failures.includes(error.code) || LEARNER.test(error.details)));
+    };
+    const [metadata, options] = [this.#metadata(true), { deadline: Date.now() + HANDSHAKE_MS }];
+    this.#probed.add(client);
+    client.makeUnaryRequest(
+      RANGE_PATH,
+      toBuffer,
+      toBuffer,
+      Buffer.of(),
+      metadata,
+      options,
+      onReply,
+    );
+  }
+
+  /** A partitioned member holds its reads for seconds, and a renewal may wait for one of them. */
+  #abandonReads(): void {
+    for (const abandon of this.#reads) abandon();
+  }
+
+  get #isClosed(): boolean {
+    return stateOf(this.#client()) === this.#grpc.connectivityState.SHUTDOWN;
   }
 }
 
@@ -288,9 +380,15 @@ function stateOf(client: Client): grpcJs.connectivityState {
   return client.getChannel().getConnectivityState(false);
 }
 
-const STATUS_PATH = "/etcdserverpb.Maintenance/Status";
+const RANGE_PATH = "/etcdserverpb.KV/Range";
 const HANDSHAKE_MS = 3_000;
+/** How long a new socket waits for its first byte. */
+const SILENCE_MS = 5_000;
+/** The shortest time between two redials. */
+const REDIAL_MS = 1_000;
 const UNAVAILABLE = 14;
-const UNSENT = /^(No connection established|Name resolution failed|Channel has been shut down)/;
+const UNSENT =
+  /^(No connection established|Name resolution failed|Channel has been shut down|Channel closed before)/;
+const LEARNER = /^etcdserver: rpc not supported for learner/;
 /** Matches the errors of a member that is partitioned or shutting down. */
 const CANNOT_SERVE = /^etcdserver: (no leader|request timed out|server stopped)/;

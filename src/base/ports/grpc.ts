@@ -5,7 +5,7 @@ export class GrpcStatus extends Error {
   override readonly name = "GrpcStatus";
   /** gRPC status code. */
   readonly code: number;
-  /** True if the request certainly did not leave this process. */
+  /** True if the request certainly did not reach a member that can execute it. */
   readonly unsent: boolean;
   constructor(code: number, message: string, unsent: boolean) {
     super(message);

@@ -1,11 +1,14 @@
 /** Tests an endpoint that accepts connections but never replies, as a frozen member does. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, createServer, type Socket } from "node:net";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { grpcClient } from "../../../src/host/grpc-client.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { until } from "../../support/until.ts";
 import { etcdMissing, startEtcd } from "./etcd-process.ts";
 
 const OPTIONS = { skip: etcdMissing, timeout: 60_000 };
@@ -32,6 +35,73 @@ for (const kind of ["call", "watch"])
       await assert.doesNotReject(
         q.commitment.keyspace.watch({ key: utf8("key") }, { signal }).ready,
       );
+    },
+  );
+
+for (const [when, refusals] of [
+  ["at once", 0],
+  ["after refused connections", 2],
+] as const)
+  test(
+    `[ETCD-15] a client leaves a frozen member that a balancer chose ${when}`,
+    OPTIONS,
+    async (t) => {
+      const server = await startEtcd();
+      t.after(() => server.stop());
+      const url = `etcd://${server.endpoint}`;
+      const [balancer, frozen] = [await TcpProxy.start(url), await TcpProxy.start(url)];
+      t.after(() => [balancer, frozen].forEach((proxy) => proxy.close()));
+      frozen.set("hung");
+      await using q = await connect(balancer.url);
+      await q.kv.put("key", "value");
+      const healthy = balancer.port;
+      balancer.port = Number(new URL(frozen.url).port);
+      balancer.attempts = 0;
+      balancer.set("away");
+      const read = q.kv.get("key", { timeoutMs: 45_000 });
+      await until(
+        () => balancer.attempts >= refusals,
+        () => "the client does not reconnect",
+      );
+      balancer.set("up");
+      await until(
+        () => frozen.attempts > 0,
+        () => "the client has not reached the frozen member",
+      );
+      balancer.port = healthy;
+      assert.equal((await read)?.value, "value");
+    },
+  );
+
+for (const [protocol, tls] of [
+  ["HTTP/2", undefined],
+  ["TLS", {}],
+] as const)
+  test(
+    `[ETCD-15] a client closes a connection whose ${protocol} handshake hangs`,
+    OPTIONS,
+    async (t) => {
+      const server = await startEtcd();
+      t.after(() => server.stop());
+      const healthy = await TcpProxy.start(`etcd://${server.endpoint}`);
+      t.after(() => healthy.close());
+      await using q = await connect(healthy.url);
+      const sockets: Socket[] = [];
+      const silent = createServer((socket) => sockets.push(socket.on("error", () => {}).resume()));
+      t.after(() => {
+        silent.close();
+        for (const socket of sockets) socket.destroy();
+      });
+      await once(silent.listen(0, "127.0.0.1"), "listening");
+      const client = await grpcClient([`localhost:${(silent.address() as AddressInfo).port}`], tls);
+      t.after(() => client.close());
+      await assert.rejects(client.unary(METHODS.put.path, Buffer.of()), { unsent: true });
+      await until(
+        () => sockets.length > 1 && sockets[0]?.closed,
+        () => "the client has not replaced its connection",
+      );
+      await q.kv.get("key");
+      assert.equal(healthy.attempts, 1, "an older connection that works stays open");
     },
   );
 

@@ -3,13 +3,20 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Server, ServerCredentials, status, type sendUnaryData } from "@grpc/grpc-js";
 import { utf8 } from "../../../src/base/bytes.ts";
+import { grpcClient } from "../../../src/host/grpc-client.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { etcd } from "../../../src/sdk/etcd.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { until } from "../../support/until.ts";
+import { connectToFirst } from "./first-member.ts";
 
 const NO_LEADER = { code: status.UNAVAILABLE, details: "etcdserver: no leader" };
+const NO_KEY = { code: status.INVALID_ARGUMENT, details: "etcdserver: key is not provided" };
+const LEARNER = {
+  code: status.FAILED_PRECONDITION,
+  details: "etcdserver: rpc not supported for learner",
+};
 const COUNTED = Buffer.from(
   METHODS.txn.response.encode({ succeeded: true, responses: [{ range: { count: 7 } }] }),
 );
@@ -21,8 +28,19 @@ interface Member {
   readonly server: Server;
 }
 
-/** Starts a fake member that handles transactions, which carry every range, with `onRange`. */
-async function startMember(onRange: (done: sendUnaryData<Buffer>) => void): Promise<Member> {
+const urlsOf = (...members: Member[]): string[] =>
+  members.map(({ endpoint }) => `etcd://${endpoint}`);
+
+type Handler = (done: sendUnaryData<Buffer>) => void;
+
+/**
+ * Starts a fake member. `onRange` handles transactions, which carry every range of the backend.
+ * `onProbe` handles the plain range with which a client checks a member.
+ */
+async function startMember(
+  onRange: Handler,
+  onProbe: Handler = (done) => done(NO_KEY),
+): Promise<Member> {
   const same = (bytes: Buffer): Buffer => bytes;
   const server = new Server();
   const range = {
@@ -35,8 +53,11 @@ async function startMember(onRange: (done: sendUnaryData<Buffer>) => void): Prom
     responseDeserialize: same,
   };
   server.addService(
-    { range },
-    { range: (_call: unknown, done: sendUnaryData<Buffer>) => onRange(done) },
+    { range, probe: { ...range, path: METHODS.range.path } },
+    {
+      range: (_call: unknown, done: sendUnaryData<Buffer>) => onRange(done),
+      probe: (_call: unknown, done: sendUnaryData<Buffer>) => onProbe(done),
+    },
   );
   const port = await new Promise<number>((resolve, reject) => {
     server.bindAsync("127.0.0.1:0", ServerCredentials.createInsecure(), (error, bound) =>
@@ -101,6 +122,75 @@ test("[ETCD-9] an election does not move the client to a frozen member", async (
   refusals = 3;
   assert.equal((await q.commitment.keyspace.call({ kind: "range", key: utf8("a") })).count, 7);
 });
+
+test("[ETCD-9] an election does not move the client to a learner", async (t) => {
+  let [learnerCalls, probes] = [0, 0];
+  const voter = await startMember((done) => (probes < 2 ? done(NO_LEADER) : done(null, COUNTED)));
+  const learner = await startMember(
+    (done) => {
+      learnerCalls++;
+      done(LEARNER);
+    },
+    (done) => {
+      probes++;
+      done(LEARNER);
+    },
+  );
+  t.after(() => [voter, learner].forEach(({ server }) => server.forceShutdown()));
+  await using q = await connectToFirst(t, urlsOf(voter, learner));
+  const read = { kind: "range", key: utf8("a") } as const;
+  assert.equal((await q.commitment.keyspace.call(read, { timeoutMs: 60_000 })).count, 7);
+  assert.equal(learnerCalls, 0);
+});
+
+test("[ETCD-9] a write that a learner refuses goes to a voting member", async (t) => {
+  const learner = await startMember((done) => done(LEARNER));
+  const voter = await startMember((done) => done(null, COUNTED));
+  t.after(() => [voter, learner].forEach(({ server }) => server.forceShutdown()));
+  await using q = await connectToFirst(t, urlsOf(learner, voter));
+  const put = { kind: "put", key: utf8("a"), value: utf8("b") } as const;
+  await assert.doesNotReject(q.commitment.keyspace.call(put, { timeoutMs: 60_000 }));
+});
+
+test("[ETCD-15] a client tries the other addresses of its only endpoint", async (t) => {
+  let partitioned: number | undefined;
+  const members = await Promise.all(
+    [0, 1, 2].map((at) => {
+      const reply: Handler = (done) =>
+        (partitioned ??= at) === at ? done(NO_LEADER) : done(null, COUNTED);
+      return startMember(reply, reply);
+    }),
+  );
+  t.after(() => members.forEach(({ server }) => server.forceShutdown()));
+  // This target stands for a host name with three addresses.
+  const client = await grpcClient(
+    [`ipv4:${members.map((each) => each.endpoint).join()}`],
+    undefined,
+  );
+  t.after(() => client.close());
+  await until(
+    () => client.unary(METHODS.txn.path, Buffer.of()).catch(() => false),
+    () => "the client has stayed on its first address",
+    60_000,
+  );
+});
+
+test(
+  "[KS-16] a client whose only endpoint has no leader connects at most once a second",
+  { timeout: 60_000 },
+  async (t) => {
+    const refuse: Handler = (done) => done(NO_LEADER);
+    const { server, endpoint } = await startMember(refuse, refuse);
+    t.after(() => server.forceShutdown());
+    const proxy = await TcpProxy.start(`etcd://${endpoint}`);
+    t.after(() => proxy.close());
+    const startMs = performance.now();
+    await using q = await connect(proxy.url);
+    while (proxy.attempts < 4 && !t.signal.aborted)
+      await assert.rejects(q.kv.get("key", { timeoutMs: 50 }));
+    assert.ok(performance.now() - startMs >= 2_000);
+  },
+);
 
 test("[ETCD-10] the client ignores http_proxy when etcd is on the local machine", async (t) => {
   const { server, endpoint } = await startMember((done) => done(null, Buffer.of()));

@@ -11,6 +11,7 @@ import { launch } from "../../support/launch.ts";
 import { type Link, TcpProxy } from "../../support/tcp-proxy.ts";
 import { until } from "../../support/until.ts";
 import { etcdMissing } from "./etcd-process.ts";
+import { connectToFirst } from "./first-member.ts";
 
 const OPTIONS = { skip: etcdMissing, timeout: 180_000 };
 
@@ -58,21 +59,32 @@ async function startCluster(t: TestContext): Promise<{ urls: string[]; cut: () =
   return { urls: all.slice(0, 3).map((url) => url.replace("http", "etcd")), cut };
 }
 
-/** Connects to two members, and makes the client choose the first. */
-async function connectToFirst(t: TestContext, [first, second = ""]: string[]): Promise<Quorate> {
-  const proxy = await TcpProxy.start(second);
-  t.after(() => proxy.close());
-  proxy.set("hung");
-  const q = await connect(`${first},${new URL(proxy.url).host}`);
-  proxy.set("up");
-  return q;
+/** Connects through a load balancer, which sends only the first two connections to the first member. */
+async function connectToBalancer(
+  t: TestContext,
+  [first = "", second = ""]: string[],
+): Promise<Quorate> {
+  const balancer = await TcpProxy.start(first);
+  t.after(() => balancer.close());
+  balancer.onSent = () => {
+    if (balancer.attempts >= 2) balancer.port = Number(new URL(second).port);
+  };
+  return await connect(balancer.url);
 }
 
-test("[ETCD-9] clients leave a member that is cut off", OPTIONS, async (t) => {
+test("[ETCD-9] clients leave a member that is cut off", OPTIONS, (t) =>
+  checkPartition(t, connectToFirst),
+);
+
+test("[ETCD-15] clients of a load balancer leave a member that is cut off", OPTIONS, (t) =>
+  checkPartition(t, connectToBalancer),
+);
+
+async function checkPartition(t: TestContext, open: typeof connectToFirst): Promise<void> {
   const { urls, cut } = await startCluster(t);
   await using other = await connect(urls[1] as string);
-  await using watcher = await connectToFirst(t, urls);
-  await using holder = await connectToFirst(t, urls);
+  await using watcher = await open(t, urls);
+  await using holder = await open(t, urls);
   const held = await holder.lock("report").acquire();
   const watch = watcher.commitment.keyspace.watch(
     { key: utf8("key") },
@@ -92,4 +104,4 @@ test("[ETCD-9] clients leave a member that is cut off", OPTIONS, async (t) => {
     await assert.rejects(other.lock("report").acquire({ timeoutMs: 12_000 }), { code: "TIMEOUT" });
     assert.equal(held.signal.aborted, false);
   });
-});
+}
