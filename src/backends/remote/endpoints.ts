@@ -17,6 +17,8 @@ const ADVERTISED_MAX = 64;
 export class Endpoints {
   readonly #configured: readonly Address[];
   #all: readonly Address[];
+  /** The addresses that the members of the cluster advertise. */
+  #members: readonly Address[] = [];
   /** The endpoint most recently tried or disconnected from. The rotation continues after it. */
   #last: Address;
   #preferred: Address | undefined;
@@ -44,8 +46,21 @@ export class Endpoints {
    * leads to the same process.
    */
   learn(urls: readonly string[]): void {
+    this.#members = addressesOf(urls);
+    this.#setAdvertised(this.#members);
+  }
+
+  /**
+   * Reports whether `address` may be a load balancer, because no member of the cluster advertises it.
+   * A new connection to it may then reach another member.
+   */
+  mayBeBalancer(address: Address): boolean {
+    return address.kind === "tcp" && this.#members.length > 1 && !includes(this.#members, address);
+  }
+
+  #setAdvertised(addresses: readonly Address[]): void {
     if (this.#configured.some(({ kind }) => kind === "local")) return;
-    const advertised = addressesOf(urls).filter((each) => !includes(this.#configured, each));
+    const advertised = addresses.filter((each) => !includes(this.#configured, each));
     this.#all = [...this.#configured, ...advertised.slice(0, ADVERTISED_MAX)];
   }
 
@@ -63,7 +78,7 @@ export class Endpoints {
     this.#preferred = undefined;
     if (current !== undefined && includes(leading, current)) return "here";
     const known = this.#all.find((each) => includes(leading, each));
-    if (known === undefined) this.learn([...this.#all.flatMap(urlOf), ...urls]);
+    if (known === undefined) this.#setAdvertised([...this.#all, ...leading]);
     this.#preferred = known ?? this.#all.find((each) => includes(leading, each));
     return this.#preferred === undefined ? "unreachable" : "elsewhere";
   }

@@ -470,7 +470,8 @@ export class Link {
   #switchEndpoint(leader: string): void {
     if (this.#stream === undefined || this.#state === "closed") return this.#retryHere();
     const address = this.#endpoints.next();
-    if (address === this.#current) return this.#retryHere();
+    if (address === this.#current && !this.#endpoints.mayBeBalancer(address))
+      return this.#retryHere();
     // A paused server accepts the connection but stays silent. Abort the attempt if another leader
     // is reported meanwhile.
     const elsewhere = new AbortController();

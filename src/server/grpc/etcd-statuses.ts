@@ -10,6 +10,7 @@ import { GRPC, RpcStatus } from "./status.ts";
 
 type StatusEntry = readonly [code: number, text: string];
 
+const NO_LEADER: StatusEntry = [GRPC.unavailable, "etcdserver: no leader"];
 const BY_CODE: Partial<Record<ErrorCode, StatusEntry>> = {
   COMPACTED: [GRPC.outOfRange, "etcdserver: mvcc: required revision has been compacted"],
   FUTURE_REVISION: [GRPC.outOfRange, "etcdserver: mvcc: required revision is a future revision"],
@@ -23,7 +24,7 @@ const BY_CODE: Partial<Record<ErrorCode, StatusEntry>> = {
   LEASE_TTL: [GRPC.outOfRange, "etcdserver: too large lease TTL"],
   OVERLOADED: [GRPC.resourceExhausted, "etcdserver: too many requests"],
   TIMEOUT: [GRPC.unavailable, "etcdserver: request timed out"],
-  NOT_LEADER: [GRPC.unavailable, "etcdserver: no leader"],
+  NOT_LEADER: NO_LEADER,
   LEADER_CHANGED: [GRPC.unavailable, "etcdserver: leader changed"],
   SHUTDOWN: [GRPC.unavailable, "etcdserver: server stopped"],
   CLOSED: [GRPC.unavailable, "etcdserver: server stopped"],
@@ -123,7 +124,7 @@ const BY_NAME: Readonly<Record<EtcdErrorName, StatusEntry>> = {
     "can only promote a learner member which is in sync with leader",
   ),
   tooManyLearners: failedPrecondition("too many learner members in cluster"),
-  noLeader: [GRPC.unavailable, "etcdserver: no leader"],
+  noLeader: NO_LEADER,
   notLeader: failedPrecondition("not leader"),
   notForLearners: failedPrecondition("rpc not supported for learner"),
   wrongVersion: [GRPC.invalidArgument, "etcdserver: wrong downgrade target version format"],

@@ -20,6 +20,8 @@ export type HttpRequest = Readable & Pick<IncomingMessage, "headers" | "method" 
 export interface HttpResponse extends Writable {
   readonly headersSent: boolean;
   writeHead(status: number, headers: Readonly<Record<string, string | number>>): unknown;
+  /** Only HTTP/2 has this, because there `destroy` leaves the connection open for new requests. */
+  goAway?(): void;
 }
 
 export type ServeHttp = (request: HttpRequest, response: HttpResponse) => void;
@@ -112,6 +114,10 @@ class StreamResponse extends Writable implements HttpResponse {
 
   writeHead(status: number, headers: Readonly<Record<string, string | number>>): void {
     this.#stream.respond({ ...headers, ":status": status });
+  }
+
+  goAway(): void {
+    this.#stream.goAway();
   }
 
   drained(): void {

@@ -116,6 +116,11 @@ export class Http2Stream {
     this.#stream.end();
   }
 
+  /** Tells the client to open a new connection for further requests. Open streams continue. */
+  goAway(): void {
+    if (!this.#isClosed) this.#stream.session?.goaway();
+  }
+
   reset(code: number): void {
     if (!this.#isClosed) this.#stream.close(code);
   }

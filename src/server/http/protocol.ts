@@ -129,7 +129,9 @@ function closeWhenLeaderless(guard: LeaderGuard, response: HttpResponse): void {
   const stream = {
     end(): void {
       // A pending call has sent no headers. It fails with its own error, which may be definite.
-      if (response.headersSent && !response.writableEnded) response.destroy();
+      if (!response.headersSent || response.writableEnded) return;
+      response.goAway?.();
+      response.destroy();
     },
   };
   guard.add(stream);

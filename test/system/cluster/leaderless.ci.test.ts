@@ -1,10 +1,16 @@
 /** Partitions a member from its peers, while its idle clients can still reach it. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { connect as connectHttp2 } from "node:http2";
 import { type AddressInfo, createConnection, createServer } from "node:net";
 import { pipeline } from "node:stream";
 import { afterEach, describe, test, type TestContext } from "node:test";
+import { openRemote, REMOTE_GUARANTEE } from "../../../src/backends/remote/remote.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
+import type { Network } from "../../../src/base/ports/network.ts";
+import { hostClock } from "../../../src/host/clock.ts";
+import { hostEntropy } from "../../../src/host/entropy.ts";
+import { hostNetwork } from "../../../src/host/network.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { encodeBody, KEYSPACE_PATH } from "../../../src/wire/http/messages.ts";
@@ -65,6 +71,52 @@ describe("a member without a leader", { timeout: 480_000 }, () => {
     const status = await fetch(`http://${member.client}/v1/status`);
     assert.match(await status.text(), /"leader":null/);
   });
+
+  test("[HTB-4] a partitioned member tells a watch over HTTP/2 to go away", LIMIT, async (t) => {
+    const [member] = await startingWith("follower");
+    const session = connectHttp2(`http://${member.client}`);
+    t.after(() => session.destroy());
+    const headers = { ":method": "POST", ":path": KEYSPACE_PATH };
+    const watch = session.request({ ...headers, "content-type": "application/json" });
+    watch.end(encodeBody({ kind: "watch", request: { key } }));
+    await once(watch.resume(), "response");
+    const ended = Promise.all([once(session, "goaway"), once(watch, "close")]);
+    await cluster.links.ruleAllLinks(member.name, { kind: "hold" });
+    await ended;
+  });
+
+  test(
+    "[REM-7] a client that reaches only a load balancer leaves a partitioned member",
+    LIMIT,
+    async (t) => {
+      const [member, ...others] = await startingWith("follower");
+      let target = member;
+      const port = Number(new URL(await startBalancer(t, () => target)).port);
+      const balancer = { kind: "tcp", host: "127.0.0.1", port } as const;
+      const dial: Network["dial"] = (address, ...rest) =>
+        address === balancer
+          ? hostNetwork.dial(address, ...rest)
+          : Promise.reject(new Error("no route"));
+      const reader = await openRemote({
+        addresses: [balancer],
+        network: { dial },
+        clock: hostClock,
+        entropy: hostEntropy,
+        label: "quorate://balancer",
+        guarantee: REMOTE_GUARANTEE,
+        program: "test",
+      });
+      t.after(() => reader.close());
+      const watch = reader.watch({ key });
+      await watch.ready;
+      await cluster.links.ruleAllLinks(member.name, { kind: "hold" });
+      target = await cluster.leader(others);
+      await using writer = await connect(urlOf([target]));
+      const { revision } = await writer.commitment.keyspace.call({ kind: "put", key, value: key });
+      const first = await watch[Symbol.asyncIterator]().next();
+      assert.equal(first.value?.events[0]?.kv.modRevision, revision);
+    },
+  );
 
   for (const role of ["leader", "follower"]) {
     test(`[REM-7] a client that only watches leaves a partitioned ${role}`, LIMIT, async (t) => {
