@@ -104,3 +104,20 @@ for (const how of ["has deleted", "has found to be gone"])
     await scene.run(100);
     assert.ok((await scene.call(client, steps)).reply);
   });
+
+test("[EXE-7] a call that reads two large values ends although they change in turn", async () => {
+  const scene = new Scene({ omitsValue: () => true });
+  const client = scene.addClient(NEVER);
+  const keys = ["a/1", "b/1"] as Bytes[];
+  const steps = keys.map((key) => ({ verb: "get", key }) as const);
+  await scene.call(client, steps);
+  const sync = client.sync.bind(client);
+  const locks: boolean[] = [];
+  client.sync = (request, takesLock) => {
+    if (!takesLock) scene.store.write(keys[locks.length % 2] as Bytes, "large" as Bytes);
+    locks.push(takesLock);
+    return sync(request, takesLock);
+  };
+  assert.ok((await scene.call(client, steps)).reply);
+  assert.deepEqual(locks, [false, false, false], "three requests, without the commit lock");
+});
