@@ -44,6 +44,9 @@ export interface YjsDocument {
 export function yjsDocument(q: Quorate, name: Name): YjsDocument {
   const on = documentObject(q, name);
   const handle = q.document(name);
+  // Two restores at once would both insert the old content. A condition on the position would
+  // prevent that too, but would never succeed while people type.
+  const restoreLock = q.lock(`document-restore/${on.name}`);
   const onError = (error: unknown): void => warn(on, "skipped an unreadable update", error);
   const append = async (updates: Uint8Array[], options: AppendOptions): Promise<Edited> => {
     if (updates.length === 0) return { ok: true };
@@ -82,10 +85,7 @@ export function yjsDocument(q: Quorate, name: Name): YjsDocument {
     restore: async (version, options = {}) => {
       requireCallOptions(on.object, options, {});
       const { timeoutMs = 10_000 } = options;
-      // Two restores at once would both insert the old content. A condition on the position would
-      // prevent that too, but would never succeed while people type.
-      const lock = q.lock(`document-restore/${on.name}`);
-      await using held = await lock.acquire({ ...options, timeoutMs });
+      await using held = await restoreLock.acquire({ ...options, timeoutMs });
       const { signal, stop } = on.layer.anySignal([held.signal, options.signal]);
       return await restore(version, { signal, timeoutMs: options.timeoutMs }).finally(stop);
     },

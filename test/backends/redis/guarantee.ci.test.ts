@@ -113,7 +113,7 @@ describe("the guarantee on Redis", { skip: redisMissing, concurrency: 3 }, () =>
       const server = await scene.server([...DURABLE, ...VOLATILE]);
       const q = await scene.client(server.url);
       const held = await q.lock("a").acquire();
-      const [jobs, events] = [q.queue("jobs"), q.topic("events")];
+      const [jobs, events, pair] = [q.queue("jobs"), q.topic("events"), q.locks(["a", "c"])];
       await apply(server, scene);
       await until(
         () => scene.warnings.length > 0,
@@ -123,7 +123,7 @@ describe("the guarantee on Redis", { skip: redisMissing, concurrency: 3 }, () =>
       await refusal("GUARANTEE", () => q.group("b", { partitions: 1 }));
       await held.release();
       // Existing handles go on, also with the other objects that they use.
-      await Promise.all([jobs.add("first"), events.publish("event")]);
+      await Promise.all([jobs.add("first"), events.publish("event"), pair.explain()]);
       const seen = new Set<unknown>();
       jobs.work(async ({ payload, onSuccess }) => {
         if (payload === "first") await onSuccess.add("jobs", "second");

@@ -5,17 +5,10 @@ import { etcd } from "../../../src/sdk/etcd.ts";
 import { connect, QuorateError } from "../../../src/sdk/index.ts";
 import type { Methods } from "../../mechanisms/profile.ts";
 import { PROFILES } from "../../mechanisms/profiles.ts";
-
-/** Calls a method by name. If the method returns an iterator, also requests the first item. */
-async function call(on: object, method: string, given: readonly unknown[]): Promise<void> {
-  const methods = on as Readonly<Record<string, (...given: readonly unknown[]) => unknown>>;
-  const made = await methods[method]?.(...given);
-  if (typeof made === "object" && made !== null && "next" in made) await call(made, "next", []);
-}
+import { call, callsOf, work } from "./methods.ts";
 
 test("[API-13] every method rejects an unknown option with INVALID and lists the valid options", async () => {
   const q = await connect("memory:");
-  const work = (): void => {};
   const lock = q.lock("a");
   const table: Methods[] = [
     [q, "explain:a find:a states close inbox:a sagaGuard:a"],
@@ -24,11 +17,6 @@ test("[API-13] every method rejects an unknown option with INVALID and lists the
     [{ etcd }, "etcd"],
   ];
   for (const { withOptions } of Object.values(PROFILES)) table.push(...(await withOptions(q)));
-  const values: Readonly<Record<string, unknown>> = {
-    work,
-    owner: { token: 1, holder: "a" },
-    "1": 1,
-  };
   const refuses = async (
     on: object,
     method: string,
@@ -41,12 +29,7 @@ test("[API-13] every method rejects an unknown option with INVALID and lists the
       return true;
     });
   };
-  for (const [on, methods] of table)
-    for (const each of methods.split(" ")) {
-      const [method = "", ...names] = each.split(":");
-      const given = names.map((name) => values[name] ?? name);
-      await refuses(on, method, method === "locks" ? [["a"]] : given, "timeoutMS");
-    }
+  for (const [on, method, given] of callsOf(table)) await refuses(on, method, given, "timeoutMS");
   for (const option of ["waitMs", "barging", "lockDelayMs"])
     await refuses(lock, "run", [work], option);
   await refuses(q.limit("m", { rate: "9/s", onOutage: "open" }), "allow", ["k"], "waitMs");

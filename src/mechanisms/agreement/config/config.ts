@@ -16,7 +16,7 @@ import { isDefinition } from "../../kit/definition.ts";
 import { deleteObject } from "../../kit/delete-pages.ts";
 import { watchKey } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import type { Refused } from "../../kit/object.ts";
+import { type Refused, requireGuarantee } from "../../kit/object.ts";
 import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
 import { count } from "../../kit/schema.ts";
 import {
@@ -26,6 +26,7 @@ import {
   type OptionsWithSchema,
 } from "./definition.ts";
 import {
+  CONFIG,
   ConfigDocument,
   type ConfigExplanation,
   type ConfigValue,
@@ -115,6 +116,7 @@ export function config(
     ? (given as ConfigDefinition)
     : readDefinition(given as Name, options);
   const document = new ConfigDocument(on, definition);
+  requireGuarantee(document.layer, CONFIG.requires, document.object);
   return {
     name: document.name,
     get: async (call) => await document.parseCurrent(await document.readCurrent(call)),

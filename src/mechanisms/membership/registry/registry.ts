@@ -18,14 +18,14 @@ import { keepingAlive } from "../../kit/follow.ts";
 import { latestOf } from "../../kit/latest.ts";
 import { type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
-import type { Refused } from "../../kit/object.ts";
+import { type Refused, requireGuarantee } from "../../kit/object.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { readDefinition, type RegistryDefinition, type RegistryOptions } from "./definition.ts";
 import type { Checking, HealthCheck } from "./health-check.ts";
 import { forget, lease, leave, MEMBERS } from "./procedures.ts";
 import { type Joining, OwnMember, type Registration } from "./registration.ts";
-import { type MemberInfo, StoredRegistry } from "./stored-registry.ts";
+import { type MemberInfo, REGISTRY, StoredRegistry } from "./stored-registry.ts";
 import {
   explainView,
   followViews,
@@ -124,6 +124,7 @@ export function registry(
     : readDefinition(given as Name, options);
   const stored = new StoredRegistry(on, definition);
   const { object, prefix } = stored;
+  requireGuarantee(stored.layer, REGISTRY.requires, object);
   const view: RegistryHandle["view"] = async (call = {}) => {
     requireCallOptions(object, call, {});
     return await readView(stored, call);

@@ -13,16 +13,16 @@ import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { type Name, nameText, prefixOf } from "../../kit/name.ts";
-import { type Kind, requireGuarantee } from "../../kit/object.ts";
+import { type Kind, relatedObject, requireGuarantee } from "../../kit/object.ts";
 import { Held } from "../../kit/session-hold.ts";
 import { requireSlowMs } from "../../kit/slowness.ts";
 import { acquirable } from "../contention/acquire.ts";
 import type { Acquirable, ContenderOptions } from "../contention/api.ts";
 import { NAMES_MAX } from "../contention/contenders.ts";
-import type { LockExplanation } from "../contention/explain.ts";
+import { explain, type LockExplanation } from "../contention/explain.ts";
 import { type Leasable, leasable } from "../contention/lease.ts";
-import type { Queues } from "../contention/lock-object.ts";
-import { lock } from "../lock/lock.ts";
+import type { LockObject, Queues } from "../contention/lock-object.ts";
+import { LOCK } from "../lock/lock.ts";
 
 export const LOCKS: Kind = {
   name: "locks",
@@ -60,6 +60,12 @@ export function locks(
   const prefix = must(prefixes[0], "there is at least one name");
   const rule = { kind: "first" } as const;
   const queues: Queues = { layer, object, prefix, rule, etcdName: false, names: parsed, prefixes };
+  const lockOf = (name: string): LockObject =>
+    Object.assign(relatedObject(layer, LOCK, name), {
+      primitive: LOCK.name,
+      rule,
+      etcdName: false,
+    });
   requireSlowMs(object, slowMs);
   return {
     names: parsed,
@@ -70,7 +76,7 @@ export function locks(
       newHold: (acquired) => new Held(acquired),
     }),
     ...leasable(queues, {}, () => ({ label, slowMs })),
-    explain: (given) => Promise.all(parsed.map((each) => lock(on, each).explain(given))),
+    explain: (given) => Promise.all(parsed.map((name) => explain(lockOf(name), given))),
   };
 }
 
