@@ -1,4 +1,4 @@
-/** What a profile needs to describe its streams and waiting calls to `outages.test.ts`. */
+/** What a profile needs to describe its streams and waiting calls to `outages.ci.test.ts`. */
 import type { Quorate } from "../../src/sdk/index.ts";
 
 export type Act = (q: Quorate, name: string) => unknown;

@@ -1,4 +1,4 @@
-/** Tests the log of operators' actions in a mounted handler. `cases.test.ts` covers every method. */
+/** Tests the log of operators' actions in a mounted handler. `cases.ci.test.ts` covers every method. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { definitionId } from "../../src/mechanisms/kit/stored-policy.ts";

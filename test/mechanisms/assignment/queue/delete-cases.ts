@@ -1,4 +1,4 @@
-/** Conformance tests for deleting a queue. Those with faults are in `deletion.test.ts`. */
+/** Conformance tests for deleting a queue. Those with faults are in `deletion.ci.test.ts`. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { take, upTo } from "../../../support/shorthands.ts";
