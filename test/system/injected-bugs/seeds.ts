@@ -23,7 +23,7 @@ export const SEEDS: Readonly<Record<string, number>> = {
   M5: 50,
   M6: 10,
   M7: 32,
-  N1: 294,
+  N1: 564,
   N2: 191,
   N3: 114,
   N4: 6,
