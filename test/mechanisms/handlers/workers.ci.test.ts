@@ -248,7 +248,7 @@ test("[WRK-9] every attempt is recorded with its time, its worker, its error and
     const { by, error, stack = "", startedAt, endedAt } = history[0] ?? assert.fail();
     assert.deepEqual([by, error], ["test@virtual", "Error: real cause"]);
     assert.equal(Number(endedAt) - Number(startedAt), 20);
-    assert.match(stack, /^at work .*workers\.test/);
+    assert.match(stack, /^at work .*workers\.ci\.test/);
   }
   await jobs.pause();
   await jobs.retry("#1");
