@@ -54,8 +54,8 @@ export async function grpcClient(
 }
 
 /**
- * Each channel accepts replies of any size and has its own connection. If a host name has several
- * addresses, each channel tries them in its own order.
+ * Each channel accepts replies of any size and has its own connection. If a host name has three or
+ * more addresses, each channel tries them in its own order. grpc-js never shuffles a list of two.
  */
 const CHANNEL = {
   "grpc.max_receive_message_length": -1,
