@@ -6,9 +6,12 @@
  * connection, or if its channel has been connecting ever since the call began. A call that a learner
  * has refused counts as unsent too.
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import type * as grpcJs from "@grpc/grpc-js";
-import type { ChannelCredentials, ChannelOptions, Client, ServiceError } from "@grpc/grpc-js";
+import type { ChannelCredentials, ChannelOptions, ServiceError } from "@grpc/grpc-js";
 import { driverError } from "./driver-error.ts";
+import { targetsOf } from "./grpc-resolver.ts";
+import { ChannelSockets } from "./grpc-sockets.ts";
 import {
   GrpcStatus,
   type GrpcCallKind,
@@ -29,6 +32,10 @@ export interface EtcdTls {
 }
 
 type Grpc = typeof grpcJs;
+type Client = grpcJs.Client & { readonly sockets: ChannelSockets };
+
+/** Creates a client for an endpoint, or for one of the targets that `targetsOf` returns for it. */
+type CreateClient = (endpoint: string, target?: string) => Client;
 
 async function loadGrpc(): Promise<Grpc> {
   try {
@@ -44,18 +51,19 @@ export async function grpcClient(
   tls: EtcdTls | undefined,
 ): Promise<GrpcClient> {
   const grpc = await loadGrpc();
-  const create = (endpoint: string): Client => {
+  const create: CreateClient = (endpoint, target = endpoint) => {
     const isReady = (): boolean => stateOf(client) === grpc.connectivityState.READY;
-    const limited = closingSilentSockets(credentials(grpc, tls), isReady);
-    const client = new grpc.Client(endpoint, limited, channelOptions(endpoint, endpoints.length));
-    return client;
+    const own = credentials(grpc, tls);
+    const sockets = new ChannelSockets(own, isReady);
+    const client = new grpc.Client(target, own, channelOptions(endpoint, endpoints.length));
+    return Object.assign(client, { sockets });
   };
   return new GrpcJsClient(grpc, endpoints, create);
 }
 
 /**
- * Each channel accepts replies of any size and has its own connection. If a host name has three or
- * more addresses, each channel tries them in its own order. grpc-js never shuffles a list of two.
+ * Each channel accepts replies of any size and has its own connection. The shuffle spreads clients
+ * over the addresses of a host name.
  */
 const CHANNEL = {
   "grpc.max_receive_message_length": -1,
@@ -87,41 +95,13 @@ function credentials(grpc: Grpc, tls: EtcdTls | undefined): ChannelCredentials {
   return grpc.credentials.createSsl(buffer(tls.ca), buffer(tls.key), buffer(tls.cert));
 }
 
-/**
- * Makes a channel close each new socket whose peer sends nothing, and then connect again. grpc-js
- * would wait for a frozen member without a limit, and only its credentials give access to the socket.
- */
-function closingSilentSockets(
-  given: ChannelCredentials,
-  isReady: () => boolean,
-): ChannelCredentials {
-  // This method is experimental, so a later version of grpc-js may lack it.
-  if (typeof given._createSecureConnector !== "function") return given;
-  const createConnector = given._createSecureConnector.bind(given);
-  given._createSecureConnector = (...args) => {
-    const connector = createConnector(...args);
-    const connect = connector.connect.bind(connector);
-    connector.connect = (socket) =>
-      new Promise((resolve, reject) => {
-        const closeIfSilent = (): void => {
-          // Other runtimes may not count the bytes of a socket that HTTP/2 has taken over.
-          if (socket.bytesRead > 0 || isReady()) return;
-          reject(new Error(`no handshake within ${SILENCE_MS} ms`));
-          socket.destroy();
-        };
-        setTimeout(closeIfSilent, SILENCE_MS).unref();
-        connect(socket).then(resolve, reject);
-      });
-    return connector;
-  };
-  return given;
-}
-
 const toBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
 class GrpcJsClient implements GrpcClient {
   readonly #grpc: Grpc;
+  readonly #endpoints: readonly string[];
+  readonly #create: CreateClient;
   readonly #clients: Client[];
   /**
    * These connect at their first call. etcd sends 16 KiB of each stream in turn, so on a shared
@@ -129,7 +109,7 @@ class GrpcJsClient implements GrpcClient {
    */
   readonly #bulkClients: Client[];
   /** The bulk clients whose current handshake has taken too long. */
-  readonly #hung = new Set<Client>();
+  readonly #hung = new WeakSet<Client>();
   /**
    * The index of the current endpoint. It advances when that endpoint is unreachable or cannot
    * serve requests.
@@ -139,18 +119,23 @@ class GrpcJsClient implements GrpcClient {
   readonly #probed = new Set<Client>();
   /** Each of these ends a read in flight. */
   readonly #reads = new Set<() => void>();
-  /** Creates another client for the endpoint. Undefined if there are several endpoints. */
-  readonly #createAnother: (() => Client) | undefined;
+  /** Each key ends an open stream. Its value was the main client when the stream began. */
+  readonly #streams = new Map<() => void, Client>();
   /** The clients that the last redial replaced. They stay open, so that their writes can finish. */
   #replaced: readonly Client[] = [];
   #nextRedialMs = -Infinity;
+  #redials = 0;
+  /** The clients whose member has failed to serve a request, and has served no read since. */
+  readonly #refused = new WeakSet<Client>();
+  /** The clients that await a reply, with the bytes that each had received at its last request. */
+  readonly #expecting = new Map<Client, number>();
 
-  constructor(grpc: Grpc, endpoints: readonly string[], create: (endpoint: string) => Client) {
-    const [only] = endpoints.length === 1 ? endpoints : [];
+  constructor(grpc: Grpc, endpoints: readonly string[], create: CreateClient) {
     this.#grpc = grpc;
-    this.#clients = endpoints.map(create);
-    this.#bulkClients = endpoints.map(create);
-    this.#createAnother = only === undefined ? undefined : () => create(only);
+    this.#endpoints = endpoints;
+    this.#create = create;
+    this.#clients = endpoints.map((each) => create(each));
+    this.#bulkClients = endpoints.map((each) => create(each));
   }
 
   unary(
@@ -164,8 +149,9 @@ class GrpcJsClient implements GrpcClient {
       const settle = (error: ServiceError | null, response?: Uint8Array): void => {
         stopWaiting();
         this.#reads.delete(abandon);
+        if (error === null && isRead) this.#refused.delete(sender);
         if (error === null) resolve(response ?? new Uint8Array());
-        else reject(this.#handleError(client, error));
+        else reject(this.#handleError(client, sender, error));
       };
       const sender = isBulk ? this.#bulkClient() : client;
       const call = sender.makeUnaryRequest(
@@ -183,6 +169,7 @@ class GrpcJsClient implements GrpcClient {
       };
       if (isRead) this.#reads.add(abandon);
       this.#limitHandshake(sender, call, reject);
+      this.#expectReply(sender);
     });
   }
 
@@ -201,12 +188,22 @@ class GrpcJsClient implements GrpcClient {
       over = true;
       handler.ended(status);
     };
+    const abandon = (): void => {
+      end(new GrpcStatus(UNAVAILABLE, "the member is silent", false));
+      call.cancel();
+    };
+    this.#streams.set(abandon, client);
+    call.once("status", () => this.#streams.delete(abandon));
     this.#limitHandshake(sender, call, end);
+    call.once("data", () => this.#refused.delete(sender));
     call.on("data", (bytes: Buffer) => handler.received(bytes));
-    call.on("error", (error: ServiceError) => end(this.#handleError(client, error)));
+    call.on("error", (error: ServiceError) => end(this.#handleError(client, sender, error)));
     call.on("end", () => end(new GrpcStatus(UNAVAILABLE, "the stream was ended", false)));
     return {
-      send: (bytes) => void call.write(bytes),
+      send: (bytes) => {
+        call.write(bytes);
+        this.#expectReply(sender);
+      },
       end: () => call.end(),
       pause: () => call.pause(),
       resume: () => call.resume(),
@@ -289,7 +286,41 @@ class GrpcJsClient implements GrpcClient {
     if (isBulk || this.#clients.length > 1) check();
   }
 
-  #handleError(client: Client, error: ServiceError): GrpcStatus {
+  #expectReply(sender: Client): void {
+    const { bytesRead } = sender.sockets;
+    if (sender !== this.#client() || !(bytesRead > 0)) return;
+    const isChecked = this.#expecting.has(sender);
+    this.#expecting.set(sender, bytesRead);
+    if (!isChecked) void this.#leaveIfFrozen(sender);
+  }
+
+  /**
+   * Looks for a working connection while `client` receives no bytes at all. A slow member still replies
+   * to a probe. The time is counted in ticks, so that a pause of this process does not look like silence.
+   */
+  async #leaveIfFrozen(client: Client): Promise<void> {
+    let silentMs = 0;
+    while (client === this.#client() && !this.#isClosed) {
+      const before = client.sockets.bytesRead;
+      if (before !== this.#expecting.get(client)) break;
+      if (silentMs === PROBE_AFTER_MS) void this.#probe(client);
+      if (silentMs >= FROZEN_MS) {
+        this.#refused.add(client);
+        this.#findServingMember();
+      }
+      await sleep(TICK_MS, undefined, { ref: false });
+      const isSilent = client.sockets.bytesRead === before;
+      if (!isSilent && silentMs >= FROZEN_MS) this.#refused.delete(client);
+      silentMs = isSilent ? silentMs + TICK_MS : 0;
+    }
+    this.#expecting.delete(client);
+    if (silentMs < FROZEN_MS) return;
+    // Renewals and watches move when their streams end. Writes stay, because a slow upload is silent too.
+    for (const [abandon, owner] of this.#streams) if (owner === client) abandon();
+  }
+
+  /** `client` was the main client when the call began. `sender` is that client or its bulk client. */
+  #handleError(client: Client, sender: Client, error: ServiceError): GrpcStatus {
     // A learner refuses a request before it executes anything, so any request can be retried.
     const isLearner = LEARNER.test(error.details);
     const code = isLearner ? UNAVAILABLE : error.code;
@@ -297,7 +328,8 @@ class GrpcJsClient implements GrpcClient {
     const lost = stateOf(client) === this.#grpc.connectivityState.TRANSIENT_FAILURE;
     // A partitioned member still accepts connections but cannot serve requests.
     const cannotServe = isLearner || (code === UNAVAILABLE && CANNOT_SERVE.test(error.details));
-    if (client === this.#client()) {
+    if (client === this.#client() && !this.#replaced.includes(sender)) {
+      if (cannotServe) this.#refused.add(sender);
       if (lost) this.#at++;
       else if (cannotServe) this.#findServingMember();
     }
@@ -309,66 +341,91 @@ class GrpcJsClient implements GrpcClient {
    * may be healthy while the next one is the leader that has failed.
    */
   #findServingMember(): void {
-    if (this.#createAnother !== undefined) return this.#redial(this.#createAnother);
-    const from = this.#at;
-    for (let to = from + 1; to < from + this.#clients.length; to++) {
-      const other = this.#clients[to % this.#clients.length] as Client;
+    const [from, count] = [this.#at, this.#clients.length];
+    if (count === 1) void this.#redial();
+    for (let to = from + 1; to < from + count; to++) {
+      const other = this.#clients[to % count] as Client;
       if (this.#probed.has(other) || this.#isClosed) continue;
-      this.#probe(other, (canServe) => {
-        if (!canServe || this.#at !== from) return;
-        this.#at = to;
-        this.#abandonReads();
+      void this.#probe(other).then((canServe) => {
+        if (this.#at !== from || !this.#isRefused) return;
+        if (!canServe) return void this.#redial();
+        // Behind a load balancer, the bulk client may have reached another member than `other`.
+        const isBulkRefused = this.#refused.has(this.#bulkClients[to % count] as Client);
+        const endpoint = this.#endpoints[to % count] as string;
+        this.#moveTo(to, other, isBulkRefused ? this.#create(endpoint) : undefined);
       });
     }
   }
 
   /**
-   * Moves to a new connection if its member can serve requests. A single endpoint may be a load
-   * balancer, which then leads to another member.
+   * Opens a new connection to each address of one endpoint. These may reach other members than the
+   * open connections do, because an endpoint may be a load balancer or a name with several addresses.
    */
-  #redial(create: () => Client): void {
-    if (this.#probed.size > 0 || performance.now() < this.#nextRedialMs || this.#isClosed) return;
-    this.#nextRedialMs = performance.now() + REDIAL_MS;
-    const fresh = create();
-    this.#probe(fresh, (canServe) => {
-      if (!canServe || this.#isClosed) return fresh.close();
+  async #redial(): Promise<void> {
+    if (performance.now() < this.#nextRedialMs || !this.#isRefused) return;
+    this.#nextRedialMs = Infinity;
+    const index = this.#redials++ % this.#endpoints.length;
+    const endpoint = this.#endpoints[index] as string;
+    const targets = await targetsOf(this.#grpc, endpoint);
+    this.#nextRedialMs = performance.now() + REDIAL_MS * targets.length;
+    for (const target of targets) void this.#tryTarget(index, () => this.#create(endpoint, target));
+  }
+
+  /** Moves to a new client of the endpoint at `index`, if it can serve before the next redial. */
+  async #tryTarget(index: number, create: () => Client): Promise<void> {
+    const [fresh, untilMs] = [create(), this.#nextRedialMs];
+    while (this.#isRefused && performance.now() < untilMs) {
+      if ((await this.#probe(fresh)) && this.#isRefused) {
+        const main = this.#client();
+        // If a working main client were replaced too, a round-robin balancer could send each new
+        // bulk client to the same member.
+        if (main === this.#clients[index] && !this.#refused.has(main))
+          this.#moveTo(index, main, fresh);
+        else this.#moveTo(index, fresh, create());
+        return;
+      }
+      if (stateOf(fresh) !== this.#grpc.connectivityState.READY) break;
+      await sleep(TICK_MS, undefined, { ref: false });
+    }
+    fresh.close();
+  }
+
+  /** Makes the endpoint `at` the current one, with these clients. */
+  #moveTo(at: number, main: Client, bulk: Client | undefined): void {
+    this.#at = at;
+    this.#refused.delete(main);
+    if (bulk !== undefined) {
+      const index = at % this.#clients.length;
       for (const client of this.#replaced) client.close();
       this.#replaced = [
-        ...this.#clients.splice(0, 1, fresh),
-        ...this.#bulkClients.splice(0, 1, create()),
-      ];
-      this.#hung.clear();
-      this.#abandonReads();
-    });
+        ...this.#clients.splice(index, 1, main),
+        ...this.#bulkClients.splice(index, 1, bulk),
+      ].filter((client) => client !== main);
+    }
+    // A partitioned member holds its reads for seconds, and a renewal may wait for one of them.
+    for (const abandon of this.#reads) abandon();
   }
 
   /**
    * Sends a read without a key. A learner or a member without a leader refuses it for that reason.
    * Any other member only reports the missing key or login.
    */
-  #probe(client: Client, done: (canServe: boolean) => void): void {
+  async #probe(client: Client): Promise<boolean> {
     const { CANCELLED, DEADLINE_EXCEEDED, INTERNAL } = this.#grpc.status;
     const failures = [UNAVAILABLE, CANCELLED, DEADLINE_EXCEEDED, INTERNAL];
-    const onReply = (error: ServiceError | null): void => {
-      this.#probed.delete(client);
-      done(error === null || !(failures.includes(error.code) || LEARNER.test(error.details)));
-    };
     const [metadata, options] = [this.#metadata(true), { deadline: Date.now() + HANDSHAKE_MS }];
     this.#probed.add(client);
-    client.makeUnaryRequest(
-      RANGE_PATH,
-      toBuffer,
-      toBuffer,
-      Buffer.of(),
-      metadata,
-      options,
-      onReply,
-    );
+    const error = await new Promise<ServiceError | null>((done) => {
+      client.makeUnaryRequest(RANGE_PATH, toBuffer, toBuffer, Buffer.of(), metadata, options, done);
+    });
+    this.#probed.delete(client);
+    return error === null || !(failures.includes(error.code) || LEARNER.test(error.details));
   }
 
-  /** A partitioned member holds its reads for seconds, and a renewal may wait for one of them. */
-  #abandonReads(): void {
-    for (const abandon of this.#reads) abandon();
+  /** True while a client of the current endpoint needs another member. */
+  get #isRefused(): boolean {
+    const bulk = this.#bulkClients[this.#at % this.#clients.length] as Client;
+    return !this.#isClosed && (this.#refused.has(this.#client()) || this.#refused.has(bulk));
   }
 
   get #isClosed(): boolean {
@@ -376,16 +433,19 @@ class GrpcJsClient implements GrpcClient {
   }
 }
 
-function stateOf(client: Client): grpcJs.connectivityState {
+function stateOf(client: grpcJs.Client): grpcJs.connectivityState {
   return client.getChannel().getConnectivityState(false);
 }
 
 const RANGE_PATH = "/etcdserverpb.KV/Range";
 const HANDSHAKE_MS = 3_000;
-/** How long a new socket waits for its first byte. */
-const SILENCE_MS = 5_000;
-/** The shortest time between two redials. */
+/** After this much silence, the client probes its member. After `FROZEN_MS`, it looks for another. */
+const PROBE_AFTER_MS = 1_000;
+const FROZEN_MS = 2_500;
+/** The pause after a redial, for each connection that it has opened. */
 const REDIAL_MS = 1_000;
+/** The pause between two checks of a connection. */
+const TICK_MS = 250;
 const UNAVAILABLE = 14;
 const UNSENT =
   /^(No connection established|Name resolution failed|Channel has been shut down|Channel closed before)/;

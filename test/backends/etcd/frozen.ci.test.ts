@@ -10,6 +10,7 @@ import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { until } from "../../support/until.ts";
 import { etcdMissing, startEtcd } from "./etcd-process.ts";
+import { connectToFirst } from "./first-member.ts";
 
 const OPTIONS = { skip: etcdMissing, timeout: 60_000 };
 
@@ -122,3 +123,55 @@ test("[ETCD-9] a write without a handshake counts as unsent, and stays so", OPTI
   const { kvs } = await q.commitment.keyspace.call({ kind: "range", key: utf8("key") });
   assert.equal(kvs[0]?.version, 1);
 });
+
+test("[ETCD-16] locks and watches outlast a frozen member", OPTIONS, async (t) => {
+  const server = await startEtcd();
+  t.after(() => server.stop());
+  const url = `etcd://${server.endpoint}`;
+  const frozen = await TcpProxy.start(url);
+  const balancer = await TcpProxy.start(frozen.url);
+  t.after(() => [balancer, frozen].forEach((proxy) => proxy.close()));
+  await using other = await connect(url);
+  await using listed = await connectToFirst(t, [frozen.url, url]);
+  await using balanced = await connect(balancer.url);
+  const holds = [await listed.lock("a").acquire(), await balanced.lock("b").acquire()];
+  const key = utf8("key");
+  const watches = [listed, balanced].map((q) => q.commitment.keyspace.watch({ key }));
+  await Promise.all(watches.map(({ ready }) => ready));
+
+  frozen.set("hung");
+  balancer.port = frozen.port;
+  const { revision } = await other.commitment.keyspace.call({ kind: "put", key, value: key });
+  await assert.rejects(other.lock("a").acquire({ timeoutMs: 12_000 }), { code: "TIMEOUT" });
+  for (const { signal } of holds) assert.equal(signal.aborted, false);
+  for (const watch of watches) {
+    const first = await watch[Symbol.asyncIterator]().next();
+    assert.equal(first.value?.events[0]?.kv.modRevision, revision);
+  }
+});
+
+test(
+  "[ETCD-16] a write still succeeds on a connection that the client has left",
+  OPTIONS,
+  async (t) => {
+    const server = await startEtcd();
+    t.after(() => server.stop());
+    const slow = await TcpProxy.start(`etcd://${server.endpoint}`);
+    const balancer = await TcpProxy.start(slow.url);
+    t.after(() => [balancer, slow].forEach((proxy) => proxy.close()));
+    await using q = await connect(balancer.url);
+    const { keyspace } = q.commitment;
+    const put = { kind: "put", key: utf8("key"), value: utf8("value") } as const;
+    const watch = keyspace.watch({ key: put.key });
+    await watch.ready;
+    slow.stallReplies();
+    balancer.port = slow.port;
+    await Promise.all([
+      assert.doesNotReject(keyspace.call(put, { timeoutMs: 45_000 })),
+      // The event can arrive only through a new connection.
+      watch[Symbol.asyncIterator]()
+        .next()
+        .then(() => slow.set("up")),
+    ]);
+  },
+);

@@ -1,12 +1,17 @@
 /** Tests how the etcd backend chooses a member, using fake etcd members over real gRPC. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { once } from "node:events";
+import { createConnection, createServer } from "node:net";
+import { pipeline } from "node:stream";
+import { test, type TestContext } from "node:test";
 import { Server, ServerCredentials, status, type sendUnaryData } from "@grpc/grpc-js";
 import { utf8 } from "../../../src/base/bytes.ts";
+import type { GrpcClient } from "../../../src/base/ports/grpc.ts";
 import { grpcClient } from "../../../src/host/grpc-client.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { etcd } from "../../../src/sdk/etcd.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
+import { resolveNamesTo } from "../../support/host-name.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { until } from "../../support/until.ts";
 import { connectToFirst } from "./first-member.ts";
@@ -31,6 +36,8 @@ interface Member {
 const urlsOf = (...members: Member[]): string[] =>
   members.map(({ endpoint }) => `etcd://${endpoint}`);
 
+const portOf = ({ endpoint }: Member): number => Number(endpoint.split(":")[1]);
+
 type Handler = (done: sendUnaryData<Buffer>) => void;
 
 /**
@@ -40,6 +47,7 @@ type Handler = (done: sendUnaryData<Buffer>) => void;
 async function startMember(
   onRange: Handler,
   onProbe: Handler = (done) => done(NO_KEY),
+  at = { host: "127.0.0.1", port: 0 },
 ): Promise<Member> {
   const same = (bytes: Buffer): Buffer => bytes;
   const server = new Server();
@@ -60,11 +68,11 @@ async function startMember(
     },
   );
   const port = await new Promise<number>((resolve, reject) => {
-    server.bindAsync("127.0.0.1:0", ServerCredentials.createInsecure(), (error, bound) =>
+    server.bindAsync(`${at.host}:${at.port}`, ServerCredentials.createInsecure(), (error, bound) =>
       error === null ? resolve(bound) : reject(error),
     );
   });
-  return { server, endpoint: `127.0.0.1:${port}` };
+  return { server, endpoint: `${at.host}:${port}` };
 }
 
 test("[ETCD-9] the client switches to another member if its member is reachable but has no leader", async (t) => {
@@ -152,28 +160,96 @@ test("[ETCD-9] a write that a learner refuses goes to a voting member", async (t
   await assert.doesNotReject(q.commitment.keyspace.call(put, { timeoutMs: 60_000 }));
 });
 
-test("[ETCD-15] a client tries the other addresses of its only endpoint", async (t) => {
-  let partitioned: number | undefined;
-  const members = await Promise.all(
-    [0, 1, 2].map((at) => {
-      const reply: Handler = (done) =>
-        (partitioned ??= at) === at ? done(NO_LEADER) : done(null, COUNTED);
-      return startMember(reply, reply);
-    }),
-  );
-  t.after(() => members.forEach(({ server }) => server.forceShutdown()));
-  // This target stands for a host name with three addresses.
-  const client = await grpcClient(
-    [`ipv4:${members.map((each) => each.endpoint).join()}`],
-    undefined,
-  );
+for (const [count, order] of [
+  [2, "a fixed"],
+  [3, "a fixed"],
+  [2, "a rotating"],
+] as const)
+  test(`[ETCD-15] a client finds each of ${count} addresses that DNS lists in ${order} order`, async (t) => {
+    const hosts = ["127.0.0.2", "127.0.0.3", "127.0.0.4"].slice(0, count);
+    let [serving, port, listed] = ["", 0, hosts];
+    const members: Member[] = [];
+    for (const host of hosts) {
+      const reply: Handler = (done) => (host === serving ? done(null, COUNTED) : done(NO_LEADER));
+      const member = await startMember(reply, reply, { host, port });
+      t.after(() => member.server.forceShutdown());
+      members.push(member);
+      port = portOf(member);
+    }
+    resolveNamesTo(t, () => (order === "a fixed" ? hosts : (listed = listed.toReversed())));
+    const client = await grpcClient([`members.test:${port}`], undefined);
+    t.after(() => client.close());
+    for (serving of hosts) await untilBothConnectionsServe(client);
+    // The client still follows the name when the address that it has chosen goes away.
+    members.at(-1)?.server.forceShutdown();
+    serving = "127.0.0.2";
+    await untilBothConnectionsServe(client);
+  });
+
+async function startPair(t: TestContext): Promise<{ healthy: Member; partitioned: Member }> {
+  const refuse: Handler = (done) => done(NO_LEADER);
+  const healthy = await startMember((done) => done(null, COUNTED));
+  const partitioned = await startMember(refuse, refuse);
+  t.after(() => [healthy, partitioned].forEach(({ server }) => server.forceShutdown()));
+  return { healthy, partitioned };
+}
+
+test("[ETCD-15] a client leaves a nearby member without a leader for a distant one", async (t) => {
+  const { healthy, partitioned } = await startPair(t);
+  // grpc-js tries the next address after 250 ms.
+  const distant = createServer((socket) => {
+    const forward = (): void =>
+      void pipeline(socket, createConnection(portOf(healthy), "127.0.0.1"), socket, () => {});
+    socket.on("error", () => {});
+    setTimeout(forward, 600);
+  });
+  t.after(() => distant.close());
+  await once(distant.listen(portOf(partitioned), "127.0.0.2"), "listening");
+  resolveNamesTo(t, () => ["127.0.0.1", "127.0.0.2"]);
+  const client = await grpcClient([`members.test:${portOf(partitioned)}`], undefined);
   t.after(() => client.close());
-  await until(
-    () => client.unary(METHODS.txn.path, Buffer.of()).catch(() => false),
-    () => "the client has stayed on its first address",
-    60_000,
-  );
+  await untilBothConnectionsServe(client);
 });
+
+for (const count of [1, 2])
+  for (const first of ["healthy", "partitioned"] as const)
+    test(`[ETCD-15] both connections find a leader through ${count} round-robin balancers that start at a ${first} member`, async (t) => {
+      const pair = await startPair(t);
+      const second = first === "healthy" ? pair.partitioned : pair.healthy;
+      const endpoints: string[] = [];
+      while (endpoints.length < count) {
+        const balancer = await TcpProxy.start(`etcd://${pair[first].endpoint}`);
+        t.after(() => balancer.close());
+        balancer.onSent = () => {
+          balancer.port = portOf(balancer.attempts % 2 === 0 ? pair[first] : second);
+        };
+        endpoints.push(new URL(balancer.url).host);
+      }
+      const client = await grpcClient(endpoints, undefined);
+      t.after(() => client.close());
+      await untilBothConnectionsServe(client);
+    });
+
+test("[ETCD-16] a client stays with a member that is only slow", async (t) => {
+  const slow = await startMember((done) => void setTimeout(done, 4_000, null, COUNTED));
+  t.after(() => slow.server.forceShutdown());
+  const proxy = await TcpProxy.start(`etcd://${slow.endpoint}`);
+  t.after(() => proxy.close());
+  const client = await grpcClient([new URL(proxy.url).host], undefined);
+  t.after(() => client.close());
+  await assert.rejects(client.unary(METHODS.range.path, Buffer.of()), { code: NO_KEY.code });
+  await client.unary(METHODS.txn.path, Buffer.of());
+  assert.equal(proxy.attempts, 1);
+});
+
+async function untilBothConnectionsServe(client: GrpcClient): Promise<void> {
+  for (const isBulk of [false, true])
+    await until(
+      () => client.unary(METHODS.txn.path, Buffer.of(), undefined, { isBulk }).catch(() => false),
+      () => `the ${isBulk ? "second" : "first"} connection stays on a member without a leader`,
+      30_000,
+    );
+}
 
 test(
   "[KS-16] a client whose only endpoint has no leader connects at most once a second",
