@@ -8,6 +8,7 @@ import {
   type StreamHandler,
 } from "../base/ports/network.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
+import { openInRotation } from "./address-rotation.ts";
 import { closeGracefully } from "./graceful-close.ts";
 
 /** The idle time before the operating system sends a TCP keepalive probe. */
@@ -87,7 +88,9 @@ export const hostNetwork: Network = {
   dial: (address, attach, signal) => {
     const socket =
       address.kind === "tcp"
-        ? connect({ host: address.host, port: address.port })
+        ? openInRotation(address, (lookup) =>
+            connect({ host: address.host, port: address.port, lookup }),
+          )
         : connect({ path: address.path });
     return awaitStream(socket, "connect", addressText(address), attach, signal);
   },

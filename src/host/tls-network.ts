@@ -16,6 +16,7 @@ import {
   type Network,
   type StreamHandler,
 } from "../base/ports/network.ts";
+import { openInRotation } from "./address-rotation.ts";
 import { awaitStream } from "./network.ts";
 
 const PEM = "-----BEGIN ";
@@ -76,7 +77,9 @@ async function openSocket(address: Address, options: TlsConnectOptions): Promise
   const { host, port } = address;
   const loaded = await loadTlsOptions(options, host);
   try {
-    return connect({ host, port, ALPNProtocols: ["quorate"], ...loaded });
+    return openInRotation(address, (lookup) =>
+      connect({ host, port, lookup, ALPNProtocols: ["quorate"], ...loaded }),
+    );
   } catch (error) {
     throw tlsConfigError(error);
   }

@@ -76,16 +76,16 @@ class End implements ByteStream {
  * Creates the network.
  *
  * - `bytes` returns how many bytes the next connection carries before it closes.
- * - `inCluster` makes the service a cluster member.
+ * - `overrides` can make the service a cluster member, or replace its clock.
  * - `accepted` is called with the server side of each connection.
  */
 export function cutNetwork(
   driver: Driver,
   bytes: () => number,
-  inCluster: Pick<ServiceContext, "cluster" | "forwarding"> = {},
+  overrides: Partial<Pick<ServiceContext, "cluster" | "forwarding" | "clock">> = {},
   accepted: (connection: ServiceConnection) => void = () => {},
 ): Network {
-  const context = { driver, clock: hostClock, meter: registry(), ...inCluster };
+  const context = { driver, clock: hostClock, meter: registry(), ...overrides };
   return {
     dial: (_address, attach) => {
       const budget = { left: bytes() };

@@ -15,9 +15,9 @@ import type { Clock } from "../../src/base/ports/clock.ts";
 import type { ByteStream, Network, StreamHandler } from "../../src/base/ports/network.ts";
 import { FrameReader } from "../../src/wire/native/framing.ts";
 import { clientCodec } from "../../src/wire/native/messages.ts";
-import { SimClock } from "../support/sim-clock.ts";
 import { until } from "../support/until.ts";
 import { cutNetwork, flushNetwork, memoryDriver, openClient } from "./cut-network.ts";
+import { settleBy, steppedClock } from "./stepped-clock.ts";
 
 /**
  * How a server handles a request:
@@ -132,31 +132,6 @@ const NO_DELAY_CLOCK: Clock = {
   ...hostClock,
   after: (ms, action, options) => (ms === 0 ? hostClock.after(0, action, options) : () => {}),
 };
-
-/** Returns a simulated clock that the test advances, and a `Clock` that reads it. */
-function steppedClock(): readonly [SimClock, Clock] {
-  const time = new SimClock();
-  const monotonicMs = (): number => time.monotonicMs();
-  return [time, { ...hostClock, monotonicMs, after: (ms, action) => time.after(ms, action) }];
-}
-
-/**
- * Advances time until `call` settles, and returns its result. Delivers all bytes in flight before
- * each step. Fails if the call is still pending at `untilMs`.
- */
-async function settleBy<T>(time: SimClock, untilMs: number, call: Promise<T>): Promise<T> {
-  let isSettled = false;
-  const settled = (): void => {
-    isSettled = true;
-  };
-  call.then(settled, settled);
-  await flushNetwork();
-  while (!isSettled) {
-    assert.ok(time.step(untilMs), "the call did not settle in time");
-    await flushNetwork();
-  }
-  return call;
-}
 
 async function withPair(
   ports: readonly number[],
@@ -396,6 +371,27 @@ test("[REM-12] the client switches servers after 1 s without a reply", async () 
     },
     clock,
   );
+});
+
+test("[REM-12] the client stays with a server that is slowly receiving its request", async (t) => {
+  const [time, clock] = steppedClock();
+  const driver = await memoryDriver();
+  let [connections, arrivalMs] = [0, 0];
+  const limitTo10KBps = (connection: StreamHandler): void => {
+    connections++;
+    const receive = connection.received.bind(connection);
+    connection.received = (bytes) => {
+      for (let at = 0; at < bytes.length; at += 1_000) {
+        arrivalMs = Math.max(arrivalMs, time.monotonicMs()) + 100;
+        time.after(arrivalMs - time.monotonicMs(), () => receive(bytes.subarray(at, at + 1_000)));
+      }
+    };
+  };
+  const network = cutNetwork(driver, () => Infinity, { clock }, limitTo10KBps);
+  const keyspace = await settleBy(time, 1_000, openClient(network, clock, [1, 2]));
+  t.after(() => keyspace.close().then(() => driver.close()));
+  await settleBy(time, 9_000, keyspace.call({ ...PUT, value: utf8("v".repeat(50_000)) }));
+  assert.equal(connections, 1);
 });
 
 test("[REM-13] the client abandons its handshake with a paused leader when a new leader is announced", async () => {

@@ -7,6 +7,7 @@
  *   this client.
  * - I2 Every endpoint is tried in turn.
  * - I3 Each time a server reports the leader, the next attempt goes to the leader.
+ * - I4 After an advertised endpoint has failed, a configured load balancer gets an extra turn.
  */
 import { type Address, addressText } from "../../base/ports/network.ts";
 
@@ -17,11 +18,14 @@ const ADVERTISED_MAX = 64;
 export class Endpoints {
   readonly #configured: readonly Address[];
   #all: readonly Address[];
-  /** The addresses that the members of the cluster advertise. */
+  /** The addresses that the members advertise. An address that they share appears several times. */
   #members: readonly Address[] = [];
   /** The endpoint most recently tried or disconnected from. The rotation continues after it. */
   #last: Address;
   #preferred: Address | undefined;
+  /** The load balancer that has the next extra turn (I4). */
+  #extra: Address | undefined;
+  #extraTurns = 0;
   /**
    * The endpoints that have failed since the last connection. If an endpoint belongs to another
    * cluster, the value is that cluster's id.
@@ -37,8 +41,9 @@ export class Endpoints {
   get all(): readonly Address[] {
     return this.#all;
   }
+  /** True if a new connection may reach another server. */
   get hasMultiple(): boolean {
-    return this.#all.length > 1;
+    return this.#all.length > 1 || this.mayBeBalancer(this.#last);
   }
 
   /**
@@ -51,16 +56,23 @@ export class Endpoints {
   }
 
   /**
-   * Reports whether `address` may be a load balancer, because no member of the cluster advertises it.
+   * Reports whether `address` may be a load balancer, because no member advertises it or several do.
    * A new connection to it may then reach another member.
    */
   mayBeBalancer(address: Address): boolean {
-    return address.kind === "tcp" && this.#members.length > 1 && !includes(this.#members, address);
+    return (
+      address.kind === "tcp" && this.#members.length > 1 && this.#countMembersAt(address) !== 1
+    );
+  }
+
+  #countMembersAt(address: Address): number {
+    return this.#members.filter((each) => isSame(each, address)).length;
   }
 
   #setAdvertised(addresses: readonly Address[]): void {
     if (this.#configured.some(({ kind }) => kind === "local")) return;
-    const advertised = addresses.filter((each) => !includes(this.#configured, each));
+    const distinct = new Map(addresses.map((each) => [addressText(each), each]));
+    const advertised = [...distinct.values()].filter((each) => !includes(this.#configured, each));
     this.#all = [...this.#configured, ...advertised.slice(0, ADVERTISED_MAX)];
   }
 
@@ -68,13 +80,13 @@ export class Endpoints {
    * Makes the leader at `urls` the next endpoint to try, preferring a configured address. Returns:
    * - `elsewhere` if the leader is now the next endpoint.
    * - `here` if `current` is already the leader.
-   * - `unreachable` if the leader has no address that this client can dial.
+   * - `unreachable` if the leader has no address of its own that this client can dial.
    */
   prefer(
     urls: readonly string[],
     current: Address | undefined,
   ): "here" | "elsewhere" | "unreachable" {
-    const leading = addressesOf(urls);
+    const leading = addressesOf(urls).filter((each) => this.#countMembersAt(each) < 2);
     this.#preferred = undefined;
     if (current !== undefined && includes(leading, current)) return "here";
     const known = this.#all.find((each) => includes(leading, each));
@@ -103,10 +115,21 @@ export class Endpoints {
     return this.#all.every((each) => failed.has(addressText(each)));
   }
 
+  /**
+   * Records that an attempt could not reach `address`. All advertised endpoints may be behind a
+   * firewall, and a session could expire while the client waits for each of them.
+   */
+  markUnreachable(address: Address): void {
+    if (includes(this.#configured, address)) return;
+    const balancers = this.#configured.filter((each) => this.mayBeBalancer(each));
+    if (balancers.length > 0) this.#extra = balancers[this.#extraTurns++ % balancers.length];
+  }
+
   /** Returns the next endpoint to try. */
   next(): Address {
-    const preferred = this.#preferred;
-    this.#preferred = undefined;
+    const [preferred, extra] = [this.#preferred, this.#extra];
+    this.#preferred = this.#extra = undefined;
+    if (preferred === undefined && extra !== undefined) return extra;
     const at = this.#all.findIndex((each) => isSame(each, this.#last));
     this.#last = preferred ?? (this.#all[(at + 1) % this.#all.length] as Address);
     return this.#last;

@@ -16,7 +16,8 @@
  * - I7 Connection attempts back off until a request succeeds. A handshake alone is no success. Only
  *   the attempt to reach a newly reported leader never waits.
  * - I8 Once a login has worked, a refused login is treated as a lost connection.
- * - I9 A client with a watch leaves a member that has known no leader for `LEADERLESS_MAX_MS`.
+ * - I9 A client with a watch leaves a member that has known no leader for `LEADERLESS_MAX_MS`. A
+ *   client with forwarded requests tries to leave at once, and keeps trying.
  */
 import { toArray } from "../../base/bytes.ts";
 import { QuorateError, type Failure } from "../../base/errors.ts";
@@ -291,6 +292,7 @@ export class Link {
         opened?.destroy();
         if (QuorateError.is(reason, "ABORTED")) return reject(reason);
         this.#lastError = unreachableError(address, reason);
+        this.#endpoints.markUnreachable(address);
         if (this.#stream === undefined && this.#endpoints.markFailed(address, otherCluster))
           this.#events.gone(replacedFailure(label, "a new or restored cluster has its addresses"));
         reject(this.#lastError);
@@ -588,11 +590,15 @@ export class Link {
     this.#cancelLivenessCheck = clock.after(this.#timeouts.pingAfterMs / 2, check, { idle: true });
   }
 
-  /** A partitioned member still replies to pings, but its watches get no events. */
+  /**
+   * A partitioned member still replies to pings. But its watches get no events, and it holds forwarded
+   * requests for seconds.
+   */
   #leaveIfLeaderless(): void {
-    if (this.#leaveAtMs === undefined || this.#isRedirecting || !this.#events.watching()) return;
+    if (this.#leaveAtMs === undefined || this.#isRedirecting) return;
     const nowMs = this.#options.clock.monotonicMs();
-    if (nowMs < this.#leaveAtMs) return;
+    const isWatchDue = this.#events.watching() && nowMs >= this.#leaveAtMs;
+    if (!isWatchDue && !(this.needsForwarding && this.#events.expecting())) return;
     this.#leaveAtMs = nowMs + LEADERLESS_MAX_MS;
     this.#scheduleRedirect([]);
   }

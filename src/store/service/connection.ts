@@ -56,8 +56,8 @@ const STRANGER_IN_FLIGHT_MAX = 4;
 const CONGESTED_BYTES: number = 2 << 20;
 /** A connection ends if more than this piles up behind its congested output. */
 const PILED_BYTES_MAX: number = 64 << 20;
-/** Pings are not read during a login, so the server shows by itself that it is alive (REM-12). */
-const LOGIN_PONG_MS = 300;
+/** A ping waits behind a login or a long frame, so the server then sends pongs by itself (REM-12). */
+const PONG_MS = 300;
 /** Maximum open watches per connection. */
 const WATCHES_MAX = 65_536;
 
@@ -98,6 +98,8 @@ export class ServiceConnection implements StreamHandler {
   /** True while a password is being checked. Later messages wait for the result. */
   #authenticating = false;
   #pongScheduled = false;
+  /** When the next pong is due. Undefined unless a frame has arrived in part. */
+  #uploadPongAtMs: number | undefined;
   readonly #stream: ByteStream;
   readonly #reader = new FrameReader<ClientMessage>(clientCodec, REQUEST_FRAME_BYTES_MAX, (head) =>
     this.#refuseLongFrame(head),
@@ -185,6 +187,7 @@ export class ServiceConnection implements StreamHandler {
       this.#owesTurn = this.#isStranger;
       this.#processInput();
       this.#showAlive();
+      this.#acknowledgeUpload();
     });
   }
 
@@ -364,7 +367,20 @@ export class ServiceConnection implements StreamHandler {
       if (isWaiting()) this.#send({ kind: "pong" });
       this.#showAlive();
     };
-    this.#context.clock.after(LOGIN_PONG_MS, pong, { idle: true });
+    this.#context.clock.after(PONG_MS, pong, { idle: true });
+  }
+
+  /** Sends pongs while a frame keeps arriving. A stalled upload gets none, so its client reconnects. */
+  #acknowledgeUpload(): void {
+    if (this.#reader.bufferedBytes === 0 || this.#isStranger || this.#full()) {
+      this.#uploadPongAtMs = undefined;
+      return;
+    }
+    const nowMs = this.#context.clock.monotonicMs();
+    this.#uploadPongAtMs ??= nowMs + PONG_MS;
+    if (nowMs < this.#uploadPongAtMs) return;
+    this.#uploadPongAtMs = nowMs + PONG_MS;
+    this.#send({ kind: "pong" });
   }
 
   #authenticate(user: string, password: string): void {
