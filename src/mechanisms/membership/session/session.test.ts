@@ -8,7 +8,7 @@ import { procedureSet } from "../../../contract/procedure.ts";
 import { openDriver } from "../../../store/driver/driver.ts";
 import { embeddedKeyspace, MEMORY_GUARANTEE } from "../../../backends/embedded/embedded.ts";
 import { hostEntropy } from "../../../host/entropy.ts";
-import type { Cancel, Clock } from "../../../base/ports/clock.ts";
+import { type Cancel, type Clock, sleep } from "../../../base/ports/clock.ts";
 import { openSession } from "./session.ts";
 
 const OPTIONS = { ttlMs: 3_000, entropy: prng(1) };
@@ -96,6 +96,26 @@ describe("session", { timeout: 120_000 }, () => {
       call: (request, options) => {
         if (request.kind === "leaseGrant") clock.pauseFor(2_000);
         return keyspace.call(request, options);
+      },
+    };
+    const session = await openSession(slow, clock, OPTIONS);
+    await clock.run(6_000);
+    assert.equal(session.signal.aborted, false);
+    await session.end();
+    await keyspace.close();
+  });
+
+  test("[SES-1] a slow reply does not postpone the next renewal", async () => {
+    const { clock, keyspace } = await setUp();
+    // A slow reply, then a timeout, then another slow reply.
+    const delaysMs = [800, 1_000, 400];
+    const slow: Keyspace = {
+      ...keyspace,
+      call: async (request, options) => {
+        const delayMs = request.kind === "leaseKeepAlive" ? delaysMs.shift() : undefined;
+        if (delayMs !== undefined) await sleep(clock, delayMs);
+        if (delayMs !== 1_000) return keyspace.call(request, options);
+        throw fail("TIMEOUT", { object: "leaseKeepAlive", what: "got no reply", remedy: "" });
       },
     };
     const session = await openSession(slow, clock, OPTIONS);

@@ -117,7 +117,7 @@ class Heartbeat implements OwnedSession {
     this.lease = lease;
     this.ttlMs = ttlMs;
     this.#endsAt = sentAt + ttlMs * (1 - MARGIN_SHARE);
-    this.#scheduleRenewal(this.#msUntilRenewal());
+    this.#scheduleRenewal(this.#msUntilRenewal(sentAt));
     this.#startExpiryTimer();
     // After a process pause, other timers may fire before the expiry timer. So check the deadline
     // on every event-loop turn. Signals derived from the session's signal then abort before those
@@ -189,10 +189,9 @@ class Heartbeat implements OwnedSession {
       .catch(() => {});
   }
 
-  /** Renews earlier after a slow reply, so that the renewal can time out before the session ends. */
-  #msUntilRenewal(): number {
-    const intervalMs = this.ttlMs * RENEW_SHARE;
-    return Math.max(0, Math.min(intervalMs, this.remainingMs() - intervalMs));
+  /** Counts from the last request, as the deadline does. A slow reply then costs no retry time. */
+  #msUntilRenewal(sentAt: number): number {
+    return Math.max(0, this.ttlMs * RENEW_SHARE - (this.#clock.monotonicMs() - sentAt));
   }
 
   #scheduleRenewal(delayMs: number): void {
@@ -245,7 +244,7 @@ class Heartbeat implements OwnedSession {
       delayMs = this.#backoff.nextMs();
     } finally {
       this.#renewing = false;
-      if (!this.#hasEnded) this.#scheduleRenewal(delayMs ?? this.#msUntilRenewal());
+      if (!this.#hasEnded) this.#scheduleRenewal(delayMs ?? this.#msUntilRenewal(sentAt));
     }
   }
 
