@@ -6,13 +6,14 @@
  * - I1 Messages sent in the same event-loop turn are batched into few writes.
  * - I2 Nothing is queued while disconnected. The sender must resend its messages on the `connected`
  *   event.
- * - I3 Endpoints are tried in turn, the leader first. Each attempt has a timeout.
+ * - I3 Endpoints are tried in turn, the leader first. A slow attempt continues beside the next one,
+ *   and the first handshake wins.
  * - I4 If the client expects data and the server is silent, the client sends a ping and later
- *   disconnects. Both happen sooner if there are other endpoints.
+ *   disconnects. Meanwhile it tries the other endpoints. It stays if its server answers first.
  * - I5 When the client switches endpoints, it closes the old connection only after the new one is
  *   established.
  * - I6 If the client cannot reach the leader, the connected server forwards requests until a new
- *   leader is reported.
+ *   leader is reported. It also forwards them while the link is slow.
  * - I7 Connection attempts back off until a request succeeds. A handshake alone is no success. Only
  *   the attempt to reach a newly reported leader never waits.
  * - I8 Once a login has worked, a refused login is treated as a lost connection.
@@ -58,8 +59,10 @@ export const DIAL_BACKOFF = { minMs: 20, maxMs: 1_280 } as const;
 const REDIRECT_BACKOFF = { minMs: 20, maxMs: 120 };
 /** The timeout for connecting and receiving `hello`. The server may still be loading its data. */
 const HANDSHAKE_MS = 5_000;
-/** The handshake timeout when there are other endpoints to try. */
+/** How long an attempt runs before the client tries another endpoint. */
 const FAILOVER_HANDSHAKE_MS = 1_500;
+/** An idle client lets all its attempts end after this many have overlapped in a row. */
+const IDLE_OVERLAPS_MAX = 3;
 /** New requests are rejected while more than this many bytes wait to be sent. */
 export const BACKLOG_BYTES_MAX: number = 64 << 20;
 /**
@@ -69,10 +72,13 @@ export const BACKLOG_BYTES_MAX: number = 64 << 20;
 export const PING_AFTER_MS = 2_000;
 export const SILENCE_MAX_MS = 8_000;
 /**
- * Shorter ping and disconnect timeouts, for a client with several endpoints. Within this time, a
- * cluster has usually replaced a failed leader.
+ * After this much silence, a client with several endpoints sends a ping, and then tries the others.
+ * Within this time, a cluster has usually replaced a failed leader.
  */
-const FAILOVER_TIMEOUTS = { pingAfterMs: 400, silenceMaxMs: 1_000 };
+const FAILOVER_PING_MS = 400;
+const FAILOVER_SILENCE_MS = 1_000;
+/** A link is slow above `minMs`. Timeouts grow with its round trip up to `maxMs`. */
+const SLOW_ROUND_TRIP = { minMs: 300, maxMs: 3_000 } as const;
 /** How long a watch stays on a member that knows no leader. A normal election ends sooner. */
 const LEADERLESS_MAX_MS = 2_000;
 
@@ -94,7 +100,7 @@ export interface LinkEvents {
   interrupted(): void;
   /** Called when the server refused the login, and therefore did not execute this request. */
   notExecuted(id: number): void;
-  /** Called when it is time to resend the requests that were rejected by a non-leader. */
+  /** Called when it is time to resend the requests that were held back, or rejected by a non-leader. */
   readyToRetry(): void;
   /**
    * Called when the client has only one server and that server speaks another protocol version. No
@@ -118,8 +124,9 @@ export class Link {
   readonly #events: LinkEvents;
   readonly #writer = new FrameWriter<ClientMessage>(clientCodec, REQUEST_FRAME_BYTES_MAX);
   readonly #listeners = new Set<(state: WireState) => void>();
-  readonly #closing = new AbortController();
   readonly #endpoints: Endpoints;
+  /** Aborts the connection attempts in progress. */
+  #attempts = new AbortController();
   #stream: ByteStream | undefined;
   /** The address of `#stream`. */
   #current: Address | undefined;
@@ -149,10 +156,17 @@ export class Link {
   #keepsAlive = false;
   #backlog = 0;
   #lastReceivedMs = 0;
-  #pingSent = false;
+  /** True if the server has been silent for long enough to be pinged. */
+  #isSilent = false;
+  /** When the unanswered ping was sent. There is at most one. */
+  #pingedAtMs: number | undefined;
+  /** How long the latest ping or handshake took, up to `SLOW_ROUND_TRIP.maxMs`. */
+  #roundTripMs = 0;
   /** When to leave the connected member. Undefined unless it has announced that it has no leader. */
   #leaveAtMs: number | undefined;
   #cancelRetry: Cancel = () => {};
+  /** Defined while an idle client waits for its attempts to end before it starts another. */
+  #resumeRetry: (() => void) | undefined;
   #cancelRedirect: Cancel = () => {};
   #cancelLivenessCheck: Cancel = () => {};
   /** True after the server has sent `goAway`. It accepts no new requests. */
@@ -166,14 +180,21 @@ export class Link {
     this.#redirectBackoff = new Backoff(options, REDIRECT_BACKOFF);
   }
 
-  /** True if the client cannot reach the leader, so the connected server must forward requests. */
+  /**
+   * True if the connected server must forward requests, because the client cannot reach the leader.
+   * Also true on a slow link, where a redirect costs far more than a hop within the cluster.
+   */
   get needsForwarding(): boolean {
-    return this.#unreachableLeader !== "";
+    return this.#unreachableLeader !== "" || this.#isLinkSlow;
+  }
+
+  get #isLinkSlow(): boolean {
+    return this.#roundTripMs > SLOW_ROUND_TRIP.minMs && this.#endpoints.hasMultiple;
   }
 
   /** True if the client is connected, but not to the first configured endpoint. */
   get isPastFirstEndpoint(): boolean {
-    return this.#stream !== undefined && this.#current !== this.#options.addresses[0];
+    return this.#state === "connected" && this.#current !== this.#options.addresses[0];
   }
 
   /** The cluster of the latest connection. */
@@ -183,7 +204,7 @@ export class Link {
 
   /** The known reason, if any, why requests get no reply. */
   get connectionError(): QuorateError | undefined {
-    if (this.#current === undefined || !this.#pingSent) return this.#lastError;
+    if (this.#current === undefined || !this.#isSilent) return this.#lastError;
     const silentMs = Math.round(this.#options.clock.monotonicMs() - this.#lastReceivedMs);
     return unavailableError(this.#current, `has not answered for ${silentMs} ms`);
   }
@@ -192,17 +213,19 @@ export class Link {
    * Makes the first connection. Tries each endpoint once, and throws the last error if all fail.
    */
   async connect(signal: AbortSignal | undefined): Promise<void> {
-    let last: unknown;
+    const attempts: Promise<void>[] = [];
     for (let tries = this.#options.addresses.length; tries > 0; tries--) {
-      try {
-        await this.#dial(this.#endpoints.next(), signal);
-        return this.#resetDialBackoff();
-      } catch (error) {
-        last = error;
-        if (signal?.aborted === true) break;
-      }
+      await new Promise<void>((next) => {
+        const attempt = this.#dial(this.#endpoints.next(), signal, next);
+        attempts.push(attempt);
+        attempt.then(next, () => next());
+      });
+      if (this.#cluster !== undefined || signal?.aborted === true) break;
     }
-    throw last;
+    await Promise.any(attempts).catch(({ errors }: AggregateError) => {
+      throw errors.find((error) => QuorateError.is(error, "ABORTED")) ?? errors.at(-1);
+    });
+    this.#resetDialBackoff();
   }
 
   observe(listener: (state: WireState) => void): () => void {
@@ -221,6 +244,7 @@ export class Link {
     if (hold === this.#keepsAlive) return;
     this.#keepsAlive = hold;
     this.#stream?.keepAlive(hold);
+    if (hold) this.#resumeRetry?.();
   }
 
   /** True if the send backlog exceeds its limit. */
@@ -230,6 +254,9 @@ export class Link {
 
   send(message: ClientMessage): SendResult {
     if (this.#stream === undefined) return "offline";
+    // A write that is held back can still fail as definite.
+    if (this.#isSilent && this.#state === "suspended" && message.kind === "request")
+      return "offline";
     if (!this.#writer.add(message)) return "tooLarge";
     if (this.#writer.full) this.#flush();
     else this.#flushSoon();
@@ -243,11 +270,10 @@ export class Link {
 
   close(): void {
     this.#flush();
-    this.#cancelRetry();
     this.#cancelRedirect();
     this.#cancelLivenessCheck();
     this.#setState("closed");
-    this.#closing.abort();
+    this.#stopDialling();
     this.#stream?.end();
     this.#stream = undefined;
   }
@@ -270,8 +296,11 @@ export class Link {
   /**
    * Connects to `address`. Resolves on the `hello` message, which shows that the peer is a Quorate
    * server.
+   *
+   * `onSlow` is called when it is time to try another endpoint, and the attempt continues. Without
+   * it, the attempt fails then.
    */
-  #dial(address: Address, signal: AbortSignal | undefined): Promise<void> {
+  #dial(address: Address, signal: AbortSignal | undefined, onSlow?: () => void): Promise<void> {
     const { network, clock, label } = this.#options;
     const nowMs = clock.monotonicMs();
     // An idle client has no successful requests, so a lasting connection also resets the backoff.
@@ -282,6 +311,7 @@ export class Link {
       let opened: ByteStream | undefined;
       let greeted = false;
       let isOver = false;
+      let isSlow = false;
       const stop = (reason?: Error, otherCluster?: string): void => {
         if (isOver) return;
         isOver = true;
@@ -292,27 +322,44 @@ export class Link {
         opened?.destroy();
         if (QuorateError.is(reason, "ABORTED")) return reject(reason);
         this.#lastError = unreachableError(address, reason);
-        this.#endpoints.markUnreachable(address);
-        if (this.#stream === undefined && this.#endpoints.markFailed(address, otherCluster))
+        if (!isSlow) this.#endpoints.markUnreachable(address);
+        if (this.#state === "suspended" && this.#endpoints.markFailed(address, otherCluster))
           this.#events.gone(replacedFailure(label, "a new or restored cluster has its addresses"));
         reject(this.#lastError);
       };
       const abandon = (): void => stop(connectAbortedError(label, signal?.reason));
-      const handshakeMs = this.#endpoints.hasMultiple ? FAILOVER_HANDSHAKE_MS : HANDSHAKE_MS;
-      const onTimeout = (): void => stop(new Error(`no handshake within ${handshakeMs} ms`));
-      const cancelTimer = clock.after(handshakeMs, onTimeout, { idle: !this.#keepsAlive });
-      const stopWaiting = [signal, this.#closing.signal].map((each) => onAbort(each, abandon));
-      if (signal?.aborted === true || this.#closing.signal.aborted) return abandon();
+      let limitMs = this.#endpoints.hasMultiple ? FAILOVER_HANDSHAKE_MS : HANDSHAKE_MS;
+      // TCP, TLS and `hello` need three round trips. Waiting for them costs nothing while the
+      // connected member has no leader.
+      if (onSlow === undefined && this.#leaveAtMs !== undefined)
+        limitMs = Math.min(HANDSHAKE_MS, Math.max(limitMs, Math.ceil(4 * this.#roundTripMs)));
+      const onTimeout = (): void => {
+        const reason = new Error(`no handshake within ${limitMs} ms`);
+        if (onSlow === undefined || limitMs === HANDSHAKE_MS) return stop(reason);
+        cancelTimer = clock.after(HANDSHAKE_MS - limitMs, onTimeout, { idle: !this.#keepsAlive });
+        limitMs = HANDSHAKE_MS;
+        isSlow = true;
+        // An attempt that hangs is no lasting connection.
+        this.#nextDialMs = Math.max(this.#nextDialMs, clock.monotonicMs());
+        this.#lastError = unreachableError(address, reason);
+        this.#endpoints.markUnreachable(address);
+        onSlow();
+      };
+      let cancelTimer = clock.after(limitMs, onTimeout, { idle: !this.#keepsAlive });
+      const stopWaiting = [signal, this.#attempts.signal].map((each) => onAbort(each, abandon));
+      if (signal?.aborted === true || this.#state === "closed") return abandon();
       const attach = (stream: ByteStream): StreamHandler =>
         this.#handler(
           stream,
           address,
           (hello) => {
+            if (isOver) return;
             if (!this.#isSameCluster(hello.cluster))
               return stop(new Error("it belongs to another cluster"), hello.cluster);
             greeted = true;
-            this.#onHello(stream, address, hello);
             stop();
+            this.#measureRoundTrip(nowMs);
+            this.#onHello(stream, address, hello);
           },
           stop,
         );
@@ -343,8 +390,7 @@ export class Link {
     };
     return {
       received: (bytes) => {
-        this.#lastReceivedMs = this.#options.clock.monotonicMs();
-        this.#pingSent = false;
+        if (this.#stream === stream) this.#onSignOfLife();
         try {
           reader.push(bytes);
           reader.take(onMessage);
@@ -377,6 +423,7 @@ export class Link {
 
   #onHello(stream: ByteStream, address: Address, { cluster }: Hello): void {
     if (this.#state === "closed") return stream.destroy();
+    this.#stopDialling();
     const before = this.#stream;
     if (before !== undefined) {
       this.#stream = undefined;
@@ -402,7 +449,22 @@ export class Link {
     // Resend before the listeners run. A request of theirs would otherwise be sent twice, and its
     // second reply would answer the next request with the same id.
     this.#events.connected();
-    if (before === undefined) this.#setState("connected");
+    if (this.#state === "suspended") this.#setState("connected");
+  }
+
+  #onSignOfLife(): void {
+    this.#lastReceivedMs = this.#options.clock.monotonicMs();
+    this.#isSilent = false;
+    if (this.#state !== "suspended") return;
+    // The server or the link was only slow.
+    this.#stopDialling();
+    this.#events.readyToRetry();
+    this.#setState("connected");
+  }
+
+  #measureRoundTrip(sentAtMs: number): void {
+    const tookMs = this.#options.clock.monotonicMs() - sentAtMs;
+    this.#roundTripMs = Math.min(tookMs, SLOW_ROUND_TRIP.maxMs);
   }
 
   /**
@@ -434,7 +496,7 @@ export class Link {
   #onLeaderAnnounced(urls: readonly string[]): void {
     const leader = urls.join();
     if (leader === this.#leader) return;
-    if (!this.needsForwarding && (!this.#isRedirecting || leader === "")) return;
+    if (this.#unreachableLeader === "" && (!this.#isRedirecting || leader === "")) return;
     this.#resetRedirects();
     this.#scheduleRedirect(urls);
   }
@@ -516,8 +578,12 @@ export class Link {
         if (message.urls.length === 0 || message.leaderUrls.length > 0) this.#leaveAtMs = undefined;
         else this.#leaveAtMs ??= this.#options.clock.monotonicMs() + LEADERLESS_MAX_MS;
         return this.#onLeaderAnnounced(message.leaderUrls);
-      case "hello":
       case "pong":
+        if (this.#pingedAtMs !== undefined) this.#measureRoundTrip(this.#pingedAtMs);
+        this.#pingedAtMs = undefined;
+        return;
+      case "hello":
+      case "heartbeat":
       case "ordered":
       // The link never requests a snapshot.
       case "snapshotPart":
@@ -573,21 +639,31 @@ export class Link {
   #startLivenessCheck(): void {
     const { clock } = this.#options;
     this.#lastReceivedMs = clock.monotonicMs();
-    this.#pingSent = false;
+    this.#isSilent = false;
+    this.#pingedAtMs = undefined;
+    const checkLater = (): void => {
+      this.#cancelLivenessCheck = clock.after(this.#pingAfterMs / 2, check, { idle: true });
+    };
     const check = (): void => {
-      const { pingAfterMs, silenceMaxMs } = this.#timeouts;
+      checkLater();
+      const { hasMultiple } = this.#endpoints;
       const silentMs = clock.monotonicMs() - this.#lastReceivedMs;
+      // The ping may leave one check late, and its round trip may grow by a quarter.
+      const pongDueMs = 1.5 * FAILOVER_PING_MS + 1.25 * this.#roundTripMs;
+      const failoverMs = Math.max(FAILOVER_SILENCE_MS, pongDueMs);
       if (!this.#events.expecting()) this.#lastReceivedMs = clock.monotonicMs();
-      else if (silentMs >= silenceMaxMs && this.#pingSent) return this.#stream?.destroy();
-      else if (silentMs >= pingAfterMs && !this.#pingSent) {
-        this.#pingSent = true;
+      else if (!this.#isSilent) this.#isSilent = silentMs >= this.#pingAfterMs;
+      else if (silentMs >= SILENCE_MAX_MS) return this.drop();
+      else if (hasMultiple && silentMs >= failoverMs) return this.#suspend();
+      // A long round trip may have been a single pause, so measure it again.
+      if ((this.#isSilent || this.#isLinkSlow) && this.#pingedAtMs === undefined) {
+        this.#pingedAtMs = clock.monotonicMs();
         this.send({ kind: "ping" });
       }
-      this.#leaveIfLeaderless();
-      this.#cancelLivenessCheck = clock.after(pingAfterMs / 2, check, { idle: true });
+      if (this.#state === "connected") this.#leaveIfLeaderless();
     };
     this.#cancelLivenessCheck();
-    this.#cancelLivenessCheck = clock.after(this.#timeouts.pingAfterMs / 2, check, { idle: true });
+    checkLater();
   }
 
   /**
@@ -603,44 +679,66 @@ export class Link {
     this.#scheduleRedirect([]);
   }
 
-  get #timeouts(): typeof FAILOVER_TIMEOUTS {
-    if (this.#endpoints.hasMultiple) return FAILOVER_TIMEOUTS;
-    return {
-      pingAfterMs: this.#options.pingAfterMs ?? PING_AFTER_MS,
-      silenceMaxMs: SILENCE_MAX_MS,
-    };
+  get #pingAfterMs(): number {
+    if (this.#endpoints.hasMultiple) return FAILOVER_PING_MS;
+    return this.#options.pingAfterMs ?? PING_AFTER_MS;
   }
 
   #onDisconnect(stream: ByteStream): void {
     if (this.#stream !== stream) return;
-    this.#stream = undefined;
-    if (this.#current !== undefined) this.#endpoints.markDisconnected(this.#current);
-    this.#current = undefined;
+    const address = this.#current;
+    this.#stream = this.#current = undefined;
     this.#cancelLivenessCheck();
-    this.#cancelRedirect();
-    this.#isRedirecting = false;
-    if (this.#state === "closed") return;
-    this.#setState("suspended");
+    this.#suspend(address);
     this.#events.interrupted();
-    this.#retry();
   }
 
-  #retry(): void {
-    const { clock } = this.#options;
+  /** Starts to reconnect, because the connection to `address` is closed or silent. */
+  #suspend(address = this.#current): void {
+    if (this.#state !== "connected") return;
+    if (address !== undefined) this.#endpoints.markDisconnected(address);
+    this.#cancelRedirect();
+    this.#isRedirecting = false;
+    this.#retry();
+    this.#setState("suspended");
+  }
+
+  /** Dials the next endpoint after the backoff. `running` holds the earlier attempts that continue. */
+  #retry(running = new Set<Promise<void>>(), delayMs = this.#dialInMs, overlaps = 0): void {
+    const { signal } = this.#attempts;
     const address = this.#endpoints.next();
+    let hasMovedOn = false;
+    const moveOn = (): void => {
+      if (hasMovedOn || signal.aborted) return;
+      // An attempt keeps the process alive. A gap without attempts lets an idle process exit.
+      const needsGap = !this.#keepsAlive && overlaps >= IDLE_OVERLAPS_MAX;
+      this.#resumeRetry = needsGap && running.size > 0 ? moveOn : undefined;
+      if (this.#resumeRetry !== undefined) return;
+      hasMovedOn = true;
+      const pauseMs = Math.max(needsGap ? DIAL_BACKOFF.minMs : 0, this.#dialInMs);
+      this.#retry(running, pauseMs, running.size > 0 ? overlaps + 1 : 0);
+    };
     const reconnect = (): void => {
-      this.#dial(address, undefined).catch((error: unknown) => {
-        if (this.#state === "closed") return;
+      const attempt = this.#dial(address, undefined, moveOn).catch((error: unknown) => {
+        running.delete(attempt);
         if (
           QuorateError.is(error) &&
           isVersionMismatch(error.failure) &&
           !this.#endpoints.hasMultiple
         )
           this.#events.refused(error.failure);
-        this.#retry();
+        (this.#resumeRetry ?? moveOn)();
       });
+      running.add(attempt);
     };
-    this.#cancelRetry = clock.after(this.#dialInMs, reconnect, { idle: !this.#keepsAlive });
+    this.#cancelRetry = this.#options.clock.after(delayMs, reconnect, { idle: !this.#keepsAlive });
+  }
+
+  #stopDialling(): void {
+    this.#cancelRetry();
+    this.#resumeRetry = undefined;
+    this.#attempts.abort();
+    this.#attempts = new AbortController();
   }
 
   #setState(state: WireState): void {

@@ -79,7 +79,7 @@ interface PendingRequest {
   seen: number;
   /** True while the application waits for the reply. */
   wanted: boolean;
-  /** True while the request waits to be resent after a rejection by a non-leader. */
+  /** True while the request waits for the connection, or after a rejection by a non-leader. */
   isParked: boolean;
 }
 
@@ -379,7 +379,8 @@ class Remote implements Keyspace {
     } catch (error) {
       return this.#failLocally(waiting, encodingError(`${request.kind} at ${this.label}`, error));
     }
-    if (sent === "offline") return;
+    waiting.isParked = sent === "offline";
+    if (waiting.isParked) return;
     if (sent === "tooLarge") return this.#failLocally(waiting, tooLarge(request.kind, this.label));
     state.sent = true;
     if (waiting.sends > 0) this.#hasResent = true;

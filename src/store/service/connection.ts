@@ -56,8 +56,8 @@ const STRANGER_IN_FLIGHT_MAX = 4;
 const CONGESTED_BYTES: number = 2 << 20;
 /** A connection ends if more than this piles up behind its congested output. */
 const PILED_BYTES_MAX: number = 64 << 20;
-/** A ping waits behind a login or a long frame, so the server then sends pongs by itself (REM-12). */
-const PONG_MS = 300;
+/** A ping waits behind a login or a long frame, so the server then sends heartbeats (REM-12). */
+const HEARTBEAT_MS = 300;
 /** Maximum open watches per connection. */
 const WATCHES_MAX = 65_536;
 
@@ -97,9 +97,9 @@ export class ServiceConnection implements StreamHandler {
   #authenticated: Identity | undefined;
   /** True while a password is being checked. Later messages wait for the result. */
   #authenticating = false;
-  #pongScheduled = false;
-  /** When the next pong is due. Undefined unless a frame has arrived in part. */
-  #uploadPongAtMs: number | undefined;
+  #heartbeatScheduled = false;
+  /** When the next heartbeat is due. Undefined unless a frame has arrived in part. */
+  #uploadHeartbeatAtMs: number | undefined;
   readonly #stream: ByteStream;
   readonly #reader = new FrameReader<ClientMessage>(clientCodec, REQUEST_FRAME_BYTES_MAX, (head) =>
     this.#refuseLongFrame(head),
@@ -356,31 +356,31 @@ export class ServiceConnection implements StreamHandler {
     return known.kind === "user" ? authenticator.revalidate(known) : known;
   }
 
-  /** Sends pongs while a login waits for its check, or may be in input that waits for its turn. */
+  /** Sends heartbeats while a login waits for its check, or may be in input that waits for its turn. */
   #showAlive(): void {
     const isWaiting = (): boolean =>
       !this.#closed && (this.#authenticating || (this.#isStranger && this.#task.waits));
-    if (this.#pongScheduled || !isWaiting()) return;
-    this.#pongScheduled = true;
-    const pong = (): void => {
-      this.#pongScheduled = false;
-      if (isWaiting()) this.#send({ kind: "pong" });
+    if (this.#heartbeatScheduled || !isWaiting()) return;
+    this.#heartbeatScheduled = true;
+    const heartbeat = (): void => {
+      this.#heartbeatScheduled = false;
+      if (isWaiting()) this.#send({ kind: "heartbeat" });
       this.#showAlive();
     };
-    this.#context.clock.after(PONG_MS, pong, { idle: true });
+    this.#context.clock.after(HEARTBEAT_MS, heartbeat, { idle: true });
   }
 
-  /** Sends pongs while a frame keeps arriving. A stalled upload gets none, so its client reconnects. */
+  /** Sends heartbeats while a frame keeps arriving. A stalled upload gets none. */
   #acknowledgeUpload(): void {
     if (this.#reader.bufferedBytes === 0 || this.#isStranger || this.#full()) {
-      this.#uploadPongAtMs = undefined;
+      this.#uploadHeartbeatAtMs = undefined;
       return;
     }
     const nowMs = this.#context.clock.monotonicMs();
-    this.#uploadPongAtMs ??= nowMs + PONG_MS;
-    if (nowMs < this.#uploadPongAtMs) return;
-    this.#uploadPongAtMs = nowMs + PONG_MS;
-    this.#send({ kind: "pong" });
+    this.#uploadHeartbeatAtMs ??= nowMs + HEARTBEAT_MS;
+    if (nowMs < this.#uploadHeartbeatAtMs) return;
+    this.#uploadHeartbeatAtMs = nowMs + HEARTBEAT_MS;
+    this.#send({ kind: "heartbeat" });
   }
 
   #authenticate(user: string, password: string): void {
