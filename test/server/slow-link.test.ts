@@ -17,6 +17,13 @@ const NOT_LEADER = failure("NOT_LEADER", {
   remedy: "",
   details: { leaderUrls: "http://here:1", term: 1 },
 });
+const CLUSTER = {
+  urls: () => [],
+  leaderUrls: () => ["http://here:1"],
+  isLeader: false,
+  submitCommand: () => assert.fail("unexpected member command"),
+  observe: () => () => {},
+};
 
 /** All ports serve one replica, but `FOLLOWER` only forwards. A handshake is two round trips. */
 async function start(t: TestContext, roundTripMs: number, ports = [1, 2, FOLLOWER]) {
@@ -29,13 +36,16 @@ async function start(t: TestContext, roundTripMs: number, ports = [1, 2, FOLLOWE
     roundTripMs,
     frozen: new Set<number>(),
     closed: new Set<number>(),
+    /** The ports whose round trip is always 1 ms. */
+    near: new Set<number>(),
     dials: 0,
     open: new Set<ByteStream>(),
   };
   const dial: Network["dial"] = async (address, attach, signal) => {
     const port = address.kind === "tcp" ? address.port : 0;
     link.dials++;
-    await sleep(clock, link.roundTripMs);
+    const delayMs = (): number => (link.near.has(port) ? 1 : link.roundTripMs);
+    await sleep(clock, delayMs());
     if (link.closed.has(port)) throw new Error("connection refused");
     const delayed = (stream: ByteStream): StreamHandler => {
       const handler = attach(stream);
@@ -55,7 +65,7 @@ async function start(t: TestContext, roundTripMs: number, ports = [1, 2, FOLLOWE
         drained: () => handler.drained(),
         received: (bytes) => {
           if (link.frozen.has(port)) return;
-          arrivalMs = Math.max(arrivalMs, time.monotonicMs() + link.roundTripMs);
+          arrivalMs = Math.max(arrivalMs, time.monotonicMs() + delayMs());
           time.after(arrivalMs - time.monotonicMs(), () => {
             if (link.open.has(stream)) handler.received(bytes);
           });
@@ -69,6 +79,7 @@ async function start(t: TestContext, roundTripMs: number, ports = [1, 2, FOLLOWE
     const member = cutNetwork(port === FOLLOWER ? refusing : driver, () => Infinity, {
       clock,
       forwarding: driver,
+      cluster: port === FOLLOWER ? CLUSTER : undefined,
     });
     return await member.dial(address, delayed, signal);
   };
@@ -182,6 +193,43 @@ test("[REM-17] a silent endpoint does not reset the backoff for those that refus
   [link.frozen, link.closed] = [new Set([1]), new Set([2, 3, 4])];
   await assert.rejects(putWithin(21_000), { code: "TIMEOUT" });
   assert.ok(link.dials <= 40, `${link.dials} attempts`);
+});
+
+test("[REM-24] a client leaves a member whose link slows gradually", async (t) => {
+  const { link, putWithin } = await start(t, 1);
+  link.near.add(2);
+  for (; link.roundTripMs < 2_000; link.roundTripMs += 100) await putWithin(2_000);
+  await putWithin(10);
+});
+
+test("[REM-24] occasional replies do not hide that a slow link has become slower", async (t) => {
+  const { keyspace, link, putWithin, wait } = await start(t, 600);
+  link.near.add(2);
+  for (; link.roundTripMs < 3_300; link.roundTripMs += 100) {
+    keyspace.call(PUT).catch(() => {});
+    await wait(1_200);
+  }
+  await putWithin(10);
+});
+
+test("[REM-24] a client moves from a distant follower to a near leader", async (t) => {
+  const { link, putWithin, wait } = await start(t, 400, [FOLLOWER, 1]);
+  link.near.add(1);
+  await putWithin(400);
+  await wait(10);
+  await putWithin(10);
+});
+
+test("[REM-24] writes keep their order when the link to a follower slows", async (t) => {
+  const { keyspace, link, within, wait } = await start(t, 1, [FOLLOWER, 1]);
+  link.roundTripMs = 700;
+  const puts = [];
+  for (; puts.length < 40; await wait(50)) puts.push(keyspace.call(PUT));
+  const revisions = (await within(9_000, Promise.all(puts))).map(({ revision }) => revision);
+  assert.deepEqual(
+    revisions,
+    revisions.toSorted((a, b) => a - b),
+  );
 });
 
 test("[REM-24] failover is fast again once the link is", async (t) => {

@@ -13,7 +13,7 @@
  * - I5 When the client switches endpoints, it closes the old connection only after the new one is
  *   established.
  * - I6 If the client cannot reach the leader, the connected server forwards requests until a new
- *   leader is reported. It also forwards them while the link is slow.
+ *   leader is reported. It also forwards them on a connection that has been slow from the start.
  * - I7 Connection attempts back off until a request succeeds. A handshake alone is no success. Only
  *   the attempt to reach a newly reported leader never waits.
  * - I8 Once a login has worked, a refused login is treated as a lost connection.
@@ -162,6 +162,15 @@ export class Link {
   #pingedAtMs: number | undefined;
   /** How long the latest ping or handshake took, up to `SLOW_ROUND_TRIP.maxMs`. */
   #roundTripMs = 0;
+  /**
+   * The longest round trip that delays the failover. It grows only after the other endpoints have
+   * had their chance, and is undefined from then until the next measurement.
+   */
+  #toleratedMs: number | undefined;
+  /** Only a handshake sets this. Otherwise forwarded requests could pass earlier, rejected ones. */
+  #wasAlwaysSlow = false;
+  /** The URLs of the announced leader, until `followLeader` has tried them. */
+  #leaderToTry: readonly string[] = [];
   /** When to leave the connected member. Undefined unless it has announced that it has no leader. */
   #leaveAtMs: number | undefined;
   #cancelRetry: Cancel = () => {};
@@ -185,7 +194,7 @@ export class Link {
    * Also true on a slow link, where a redirect costs far more than a hop within the cluster.
    */
   get needsForwarding(): boolean {
-    return this.#unreachableLeader !== "" || this.#isLinkSlow;
+    return this.#unreachableLeader !== "" || (this.#wasAlwaysSlow && this.#isLinkSlow);
   }
 
   get #isLinkSlow(): boolean {
@@ -358,6 +367,8 @@ export class Link {
               return stop(new Error("it belongs to another cluster"), hello.cluster);
             greeted = true;
             stop();
+            this.#toleratedMs = undefined;
+            this.#wasAlwaysSlow = true;
             this.#measureRoundTrip(nowMs);
             this.#onHello(stream, address, hello);
           },
@@ -436,6 +447,7 @@ export class Link {
     this.#cluster = cluster;
     this.#backlog = 0;
     this.#leaveAtMs = undefined;
+    this.#leaderToTry = [];
     // The handshake does not show whether the login works again.
     if (!QuorateError.is(this.#lastError?.cause, "UNAUTHENTICATED")) this.#lastError = undefined;
     this.isServerDraining = false;
@@ -457,6 +469,7 @@ export class Link {
     this.#isSilent = false;
     if (this.#state !== "suspended") return;
     // The server or the link was only slow.
+    this.#toleratedMs = undefined;
     this.#stopDialling();
     this.#events.readyToRetry();
     this.#setState("connected");
@@ -465,6 +478,10 @@ export class Link {
   #measureRoundTrip(sentAtMs: number): void {
     const tookMs = this.#options.clock.monotonicMs() - sentAtMs;
     this.#roundTripMs = Math.min(tookMs, SLOW_ROUND_TRIP.maxMs);
+    this.#toleratedMs ??= this.#roundTripMs;
+    if (tookMs > SLOW_ROUND_TRIP.minMs) return;
+    this.#toleratedMs = 0;
+    this.#wasAlwaysSlow = false;
   }
 
   /**
@@ -487,6 +504,13 @@ export class Link {
     // If the server names the unreachable leader again, it could not forward the request. Try the
     // other endpoints.
     this.#scheduleRedirect(urls === "" || urls === this.#unreachableLeader ? [] : urls.split(","));
+  }
+
+  /** Call this after a write. A slow member forwards instead of redirecting, but the leader may be near. */
+  followLeader(): void {
+    if (!this.#wasAlwaysSlow || this.#isRedirecting || this.#leaderToTry.length === 0) return;
+    this.#scheduleRedirect(this.#leaderToTry);
+    this.#leaderToTry = [];
   }
 
   /**
@@ -574,6 +598,7 @@ export class Link {
         return;
       case "members":
         this.#endpoints.learn(message.urls);
+        this.#leaderToTry = message.leaderUrls;
         // A standalone server announces neither members nor a leader.
         if (message.urls.length === 0 || message.leaderUrls.length > 0) this.#leaveAtMs = undefined;
         else this.#leaveAtMs ??= this.#options.clock.monotonicMs() + LEADERLESS_MAX_MS;
@@ -646,15 +671,11 @@ export class Link {
     };
     const check = (): void => {
       checkLater();
-      const { hasMultiple } = this.#endpoints;
       const silentMs = clock.monotonicMs() - this.#lastReceivedMs;
-      // The ping may leave one check late, and its round trip may grow by a quarter.
-      const pongDueMs = 1.5 * FAILOVER_PING_MS + 1.25 * this.#roundTripMs;
-      const failoverMs = Math.max(FAILOVER_SILENCE_MS, pongDueMs);
       if (!this.#events.expecting()) this.#lastReceivedMs = clock.monotonicMs();
       else if (!this.#isSilent) this.#isSilent = silentMs >= this.#pingAfterMs;
       else if (silentMs >= SILENCE_MAX_MS) return this.drop();
-      else if (hasMultiple && silentMs >= failoverMs) return this.#suspend();
+      else if (silentMs >= FAILOVER_SILENCE_MS && this.#shouldFailOver) return this.#suspend();
       // A long round trip may have been a single pause, so measure it again.
       if ((this.#isSilent || this.#isLinkSlow) && this.#pingedAtMs === undefined) {
         this.#pingedAtMs = clock.monotonicMs();
@@ -677,6 +698,13 @@ export class Link {
     if (!isWatchDue && !(this.needsForwarding && this.#events.expecting())) return;
     this.#leaveAtMs = nowMs + LEADERLESS_MAX_MS;
     this.#scheduleRedirect([]);
+  }
+
+  /** True if there are other endpoints, and the pong is late even for this link. */
+  get #shouldFailOver(): boolean {
+    if (!this.#endpoints.hasMultiple || this.#pingedAtMs === undefined) return false;
+    const usualMs = Math.min(this.#roundTripMs, this.#toleratedMs ?? Infinity);
+    return this.#options.clock.monotonicMs() - this.#pingedAtMs >= 1.5 * usualMs;
   }
 
   get #pingAfterMs(): number {
