@@ -100,8 +100,7 @@ test("[OWN-3] a watch gets the changes that another client made during its outag
     () => seen.join(),
   );
   assert.deepEqual(seen, ["1", "2"]);
-  await reader.close();
-  await failsWith(reading, "CLOSED");
+  await Promise.all([failsWith(reading, "CLOSED"), reader.close()]);
 });
 
 test("[OWN-3] a page of a past revision is complete, although its keys were replaced since", async () => {

@@ -71,7 +71,7 @@ export const SEEDS: Readonly<Record<string, number>> = {
   P2: 1,
   P3: 21,
   P4: 1,
-  A1: 1,
+  A1: 2,
   A2: 1,
   A3: 1,
   C1: 1,
