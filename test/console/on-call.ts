@@ -330,7 +330,8 @@ export function onCall(open: OpenTab): void {
         await Promise.all(names.slice(at, at + 250).map((name) => q.lock(name).tryAcquire()));
       await using tab = await firstPage();
       await tab.page.keyboard.type("/orders/42");
-      await tab.link(/orders\/42 held by billing/).waitFor();
+      // Once the demo has run for five minutes, the line also reports the wait as trouble.
+      await tab.link(/orders\/42 (a caller has waited .+, )?held by billing/).waitFor();
       await tab.page.keyboard.press("Enter");
       await tab.page
         .locator("section", { hasText: "Holders" })
