@@ -494,15 +494,14 @@ class Etcd implements Keyspace {
     const { path, request } = METHODS.leaseKeepAlive;
     const bytes = await new Promise<Uint8Array>((resolve, reject) => {
       const stream = this.#options.client.duplex(path, {
-        received: (reply) => {
-          resolve(reply);
-          stream.end();
-        },
+        received: resolve,
         ended: (status) => reject(status),
       });
       onAbort(signal, () => stream.cancel());
       const message: Init<LeaseId> = { id };
       stream.send(request.encode(message));
+      // Ending only after the reply would keep the process alive for one more round trip.
+      stream.end();
     });
     return this.#decode(METHODS.leaseKeepAlive, bytes);
   }

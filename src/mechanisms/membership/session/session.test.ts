@@ -125,26 +125,63 @@ describe("session", { timeout: 120_000 }, () => {
     await keyspace.close();
   });
 
-  test("[SES-1] a renewal that times out is retried, and the session survives", async () => {
+  test("[SES-1] a renewal that fails is retried after a short pause", async () => {
     const { clock, keyspace } = await setUp();
     const renewalTimes: number[] = [];
-    const silent: Keyspace = {
+    const failing: Keyspace = {
       ...keyspace,
       call: async (request, options) => {
         if (request.kind !== "leaseKeepAlive") return keyspace.call(request, options);
         renewalTimes.push(clock.monotonicMs());
         if (renewalTimes.length > 1) return keyspace.call(request, options);
-        await new Promise<void>((resolve) => void clock.after(options?.timeoutMs ?? 0, resolve));
-        throw fail("TIMEOUT", { object: "leaseKeepAlive", what: "got no reply", remedy: "" });
+        throw fail("UNAVAILABLE", { object: "the backend", what: "is down", remedy: "" });
       },
     };
-    const session = await openSession(silent, clock, OPTIONS);
+    const session = await openSession(failing, clock, OPTIONS);
     await clock.run(6_000);
     assert.equal(session.signal.aborted, false);
     const [first = 0, second = 0, third = 0] = renewalTimes;
-    const pauseMs = second - first - 1_000;
+    const pauseMs = second - first;
     assert.ok(pauseMs >= 50 && pauseMs <= 100, `paused for ${pauseMs} ms`);
     assert.deepEqual([first, third - second], [2_000, 1_000]);
+    await session.end();
+    await keyspace.close();
+  });
+
+  test("[SES-1] a renewal without a reply does not delay the next, whose reply aborts it", async () => {
+    const { clock, keyspace } = await setUp();
+    const events: string[] = [];
+    const note = (what: string): number => events.push(`${what} at ${clock.monotonicMs()}`);
+    const silent: Keyspace = {
+      ...keyspace,
+      call: async (request, options) => {
+        if (request.kind !== "leaseKeepAlive" || note("sent") > 1)
+          return keyspace.call(request, options);
+        await sleep(clock, options?.timeoutMs ?? 0, options?.signal);
+        note("ended");
+        throw fail("ABORTED", { object: "leaseKeepAlive", what: "got no reply", remedy: "" });
+      },
+    };
+    const session = await openSession(silent, clock, OPTIONS);
+    await clock.run(3_500);
+    assert.deepEqual(events, ["sent at 2000", "sent at 3000", "ended at 3100", "sent at 4000"]);
+    await session.end();
+    await keyspace.close();
+  });
+
+  test("[SES-1] if two replies arrive together after a stall, the newer renewal counts", async () => {
+    const { clock, keyspace } = await setUp();
+    const delaysMs = [1_500, 510];
+    const stalled: Keyspace = {
+      ...keyspace,
+      call: async (request, options) => {
+        if (request.kind === "leaseKeepAlive") await sleep(clock, delaysMs.shift() ?? 1_000);
+        return keyspace.call(request, options);
+      },
+    };
+    const session = await openSession(stalled, clock, OPTIONS);
+    await clock.run(2_600);
+    assert.equal(session.remainingMs(), 2_700 - 600);
     await session.end();
     await keyspace.close();
   });

@@ -37,6 +37,8 @@ const MARGIN_SHARE = 1 / 10;
  */
 const RETRY_SHARE_MIN = 1 / 30;
 const RETRY_SHARE_MAX = 1 / 15;
+/** How long the other renewals may still succeed after one has, as a fraction of the TTL. */
+const GRACE_SHARE = 1 / 30;
 
 export interface SessionOptions {
   readonly ttlMs: number;
@@ -89,12 +91,14 @@ class Heartbeat implements OwnedSession {
   readonly #controller = new AbortController();
   readonly signal: AbortSignal = liveSignal(this.#controller.signal, () => void this.#check());
   #hasEnded = false;
-  #endsAt: number;
+  /** When the newest confirmed request was sent. */
+  #confirmedAt: number;
   #holds = 0;
   #cancelRenew: Cancel = () => {};
   #cancelExpiryTimer: Cancel = () => {};
   readonly #cancelTurns: Cancel | undefined;
-  #renewing = false;
+  /** Each of these aborts a renewal in flight. */
+  readonly #renewals = new Set<AbortController>();
   #retained = 0;
   /** The unconfirmed removals. Defined only while a lost session's lease may still exist. */
   #removals: Set<() => Promise<unknown>> | undefined;
@@ -116,13 +120,17 @@ class Heartbeat implements OwnedSession {
     this.#backoff = new Backoff({ clock, entropy }, pauses);
     this.lease = lease;
     this.ttlMs = ttlMs;
-    this.#endsAt = sentAt + ttlMs * (1 - MARGIN_SHARE);
-    this.#scheduleRenewal(this.#msUntilRenewal(sentAt));
+    this.#confirmedAt = sentAt;
+    this.#scheduleRenewal(this.#msUntilRenewal());
     this.#startExpiryTimer();
     // After a process pause, other timers may fire before the expiry timer. So check the deadline
     // on every event-loop turn. Signals derived from the session's signal then abort before those
     // timers run.
     this.#cancelTurns = clock.eachTurn?.(() => void this.#check());
+  }
+
+  get #endsAt(): number {
+    return this.#confirmedAt + this.ttlMs * (1 - MARGIN_SHARE);
   }
 
   remainingMs(): number {
@@ -190,11 +198,12 @@ class Heartbeat implements OwnedSession {
   }
 
   /** Counts from the last request, as the deadline does. A slow reply then costs no retry time. */
-  #msUntilRenewal(sentAt: number): number {
-    return Math.max(0, this.ttlMs * RENEW_SHARE - (this.#clock.monotonicMs() - sentAt));
+  #msUntilRenewal(): number {
+    return Math.max(0, this.ttlMs * RENEW_SHARE - (this.#clock.monotonicMs() - this.#confirmedAt));
   }
 
   #scheduleRenewal(delayMs: number): void {
+    this.#cancelRenew();
     this.#cancelRenew = this.#clock.after(delayMs, () => void this.#renew(), {
       idle: true,
     });
@@ -223,29 +232,50 @@ class Heartbeat implements OwnedSession {
     return true;
   }
 
+  /**
+   * Sends a renewal, whose reply counts until the session's deadline. If that reply is late, the next
+   * renewal runs beside it.
+   */
   async #renew(): Promise<void> {
-    if (this.#check() || this.#renewing) return;
-    this.#renewing = true;
-    const sentAt = this.#clock.monotonicMs();
-    let delayMs: number | undefined;
+    if (this.#check()) return;
+    const [sentAt, renewal] = [this.#clock.monotonicMs(), new AbortController()];
+    this.#renewals.add(renewal);
+    this.#scheduleRenewal(this.ttlMs * RENEW_SHARE);
     try {
-      const timeoutMs = Math.max(1, this.ttlMs * RENEW_SHARE);
       const renewed = await this.#keyspace.call(
         { kind: "leaseKeepAlive", id: this.lease },
-        { timeoutMs },
+        { signal: renewal.signal, timeoutMs: Math.max(1, Math.ceil(this.remainingMs())) },
       );
-      if (this.#check()) return;
+      if (!this.#renewals.delete(renewal) || this.#check()) return;
+      if (renewed.ttlMs <= 0) return this.markExpired();
+      this.#confirmedAt = Math.max(this.#confirmedAt, sentAt);
       this.#backoff.reset();
-      if (renewed.ttlMs > 0) this.#endsAt = sentAt + this.ttlMs * (1 - MARGIN_SHARE);
-      else this.#lose(this.#expiredError());
+      this.#endOverlap();
     } catch (error) {
-      if (isStoreGone(error)) this.#lose(this.#goneError(error));
+      if (!this.#renewals.delete(renewal)) return;
+      if (isStoreGone(error)) return this.#lose(this.#goneError(error));
       // If no retry succeeds, the expiry timer ends the session.
-      delayMs = this.#backoff.nextMs();
-    } finally {
-      this.#renewing = false;
-      if (!this.#hasEnded) this.#scheduleRenewal(delayMs ?? this.#msUntilRenewal(sentAt));
+      this.#scheduleRenewal(this.#backoff.nextMs());
     }
+  }
+
+  /**
+   * Aborts the other renewals before it schedules the next, because an idle process can exit only
+   * between renewals. They get a moment first, since replies arrive together after a stall.
+   */
+  #endOverlap(): void {
+    const resume = (): void => {
+      this.#abortRenewals();
+      this.#scheduleRenewal(this.#msUntilRenewal());
+    };
+    if (this.#renewals.size === 0) return resume();
+    this.#cancelRenew();
+    this.#cancelRenew = this.#clock.after(this.ttlMs * GRACE_SHARE, resume, { idle: true });
+  }
+
+  #abortRenewals(): void {
+    for (const renewal of this.#renewals) renewal.abort();
+    this.#renewals.clear();
   }
 
   /**
@@ -255,7 +285,7 @@ class Heartbeat implements OwnedSession {
   #lostError(stoppedMs: number): QuorateError {
     const cause = this.#keyspace.connectionError?.();
     const what = `renewal stopped for ${formatSeconds(stoppedMs)}, the lease was ${formatSeconds(this.ttlMs)}`;
-    const remedy = `Move long work off the event loop, check the connection, or raise sessionTtlMs (${this.ttlMs}).`;
+    const remedy = `Move long work off the event loop, check for a slow or full link, or raise sessionTtlMs (${this.ttlMs}).`;
     const description =
       cause === undefined
         ? { what, remedy }
@@ -314,6 +344,7 @@ class Heartbeat implements OwnedSession {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
     this.#cancelRenew();
+    this.#abortRenewals();
     this.#cancelExpiryTimer();
     this.#cancelTurns?.();
     this.#controller.abort(reason);
