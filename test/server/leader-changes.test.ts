@@ -291,7 +291,7 @@ test("[REM-13] the client stays with a newly elected leader that is not ready ye
 });
 
 for (const open of ["request", "watch"])
-  test(`[REM-7] with an open ${open}, the client pings its only server after 2 s of silence, and reconnects after 8 s`, async () => {
+  test(`[REM-7] with an open ${open}, the client pings its only server after 2 s of silence, and dials again after 3 s`, async () => {
     const [time, clock] = steppedClock();
     await withPair(
       [1],
@@ -311,7 +311,7 @@ for (const open of ["request", "watch"])
         };
         const waiting = open === "watch" ? keyspace.watch({ key: KEY }).ready : keyspace.call(PUT);
         await settleBy<unknown>(time, 9_000, waiting);
-        assert.deepEqual(seen, ["ping 2000", "dial 8000"]);
+        assert.deepEqual(seen, ["ping 2000", "dial 3000"]);
       },
       clock,
     );

@@ -3,8 +3,10 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
 import { failure } from "../../src/base/errors.ts";
+import { prng } from "../../src/base/prng.ts";
 import { sleep } from "../../src/base/ports/clock.ts";
 import type { ByteStream, Network, StreamHandler } from "../../src/base/ports/network.ts";
+import { openSession } from "../../src/mechanisms/membership/session/session.ts";
 import { wrapDriver } from "../../src/store/driver/wrap.ts";
 import { cutNetwork, memoryDriver, openClient } from "./cut-network.ts";
 import { settleBy, steppedClock } from "./stepped-clock.ts";
@@ -27,7 +29,8 @@ const CLUSTER = {
 
 /** All ports serve one replica, but `FOLLOWER` only forwards. A handshake is two round trips. */
 async function start(t: TestContext, roundTripMs: number, ports = [1, 2, FOLLOWER]) {
-  const driver = await memoryDriver();
+  const [driver, other] = [await memoryDriver(), await memoryDriver()];
+  t.after(() => other.close());
   const [time, clock] = steppedClock();
   const refusing = wrapDriver(driver, {
     submit: (_request, _caller, done) => done({ ok: false, failure: NOT_LEADER }),
@@ -38,6 +41,12 @@ async function start(t: TestContext, roundTripMs: number, ports = [1, 2, FOLLOWE
     closed: new Set<number>(),
     /** The ports whose round trip is always 1 ms. */
     near: new Set<number>(),
+    /** The ports that another cluster has taken over. */
+    foreign: new Set<number>(),
+    /** The connections that deliver nothing more, although they stay open. */
+    dead: new Set<ByteStream>(),
+    /** The connections that do not keep the process alive. */
+    idle: new Set<ByteStream>(),
     dials: 0,
     open: new Set<ByteStream>(),
   };
@@ -50,6 +59,7 @@ async function start(t: TestContext, roundTripMs: number, ports = [1, 2, FOLLOWE
     const delayed = (stream: ByteStream): StreamHandler => {
       const handler = attach(stream);
       const write = stream.write.bind(stream);
+      stream.keepAlive = (hold) => void (hold ? link.idle.delete(stream) : link.idle.add(stream));
       let sentMs = 0;
       // Uploads pass at 10 kB/s.
       stream.write = (bytes) => {
@@ -64,7 +74,7 @@ async function start(t: TestContext, roundTripMs: number, ports = [1, 2, FOLLOWE
       return {
         drained: () => handler.drained(),
         received: (bytes) => {
-          if (link.frozen.has(port)) return;
+          if (link.frozen.has(port) || link.dead.has(stream)) return;
           arrivalMs = Math.max(arrivalMs, time.monotonicMs() + delayMs());
           time.after(arrivalMs - time.monotonicMs(), () => {
             if (link.open.has(stream)) handler.received(bytes);
@@ -76,7 +86,8 @@ async function start(t: TestContext, roundTripMs: number, ports = [1, 2, FOLLOWE
         },
       };
     };
-    const member = cutNetwork(port === FOLLOWER ? refusing : driver, () => Infinity, {
+    const own = port === FOLLOWER ? refusing : driver;
+    const member = cutNetwork(link.foreign.has(port) ? other : own, () => Infinity, {
       clock,
       forwarding: driver,
       cluster: port === FOLLOWER ? CLUSTER : undefined,
@@ -94,6 +105,8 @@ async function start(t: TestContext, roundTripMs: number, ports = [1, 2, FOLLOWE
     keyspace,
     within,
     states,
+    startSession: () =>
+      within(10, openSession(keyspace, clock, { ttlMs: 10_000, entropy: prng(1) })),
     putWithin: (ms: number) => within(ms + 1, keyspace.call(PUT, { timeoutMs: ms + 1 })),
     wait: (ms: number) => within(ms, sleep(clock, ms)),
   };
@@ -248,4 +261,57 @@ test("[REM-17] overlapping attempts stay few in an outage, and find the member t
   assert.ok(link.dials <= 15 && link.open.size <= 4, `${link.dials}, ${link.open.size} open`);
   link.frozen.delete(2);
   await putWithin(4_600);
+});
+
+test("[REM-24] a cluster does not count as replaced while a slow attempt may still reach it", async (t) => {
+  const { link, putWithin } = await start(t, 1, [1, 2, 4]);
+  link.near = link.foreign = new Set([2, 4]);
+  link.roundTripMs = 2_000;
+  for (const stream of link.open) stream.destroy();
+  await putWithin(7_000);
+});
+
+test("[REM-24] a cluster counts as replaced once its last endpoint has stayed silent", async (t) => {
+  const { link, putWithin } = await start(t, 1, [1, 2, 4]);
+  [link.foreign, link.frozen] = [new Set([2, 4]), new Set([1])];
+  for (const stream of link.open) stream.destroy();
+  await assert.rejects(putWithin(9_000), /a new or restored cluster has its addresses/);
+});
+
+for (const roundTripMs of [3_600, 4_200])
+  test(`[SES-1] a session of 10 s survives a round trip of ${roundTripMs} ms`, async (t) => {
+    const { link, startSession, wait } = await start(t, 1, [1]);
+    const session = await startSession();
+    link.roundTripMs = roundTripMs;
+    await wait(40_000);
+    assert.equal(session.signal.reason, undefined);
+  });
+
+test("[REM-24] a session survives a dead connection to its only server", async (t) => {
+  const { link, startSession, wait } = await start(t, 1, [1]);
+  const session = await startSession();
+  link.dead = new Set(link.open);
+  await wait(20_000);
+  assert.deepEqual([session.signal.reason, link.dials, link.open.size], [undefined, 2, 1]);
+});
+
+test("[REM-7] a client closes a connection after 8 s of silence", async (t) => {
+  const { link, putWithin, wait } = await start(t, 1, [1]);
+  link.frozen = link.closed = new Set([1]);
+  await assert.rejects(putWithin(7_900), { code: "TIMEOUT" });
+  assert.equal(link.open.size, 1);
+  await wait(200);
+  assert.equal(link.open.size, 0);
+});
+
+test("[REM-4] attempts to reach a silent server keep the process alive only during a call", async (t) => {
+  const { link, putWithin, wait } = await start(t, 1, [1]);
+  link.frozen.add(1);
+  await assert.rejects(putWithin(4_000), { code: "TIMEOUT" });
+  assert.deepEqual([link.open.size, link.idle.size], [2, 2]);
+  const put = putWithin(1_000);
+  assert.equal(link.idle.size, 0);
+  await assert.rejects(put, { code: "TIMEOUT" });
+  await wait(3_008);
+  assert.equal(link.open.size, 0, "a gap follows the attempt");
 });

@@ -329,9 +329,9 @@ describe("before the login", { skip: oneAddress, timeout: 240_000 }, () => {
     t.mock.getter(Task.prototype, "waits", () => true);
     const connection = dial(nativeStart(login("p")));
     await until(
-      () => connection.socket.destroyed || connection.messages("heartbeat").length > 1,
-      () => "no heartbeat",
+      () => connection.socket.destroyed || connection.messages("alive").length > 1,
+      () => "no sign of life",
     );
-    assert.ok(connection.messages("heartbeat").length > 1);
+    assert.ok(connection.messages("alive").length > 1);
   });
 });

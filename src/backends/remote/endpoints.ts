@@ -120,7 +120,6 @@ export class Endpoints {
    * firewall, and a session could expire while the client waits for each of them.
    */
   markUnreachable(address: Address): void {
-    if (!this.#failed.has(addressText(address))) this.#failed.set(addressText(address), undefined);
     if (includes(this.#configured, address)) return;
     const balancers = this.#configured.filter((each) => this.mayBeBalancer(each));
     if (balancers.length > 0) this.#extra = balancers[this.#extraTurns++ % balancers.length];

@@ -6,10 +6,10 @@
  * - I1 Messages sent in the same event-loop turn are batched into few writes.
  * - I2 Nothing is queued while disconnected. The sender must resend its messages on the `connected`
  *   event.
- * - I3 Endpoints are tried in turn, the leader first. A slow attempt continues beside the next one,
- *   and the first handshake wins.
+ * - I3 Endpoints are tried in turn, the leader first. Except in a redirect, a slow attempt continues
+ *   beside the next one, and the first handshake wins.
  * - I4 If the client expects data and the server is silent, the client sends a ping and later
- *   disconnects. Meanwhile it tries the other endpoints. It stays if its server answers first.
+ *   disconnects. Meanwhile it tries new connections. It stays if its server answers first.
  * - I5 When the client switches endpoints, it closes the old connection only after the new one is
  *   established.
  * - I6 If the client cannot reach the leader, the connected server forwards requests until a new
@@ -66,8 +66,8 @@ const IDLE_OVERLAPS_MAX = 3;
 /** New requests are rejected while more than this many bytes wait to be sent. */
 export const BACKLOG_BYTES_MAX: number = 64 << 20;
 /**
- * How long the server can stay silent before the client pings it. After `SILENCE_MAX_MS` of
- * silence, the client disconnects.
+ * How long the server can stay silent before the client pings it. At its next check, it dials again.
+ * After `SILENCE_MAX_MS` of silence, the client disconnects.
  */
 export const PING_AFTER_MS = 2_000;
 export const SILENCE_MAX_MS = 8_000;
@@ -127,6 +127,8 @@ export class Link {
   readonly #endpoints: Endpoints;
   /** Aborts the connection attempts in progress. */
   #attempts = new AbortController();
+  /** The open connections that wait for `hello`. */
+  readonly #handshakes = new Set<ByteStream>();
   #stream: ByteStream | undefined;
   /** The address of `#stream`. */
   #current: Address | undefined;
@@ -253,6 +255,7 @@ export class Link {
     if (hold === this.#keepsAlive) return;
     this.#keepsAlive = hold;
     this.#stream?.keepAlive(hold);
+    for (const stream of this.#handshakes) stream.keepAlive(hold);
     if (hold) this.#resumeRetry?.();
   }
 
@@ -326,6 +329,7 @@ export class Link {
         isOver = true;
         cancelTimer();
         for (const each of stopWaiting) each();
+        if (opened !== undefined) this.#handshakes.delete(opened);
         if (greeted) return resolve();
         giveUp.abort();
         opened?.destroy();
@@ -377,6 +381,11 @@ export class Link {
       network.dial(address, attach, giveUp.signal).then((stream) => {
         opened = stream;
         if (giveUp.signal.aborted) return stream.destroy();
+        // The first connection always keeps the process alive, because `connect` waits for it.
+        if (this.#cluster !== undefined && !isOver) {
+          this.#handshakes.add(stream);
+          stream.keepAlive(this.#keepsAlive);
+        }
         stream.write(toArray(MAGIC));
       }, stop);
     });
@@ -608,7 +617,7 @@ export class Link {
         this.#pingedAtMs = undefined;
         return;
       case "hello":
-      case "heartbeat":
+      case "alive":
       case "ordered":
       // The link never requests a snapshot.
       case "snapshotPart":
@@ -700,9 +709,12 @@ export class Link {
     this.#scheduleRedirect([]);
   }
 
-  /** True if there are other endpoints, and the pong is late even for this link. */
+  /**
+   * True if the pong is late even for this link. A single server is dialled again too, because a
+   * firewall may have dropped only this connection.
+   */
   get #shouldFailOver(): boolean {
-    if (!this.#endpoints.hasMultiple || this.#pingedAtMs === undefined) return false;
+    if (this.#current?.kind === "local" || this.#pingedAtMs === undefined) return false;
     const usualMs = Math.min(this.#roundTripMs, this.#toleratedMs ?? Infinity);
     return this.#options.clock.monotonicMs() - this.#pingedAtMs >= 1.5 * usualMs;
   }
@@ -738,8 +750,9 @@ export class Link {
     let hasMovedOn = false;
     const moveOn = (): void => {
       if (hasMovedOn || signal.aborted) return;
-      // An attempt keeps the process alive. A gap without attempts lets an idle process exit.
-      const needsGap = !this.#keepsAlive && overlaps >= IDLE_OVERLAPS_MAX;
+      // A dial keeps the process alive. A gap without attempts lets an idle process exit.
+      const needsGap =
+        !this.#keepsAlive && (overlaps >= IDLE_OVERLAPS_MAX || !this.#endpoints.hasMultiple);
       this.#resumeRetry = needsGap && running.size > 0 ? moveOn : undefined;
       if (this.#resumeRetry !== undefined) return;
       hasMovedOn = true;

@@ -56,8 +56,8 @@ const STRANGER_IN_FLIGHT_MAX = 4;
 const CONGESTED_BYTES: number = 2 << 20;
 /** A connection ends if more than this piles up behind its congested output. */
 const PILED_BYTES_MAX: number = 64 << 20;
-/** A ping waits behind a login or a long frame, so the server then sends heartbeats (REM-12). */
-const HEARTBEAT_MS = 300;
+/** A ping waits behind a login or a long frame, so the server then sends `alive` (REM-12). */
+const ALIVE_MS = 300;
 /** Maximum open watches per connection. */
 const WATCHES_MAX = 65_536;
 
@@ -97,9 +97,9 @@ export class ServiceConnection implements StreamHandler {
   #authenticated: Identity | undefined;
   /** True while a password is being checked. Later messages wait for the result. */
   #authenticating = false;
-  #heartbeatScheduled = false;
-  /** When the next heartbeat is due. Undefined unless a frame has arrived in part. */
-  #uploadHeartbeatAtMs: number | undefined;
+  #isAliveScheduled = false;
+  /** When the next `alive` is due. Undefined unless a frame has arrived in part. */
+  #uploadAliveAtMs: number | undefined;
   readonly #stream: ByteStream;
   readonly #reader = new FrameReader<ClientMessage>(clientCodec, REQUEST_FRAME_BYTES_MAX, (head) =>
     this.#refuseLongFrame(head),
@@ -356,31 +356,31 @@ export class ServiceConnection implements StreamHandler {
     return known.kind === "user" ? authenticator.revalidate(known) : known;
   }
 
-  /** Sends heartbeats while a login waits for its check, or may be in input that waits for its turn. */
+  /** Sends `alive` while a login waits for its check, or may be in input that waits for its turn. */
   #showAlive(): void {
     const isWaiting = (): boolean =>
       !this.#closed && (this.#authenticating || (this.#isStranger && this.#task.waits));
-    if (this.#heartbeatScheduled || !isWaiting()) return;
-    this.#heartbeatScheduled = true;
-    const heartbeat = (): void => {
-      this.#heartbeatScheduled = false;
-      if (isWaiting()) this.#send({ kind: "heartbeat" });
+    if (this.#isAliveScheduled || !isWaiting()) return;
+    this.#isAliveScheduled = true;
+    const sendAlive = (): void => {
+      this.#isAliveScheduled = false;
+      if (isWaiting()) this.#send({ kind: "alive" });
       this.#showAlive();
     };
-    this.#context.clock.after(HEARTBEAT_MS, heartbeat, { idle: true });
+    this.#context.clock.after(ALIVE_MS, sendAlive, { idle: true });
   }
 
-  /** Sends heartbeats while a frame keeps arriving. A stalled upload gets none. */
+  /** Sends `alive` while a frame keeps arriving. A stalled upload gets none. */
   #acknowledgeUpload(): void {
     if (this.#reader.bufferedBytes === 0 || this.#isStranger || this.#full()) {
-      this.#uploadHeartbeatAtMs = undefined;
+      this.#uploadAliveAtMs = undefined;
       return;
     }
     const nowMs = this.#context.clock.monotonicMs();
-    this.#uploadHeartbeatAtMs ??= nowMs + HEARTBEAT_MS;
-    if (nowMs < this.#uploadHeartbeatAtMs) return;
-    this.#uploadHeartbeatAtMs = nowMs + HEARTBEAT_MS;
-    this.#send({ kind: "heartbeat" });
+    this.#uploadAliveAtMs ??= nowMs + ALIVE_MS;
+    if (nowMs < this.#uploadAliveAtMs) return;
+    this.#uploadAliveAtMs = nowMs + ALIVE_MS;
+    this.#send({ kind: "alive" });
   }
 
   #authenticate(user: string, password: string): void {

@@ -107,7 +107,7 @@ export type ServerMessage =
   | { readonly kind: "watchEnded"; readonly id: number; readonly failure: Failure }
   | { readonly kind: "pong" }
   /** The server is alive, but cannot answer a ping yet. */
-  | { readonly kind: "heartbeat" }
+  | { readonly kind: "alive" }
   /**
    * The server is closing the connection. It accepts no new requests but still replies to those in
    * flight.
@@ -250,5 +250,5 @@ export const serverCodec: Codec<ServerMessage> = union<ServerMessage>({
   members: struct({ urls: listOf(textCodec), leaderUrls: listOf(textCodec) }),
   ordered: struct({ id: uintCodec, reply: clusterReplyCodec }),
   watchHint: idOnly,
-  heartbeat: empty,
+  alive: empty,
 } as Parameters<typeof union<ServerMessage>>[0]);

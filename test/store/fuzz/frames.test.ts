@@ -127,7 +127,7 @@ function serverMessage(random: Prng): ServerMessage {
     { kind: "watchStarted", id, revision: random.below(99) },
     { kind: "watchBatch", id, batch: { revision: id, events, partial: false } },
     { kind: "watchHint", id },
-    { kind: "heartbeat" },
+    { kind: "alive" },
     { kind: "watchEnded", id, failure: randomFailure(random) },
     { kind: "goAway", failure: randomFailure(random) },
     { kind: "snapshotPart", id, bytes: kv.value },
