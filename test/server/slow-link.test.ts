@@ -315,3 +315,10 @@ test("[REM-4] attempts to reach a silent server keep the process alive only duri
   await wait(3_008);
   assert.equal(link.open.size, 0, "a gap follows the attempt");
 });
+
+test("[REM-24] a renewal does not wait while the connection is suspended", async (t) => {
+  const { keyspace, link, putWithin, within } = await start(t, 1);
+  link.roundTripMs = 2_000;
+  await assert.rejects(putWithin(1_300), { code: "TIMEOUT" });
+  await within(2_001, keyspace.call({ kind: "leaseKeepAlive", id: 1n }));
+});

@@ -266,9 +266,9 @@ export class Link {
 
   send(message: ClientMessage): SendResult {
     if (this.#stream === undefined) return "offline";
-    // A write that is held back can still fail as definite.
-    if (this.#isSilent && this.#state === "suspended" && message.kind === "request")
-      return "offline";
+    // A write that is held back can still fail as definite. A renewal has no time to lose.
+    const mayWait = message.kind === "request" && message.request.kind !== "leaseKeepAlive";
+    if (this.#isSilent && this.#state === "suspended" && mayWait) return "offline";
     if (!this.#writer.add(message)) return "tooLarge";
     if (this.#writer.full) this.#flush();
     else this.#flushSoon();
@@ -349,7 +349,7 @@ export class Link {
       const onTimeout = (): void => {
         const reason = new Error(`no handshake within ${limitMs} ms`);
         if (onSlow === undefined || limitMs === HANDSHAKE_MS) return stop(reason);
-        cancelTimer = clock.after(HANDSHAKE_MS - limitMs, onTimeout, { idle: !this.#keepsAlive });
+        cancelTimer = clock.after(HANDSHAKE_MS - limitMs, onTimeout, { idle: true });
         limitMs = HANDSHAKE_MS;
         isSlow = true;
         // An attempt that hangs is no lasting connection.
@@ -358,7 +358,7 @@ export class Link {
         this.#endpoints.markUnreachable(address);
         onSlow();
       };
-      let cancelTimer = clock.after(limitMs, onTimeout, { idle: !this.#keepsAlive });
+      let cancelTimer = clock.after(limitMs, onTimeout, { idle: true });
       const stopWaiting = [signal, this.#attempts.signal].map((each) => onAbort(each, abandon));
       if (signal?.aborted === true || this.#state === "closed") return abandon();
       const attach = (stream: ByteStream): StreamHandler =>
