@@ -6,6 +6,7 @@ process.on("message", ([id, fails]: [string, boolean]) => waiting.get(id)?.(fail
 process.once("disconnect", () => process.exit());
 
 const q = await connect(process.env["QUORATE_URL"], { accept: "best-effort" });
+process.send?.("connected");
 // The worker has no definition, so the caps can come only from the store.
 await q.queue<string>("imports").work(
   async ({ id, payload }) => {

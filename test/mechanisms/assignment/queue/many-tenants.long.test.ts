@@ -36,18 +36,33 @@ class Fleet {
   readonly failing = new Set<string>();
   readonly all: ChildProcess[] = [];
   killsAt = 0;
+  /** The processes that have yet to connect. Kills wait for them, or starts would use up a busy CPU. */
+  #starting = 0;
+
+  /** The worker of the first job is always killed. */
+  get #isKillDue(): boolean {
+    return (
+      this.all.length === WORKERS || (this.#starting === 0 && performance.now() >= this.killsAt)
+    );
+  }
 
   start(url: string): void {
     const options = { env: { ...process.env, QUORATE_URL: url }, execArgv: [] };
     const worker = fork(join(import.meta.dirname, "many-tenants-worker.js"), options);
     this.all.push(worker);
-    worker.on("message", ([id, tenant]: [string, string]) => {
+    this.#starting++;
+    worker.on("message", (message: "connected" | [string, string]) => {
+      if (message === "connected") {
+        this.#starting--;
+        this.killsAt = Math.max(this.killsAt, performance.now() + KILL_EVERY_MS);
+        return;
+      }
+      const [id, tenant] = message;
       if (!this.startedAt.has(id)) this.startedAt.set(id, performance.now());
       if (tenant.startsWith("small")) this.small.add(id);
       setTimeout(() => worker.send([id, this.failing.has(id)], () => {}), WORK_MS);
-      if (worker.killed || performance.now() < this.killsAt) return;
+      if (worker.killed || !this.#isKillDue) return;
       worker.kill("SIGKILL");
-      this.killsAt = performance.now() + KILL_EVERY_MS;
       this.start(url);
     });
   }
