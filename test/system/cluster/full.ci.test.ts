@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../src/sdk/index.ts";
 import { workOff } from "../../store/capacity/fillers.ts";
-import { fill, isQuota } from "../../store/capacity/small-store.ts";
+import { fill } from "../../store/capacity/small-store.ts";
 import { ProcessCluster } from "./processes.ts";
 
 test("[FULL-4] a full cluster drains under a new leader", { timeout: 240_000 }, async (t) => {
@@ -18,10 +18,12 @@ test("[FULL-4] a full cluster drains under a new leader", { timeout: 240_000 }, 
   const { length } = await fill(add);
 
   await leader.kill();
-  await assert.rejects(add, isQuota);
+  // A full store drops the queue's history (HIS-8). That can make room for one more job.
+  const late = await fill(add, 1);
+  assert.ok(late.length <= 1, `the new leader accepted ${late.length} jobs`);
   assert.deepEqual(await alarms(), ["NOSPACE"]);
   assert.ok((await q.lock("report").tryRun(() => {})).ok);
-  await workOff(length, (...all) => jobs.work(...all));
+  await workOff(length + late.length, (...all) => jobs.work(...all));
   assert.deepEqual(await alarms(), []);
   await add();
 });

@@ -133,6 +133,7 @@ async function run(t: TestContext, url: string, q: Quorate, fleet: Fleet): Promi
   t.diagnostic(`a small tenant's job starts beside the large tenant: ${summary(starts)}`);
   t.diagnostic(`listing a small tenant: ${summary(lists)}`);
   assert.equal((await jobs.explain()).tenants?.[0]?.tenant, "large");
+  await waitFor("the third kill", () => fleet.all.length >= WORKERS + 3);
 
   // This tenant's keys are the neighbours of the large one's.
   await jobs.pause({ tenant: "large2" });
