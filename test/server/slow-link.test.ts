@@ -322,3 +322,30 @@ test("[REM-24] a renewal does not wait while the connection is suspended", async
   await assert.rejects(putWithin(1_300), { code: "TIMEOUT" });
   await within(2_001, keyspace.call({ kind: "leaseKeepAlive", id: 1n }));
 });
+
+test("[EPO-9] a cluster does not count as replaced while its last member restarts", async (t) => {
+  const { link, putWithin, wait } = await start(t, 1, [1, 2, 4]);
+  [link.foreign, link.closed] = [new Set([2, 4]), new Set([1])];
+  for (const stream of link.open) stream.destroy();
+  await assert.rejects(putWithin(4_000), { code: "TIMEOUT" });
+  await wait(900);
+  link.closed.clear();
+  await putWithin(4_000);
+});
+
+test("[EPO-9] a cluster counts as replaced once its last endpoint has kept refusing", async (t) => {
+  const { link, putWithin } = await start(t, 1, [1, 2, 4]);
+  [link.foreign, link.closed] = [new Set([2, 4]), new Set([1])];
+  for (const stream of link.open) stream.destroy();
+  await assert.rejects(putWithin(9_000), /a new or restored cluster has its addresses/);
+});
+
+test("[REM-24] an earlier pause of the only server does not delay the next dial", async (t) => {
+  const { link, putWithin, wait } = await start(t, 1, [1]);
+  link.roundTripMs = 4_000;
+  await putWithin(4_000);
+  link.roundTripMs = 1;
+  await wait(10_000);
+  link.dead = new Set(link.open);
+  await putWithin(4_100);
+});

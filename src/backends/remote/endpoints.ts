@@ -14,6 +14,8 @@ import { type Address, addressText } from "../../base/ports/network.ts";
 const DEFAULT_PORT = 2379;
 /** The maximum number of advertised endpoints to keep. */
 const ADVERTISED_MAX = 64;
+/** A member may only be restarting, so its failures count only this long after the disconnect. */
+const RESTART_MS = 5_000;
 
 export class Endpoints {
   readonly #configured: readonly Address[];
@@ -31,6 +33,7 @@ export class Endpoints {
    * cluster, the value is that cluster's id.
    */
   readonly #failed = new Map<string, string | undefined>();
+  #disconnectedAtMs = 0;
 
   constructor(configured: readonly Address[]) {
     this.#configured = configured;
@@ -99,19 +102,24 @@ export class Endpoints {
    * Records that the connection to `address` was lost, so that the rotation continues after that
    * address.
    */
-  markDisconnected(address: Address): void {
+  markDisconnected(address: Address, nowMs: number): void {
+    this.#disconnectedAtMs = nowMs;
     this.#last = address;
     this.#failed.clear();
   }
 
   /**
-   * Records a failed attempt. Returns true if `cluster` has replaced the client's: every endpoint
-   * has failed, and most of the configured ones belong to `cluster`.
+   * Records a failed attempt. Returns true if another cluster has replaced the client's: every
+   * endpoint has failed, and most of the configured ones belong to that cluster.
    */
-  markFailed(address: Address, cluster: string | undefined): boolean {
+  markFailed(address: Address, cluster: string | undefined, nowMs: number): boolean {
+    const mayBeRestarting = cluster === undefined && nowMs < this.#disconnectedAtMs + RESTART_MS;
+    if (mayBeRestarting && includes(this.#configured, address)) return false;
     const failed = this.#failed.set(addressText(address), cluster);
-    const taken = this.#configured.filter((each) => failed.get(addressText(each)) === cluster);
-    if (cluster === undefined || 2 * taken.length <= this.#configured.length) return false;
+    const owners = this.#configured.map((each) => failed.get(addressText(each)));
+    const ownsMost = (other: string | undefined): boolean =>
+      other !== undefined && 2 * owners.filter((each) => each === other).length > owners.length;
+    if (!owners.some(ownsMost)) return false;
     return this.#all.every((each) => failed.has(addressText(each)));
   }
 

@@ -196,11 +196,12 @@ export class Link {
    * Also true on a slow link, where a redirect costs far more than a hop within the cluster.
    */
   get needsForwarding(): boolean {
-    return this.#unreachableLeader !== "" || (this.#wasAlwaysSlow && this.#isLinkSlow);
+    if (this.#unreachableLeader !== "") return true;
+    return this.#wasAlwaysSlow && this.#isLinkSlow && this.#endpoints.hasMultiple;
   }
 
   get #isLinkSlow(): boolean {
-    return this.#roundTripMs > SLOW_ROUND_TRIP.minMs && this.#endpoints.hasMultiple;
+    return this.#roundTripMs > SLOW_ROUND_TRIP.minMs && this.#current?.kind !== "local";
   }
 
   /** True if the client is connected, but not to the first configured endpoint. */
@@ -336,7 +337,10 @@ export class Link {
         if (QuorateError.is(reason, "ABORTED")) return reject(reason);
         this.#lastError = unreachableError(address, reason);
         if (!isSlow) this.#endpoints.markUnreachable(address);
-        if (this.#state === "suspended" && this.#endpoints.markFailed(address, otherCluster))
+        if (
+          this.#state === "suspended" &&
+          this.#endpoints.markFailed(address, otherCluster, clock.monotonicMs())
+        )
           this.#events.gone(replacedFailure(label, "a new or restored cluster has its addresses"));
         reject(this.#lastError);
       };
@@ -736,7 +740,8 @@ export class Link {
   /** Starts to reconnect, because the connection to `address` is closed or silent. */
   #suspend(address = this.#current): void {
     if (this.#state !== "connected") return;
-    if (address !== undefined) this.#endpoints.markDisconnected(address);
+    if (address !== undefined)
+      this.#endpoints.markDisconnected(address, this.#options.clock.monotonicMs());
     this.#cancelRedirect();
     this.#isRedirecting = false;
     this.#retry();
