@@ -149,13 +149,14 @@ function sessionOf(client: PgClient, events: SqlEvents, end: () => void): SqlSes
         client.unref?.();
       }
     },
+    bytesRead: () => (client as unknown as WiredClient).connection?.stream?.bytesRead ?? 0,
     close: end,
   };
 }
 
 /** The methods with which a query object of `pg` writes messages. `pg-cursor` uses them too. */
 interface Wire {
-  readonly stream: { cork?(): void; uncork?(): void };
+  readonly stream: { readonly bytesRead?: number; cork?(): void; uncork?(): void };
   parse(message: { text: string }): void;
   bind(message: { values: string[] | undefined }): void;
   execute(message: object): void;

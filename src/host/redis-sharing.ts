@@ -45,6 +45,7 @@ export interface RedisSocket {
   /** Resolves after the login. */
   readonly ready: Promise<void>;
   send(command: string, args: readonly RedisArgument[]): Promise<RedisReply>;
+  bytesRead?(): number;
   keepProcessAlive(isOn: boolean): void;
   close(): void;
 }
@@ -233,6 +234,7 @@ class SharedSocket {
     share.events = events;
     return {
       send: (...command) => this.#send(share, ...command),
+      bytesRead: () => this.#socket.bytesRead?.() ?? 0,
       close: (cause) => this.#leave(share, cause),
       openBeside: this.#openBeside,
     };

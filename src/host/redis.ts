@@ -118,6 +118,7 @@ function socketOf(client: Client, db: number, events: RedisEvents): RedisSocket 
         throw failure(error, "lost");
       }
     },
+    bytesRead: () => socket?.bytesRead ?? 0,
     keepProcessAlive: (isOn) => void (isOn ? socket?.ref() : socket?.unref()),
     close: () => void (socket === undefined ? client.disconnect() : socket.destroy()),
   };

@@ -34,7 +34,7 @@ export interface ConnectOptions {
   /**
    * How long this process keeps its locks, permits and leadership after it stops responding, in ms.
    * Default: 10,000. A shorter TTL frees locks sooner after a crash. A longer TTL tolerates longer
-   * pauses.
+   * pauses and slower links.
    */
   readonly sessionTtlMs?: number | undefined;
   /**
@@ -161,7 +161,8 @@ async function openChecked(
 ): Promise<Keyspace> {
   if (options.signal?.aborted) throw connectAbortedError(backend.label, options.signal.reason);
   const logger = safeLogger(options.logger);
-  const keyspace = await backend.open(options.signal, logger, quorateOptions(options).identity);
+  const { identity, sessionTtlMs } = quorateOptions(options);
+  const keyspace = await backend.open(options.signal, logger, identity, sessionTtlMs);
   try {
     requireLevels(keyspace, options.atLeast ?? {});
     requireGuarantee({ keyspace, accept: options.accept }, ofPrimitives, "connection");

@@ -32,7 +32,7 @@ export function postgresBackend(
       );
       return async (...args) => await (await join)(...args);
     },
-    open: async (signal, logger, identity) => {
+    open: async (signal, logger, identity, sessionTtlMs) => {
       const [connect, { openPostgres }, { allProcedures }, { pollerProcedures }] =
         await Promise.all([
           driver(),
@@ -46,7 +46,7 @@ export function postgresBackend(
       const given = { connect, schema, createsSchema, label, logger, policy, clientName };
       const ports = { clock: hostClock, entropy: hostEntropy };
       const procedures = procedureSet([...allProcedures, ...pollerProcedures]);
-      return await openPostgres({ ...given, ...ports, procedures }, signal);
+      return await openPostgres({ ...given, ...ports, procedures, sessionTtlMs }, signal);
     },
   };
 }

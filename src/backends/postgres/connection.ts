@@ -16,8 +16,8 @@
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import type { SqlConnect, SqlEvents, SqlRow, SqlSession } from "../../base/ports/sql.ts";
-import { SILENCE_MS } from "../commands/dialect.ts";
 import { withTimeout, type Dialer } from "../commands/dialer.ts";
+import { ReplyTimer } from "../commands/reply-timer.ts";
 import { isCancelled, isTransient } from "./errors.ts";
 
 const CONNECT_MS = 10_000;
@@ -33,22 +33,30 @@ export const ISOLATION = "transaction isolation level read committed";
 export const DATA = "current_setting('quorate.data')";
 const SET_DATA = "select where set_config('quorate.data', $1, true) is null";
 
+interface ConnectionOptions {
+  readonly events?: SqlEvents;
+  /** Bounds the extra time for a slow reply. See `ReplyTimer`. */
+  readonly sessionTtlMs?: number | undefined;
+}
+
 export class Connection {
   /** While this is set, a query with data does not commit. An error or `release` resets it. */
   keepsTransaction = false;
   readonly #connect: SqlConnect;
   readonly #clock: Clock;
   readonly #events: SqlEvents | undefined;
+  readonly #timer: ReplyTimer;
   #session: SqlSession | undefined;
   #opening: Promise<SqlSession> | undefined;
   #last: Promise<unknown> = Promise.resolve();
   #isClosed = false;
   #inTransaction = false;
 
-  constructor(connect: SqlConnect, clock: Clock, events?: SqlEvents) {
+  constructor(connect: SqlConnect, clock: Clock, options: ConnectionOptions = {}) {
     this.#connect = connect;
     this.#clock = clock;
-    this.#events = events;
+    this.#events = options.events;
+    this.#timer = new ReplyTimer(clock, options.sessionTtlMs);
   }
 
   get isOpen(): boolean {
@@ -76,26 +84,27 @@ export class Connection {
     const lockMs = Math.ceil(limitMs / 2);
     const limits = `set local statement_timeout = ${Math.ceil(limitMs)}; set local lock_timeout = ${lockMs};`;
     // One statement of the message may wait for a lock, and the next may use its whole limit.
-    const timeoutMs = Math.max(SILENCE_MS, Math.ceil(lockMs + limitMs + NETWORK_MS));
+    const timeoutMs = Math.ceil(lockMs + limitMs + NETWORK_MS);
     const rows = this.#last.then(async () => {
       const session = await this.open();
+      const transfer = { socket: session, sentBytes: (json ?? text).length, limitMs: timeoutMs };
       try {
         if (json === undefined)
-          return await withTimeout(this.#clock, session.query(limits + text), timeoutMs);
+          return await this.#timer.wait(session.query(limits + text), transfer);
         const begin = this.#inTransaction ? [] : [{ text: `begin ${ISOLATION}` }];
         const before = [...begin, { text: SET_DATA, values: [json] }];
         const end = this.keepsTransaction ? "" : "; commit";
         this.#inTransaction = true;
         const sent = session.query(limits + text + end, before);
-        const found = await withTimeout(this.#clock, sent, timeoutMs);
+        const found = await this.#timer.wait(sent, transfer);
         if (end !== "") this.#inTransaction = false;
         return found;
       } catch (error) {
         if (isTransient(error) && !isCancelled(error)) this.drop();
         else if (this.#inTransaction)
-          await withTimeout(this.#clock, session.query("rollback"), SILENCE_MS).catch(() =>
-            this.drop(),
-          );
+          await this.#timer
+            .wait(session.query("rollback"), { socket: session, sentBytes: 0, limitMs: 0 })
+            .catch(() => this.drop());
         this.#inTransaction = this.keepsTransaction = false;
         throw error;
       }
@@ -151,6 +160,6 @@ export function dialing(connect: SqlConnect, dialer: Dialer): SqlConnect {
         if (isTransient(error) && !isCancelled(error)) dialer.noteFailure(error);
         throw error;
       });
-    return { query, close: () => session.close() };
+    return { ...session, query };
   };
 }

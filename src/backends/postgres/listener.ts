@@ -72,13 +72,15 @@ export class Listener {
     this.#afterError = new Backoff(options, AFTER_ERROR);
     this.#whenUnsupported = new Backoff(options, WHEN_UNSUPPORTED);
     this.connection = new Connection(options.connect, options.clock, {
-      notified: (channel, payload, senderId) => {
-        const trusted = this.#senders.has(senderId) ? payload : undefined;
-        if (channel === options.channel) options.onNotice(trusted);
-        else if (channel === options.ownChannel) options.onOwn(trusted);
-        else if (channel === this.#probeChannel) this.#probed.abort();
+      events: {
+        notified: (channel, payload, senderId) => {
+          const trusted = this.#senders.has(senderId) ? payload : undefined;
+          if (channel === options.channel) options.onNotice(trusted);
+          else if (channel === options.ownChannel) options.onOwn(trusted);
+          else if (channel === this.#probeChannel) this.#probed.abort();
+        },
+        broken: () => this.#set(false),
       },
-      broken: () => this.#set(false),
     });
   }
 

@@ -82,6 +82,8 @@ export interface PostgresOptions {
   readonly policy: RolePolicy;
   /** Names this client in `status` while it is the executor. */
   readonly clientName: string;
+  /** Bounds the extra time for a slow reply. See `ReplyTimer`. */
+  readonly sessionTtlMs?: number | undefined;
   readonly logger?: CommitmentLayer["logger"];
 }
 
@@ -119,7 +121,7 @@ async function openOnce(options: PostgresOptions, signal?: AbortSignal): Promise
   let dial = connect;
   const redial: SqlConnect = (events) => dial(events);
   const dialer = new Dialer(options);
-  const reading = new Connection(redial, clock);
+  const reading = new Connection(redial, clock, options);
   let opened: Postgres | undefined;
   try {
     const find = options.createsSchema ? ensureStore : requireStore;
@@ -166,7 +168,7 @@ class Postgres extends CommandClient {
     this.#options = options;
     this.#sql = Promise.resolve(this.#createSqlSupport());
     this.#readConnection = reading;
-    this.#commitConnection = new Connection(connect, clock);
+    this.#commitConnection = new Connection(connect, clock, options);
     this.#messages = new Messages(
       schema,
       caller,

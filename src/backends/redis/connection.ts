@@ -11,16 +11,17 @@ import type { Clock } from "../../base/ports/clock.ts";
 import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import type {
   PrimaryConnection,
+  RedisArgument,
   RedisConnect,
   RedisConnection,
   RedisReply,
 } from "../../base/ports/redis.ts";
 import type { Skips } from "../../contract/epoch.ts";
 import type { Reply } from "../commands/client.ts";
-import { SILENCE_MS } from "../commands/dialect.ts";
-import { withTimeout, type Dialer } from "../commands/dialer.ts";
+import type { Dialer } from "../commands/dialer.ts";
 import type { Epoch } from "../commands/epoch.ts";
 import { parseNotice } from "../commands/notices.ts";
+import { ReplyTimer } from "../commands/reply-timer.ts";
 import type { StoreTime } from "../commands/store-time.ts";
 import { codeOf, isTransient, Postponed } from "./errors.ts";
 import { LIMITS_BODY } from "./limits/script.ts";
@@ -61,6 +62,7 @@ export interface ConnectionOptions {
   readonly entropy: Entropy;
   readonly dialer: Dialer;
   readonly time: StoreTime;
+  readonly sessionTtlMs?: number | undefined;
   readonly onReply: (reply: Reply) => void;
   /** If it returns false, a reply's notice is not decoded. */
   readonly usesNotices: () => boolean;
@@ -104,6 +106,7 @@ export class Connection {
   readonly #headers: typeof HEADERS;
   readonly #options: ConnectionOptions;
   readonly #keys: readonly string[];
+  readonly #timer: ReplyTimer;
   #hashes: Readonly<Record<string, readonly string[]>> = {};
   #socket: PrimaryConnection | undefined;
   #isGreeted = false;
@@ -114,6 +117,7 @@ export class Connection {
   constructor(options: ConnectionOptions) {
     this.client = String(id63(options.entropy));
     this.#options = options;
+    this.#timer = new ReplyTimer(options.clock, options.sessionTtlMs);
     this.#keys = KEY_NAMES.map((name) => options.prefix + name);
     // An uncached `hello` script indicates a new server. The prefix gives each store its own
     // script. Otherwise only the first store on that server would notice the change.
@@ -139,7 +143,7 @@ export class Connection {
     if (!this.#isGreeted) await this.open();
     const socket = this.#socket;
     if (socket === undefined) throw new Postponed("the connection has ended");
-    return await this.#guard(socket, this.#run(socket, request, options), options.limitMs);
+    return await this.#guard(socket, this.#run(socket, request, options));
   }
 
   close(): void {
@@ -177,7 +181,7 @@ export class Connection {
       LIMITS_BODY,
       ...Object.values(this.#headers),
     ];
-    const hashes = (await socket.send("EVAL", args)) as readonly List[];
+    const hashes = (await this.#ask(socket, "EVAL", args)) as readonly List[];
     this.#hashes = Object.fromEntries(hashes.map((both, at) => [variants[at], both.map(bytesOf)]));
     const { creates, entropy } = this.#options;
     const hello = { op: "hello", newId: creates ? String(id63(entropy)) : undefined };
@@ -194,7 +198,7 @@ export class Connection {
 
   async #run(socket: RedisConnection, request: Request, options: SendOptions): Promise<RedisReply> {
     const { time, epoch, onReply, usesNotices } = this.#options;
-    const { variant = "usual", text = "" } = options;
+    const { variant = "usual", text = "", limitMs } = options;
     const isLimit = request.op === "take";
     const argsWith = (isUncached?: true): (string | number | Uint8Array)[] => {
       const { client, store } = this;
@@ -214,16 +218,14 @@ export class Connection {
       return [this.#keys.length, ...this.#keys, isAscii(json) ? json : toArray(json), text];
     };
     const [noteTime, checkEpoch] = [time.measure(), epoch.expectReply()];
-    const reply = await socket
-      .send("EVALSHA", [this.#hashes[variant]?.[Number(isLimit)] as string, ...argsWith()])
-      .catch((error: unknown) => {
-        if (codeOf(error) !== "NOSCRIPT") throw error;
-        // EVAL loads and runs in one step, so another SCRIPT FLUSH cannot come between.
-        return socket.send("EVAL", [
-          this.#headers[variant] + (isLimit ? LIMITS_BODY : BODY),
-          ...argsWith(true),
-        ]);
-      });
+    const hash = this.#hashes[variant]?.[Number(isLimit)] as string;
+    const load = (error: unknown): Promise<RedisReply> => {
+      if (codeOf(error) !== "NOSCRIPT") throw error;
+      // EVAL loads and runs in one step, so another SCRIPT FLUSH cannot come between.
+      const script = this.#headers[variant] + (isLimit ? LIMITS_BODY : BODY);
+      return this.#ask(socket, "EVAL", [script, ...argsWith(true)], limitMs);
+    };
+    const reply = await this.#ask(socket, "EVALSHA", [hash, ...argsWith()], limitMs).catch(load);
     const [revision, now, nextExpiry, notice, result] = reply as Envelope;
     noteTime(now);
     const hasLost = variant === "hello" && this.#meet(result as Hello);
@@ -235,11 +237,23 @@ export class Connection {
     return result;
   }
 
-  /** Limits the time of `work`, and prepares the next attempt if it fails. */
-  async #guard<R>(socket: RedisConnection, work: Promise<R>, limitMs = 0): Promise<R> {
-    const { clock, dialer, onChange, onGone } = this.#options;
+  /** Sends one command, and limits the wait for its reply. */
+  #ask(
+    socket: RedisConnection,
+    command: string,
+    args: readonly RedisArgument[],
+    limitMs = 0,
+  ): Promise<RedisReply> {
+    let sentBytes = 0;
+    for (const each of args) if (typeof each !== "number") sentBytes += each.length;
+    return this.#timer.wait(socket.send(command, args), { socket, sentBytes, limitMs });
+  }
+
+  /** Prepares the next attempt if `work` fails. */
+  async #guard<R>(socket: RedisConnection, work: Promise<R>): Promise<R> {
+    const { dialer, onChange, onGone } = this.#options;
     try {
-      return await withTimeout(clock, work, Math.max(SILENCE_MS, limitMs));
+      return await work;
     } catch (error) {
       const code = codeOf(error);
       if (code === "CHANGED" || code === "GONE") {

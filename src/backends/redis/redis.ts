@@ -85,6 +85,8 @@ export interface RedisOptions {
   readonly policy: RolePolicy;
   /** Names this client in `status` while it is the executor. */
   readonly clientName: string;
+  /** Bounds the extra time for a slow reply. See `ReplyTimer`. */
+  readonly sessionTtlMs?: number | undefined;
   readonly logger?: CommitmentLayer["logger"];
 }
 

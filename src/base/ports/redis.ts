@@ -43,6 +43,8 @@ export interface RedisConnection {
    * time. Many stores then cost one question about their server.
    */
   send(command: string, args: readonly RedisArgument[], reuseMs?: number): Promise<RedisReply>;
+  /** Returns the bytes that the socket has received so far. */
+  bytesRead?(): number;
   /**
    * Closes the connection at once. The commands in flight are `lost`, and may still run. After an
    * error, give it as `cause`, so that the next connection does not get a faulty socket.

@@ -16,6 +16,8 @@ export interface SqlSession {
    * it runs any of it. It may run `text` even if one of `before` has failed.
    */
   query(text: string, before?: readonly SqlStatement[]): Promise<readonly SqlRow[]>;
+  /** Returns the bytes that the socket has received so far. */
+  bytesRead?(): number;
   /** Closes the connection at once. */
   close(): void;
 }

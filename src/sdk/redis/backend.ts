@@ -30,7 +30,7 @@ export function redisBackend(
     accept,
     foreign: true,
     withLogin: (given) => redisBackend(options, given, { creates, policy }),
-    open: async (signal, logger, identity) => {
+    open: async (signal, logger, identity, sessionTtlMs) => {
       const [openNode, { openRedis }, { allProcedures }, { pollerProcedures }] = await Promise.all([
         loadRedisDriver(),
         import("../../backends/redis/redis.ts"),
@@ -53,7 +53,10 @@ export function redisBackend(
       };
       const ports = { clock: hostClock, entropy: hostEntropy };
       const procedures = procedureSet([...allProcedures, ...pollerProcedures]);
-      return await openRedis({ ...given, ...ports, procedures, server: monitor }, signal);
+      return await openRedis(
+        { ...given, ...ports, procedures, sessionTtlMs, server: monitor },
+        signal,
+      );
     },
   };
 }
