@@ -6,8 +6,8 @@ import { type Virtual, virtual } from "../../src/testing/index.ts";
 
 const NEVER = new Promise<never>(() => {});
 
-function start({ q, clock }: Virtual) {
-  const timer = new ReplyTimer(q.commitment.clock, 30_000);
+function start({ q, clock }: Virtual, sessionTtlMs = 50_000) {
+  const timer = new ReplyTimer(q.commitment.clock, sessionTtlMs);
   /** Resolves with the seconds after which an unanswered request fails. */
   const giveUp = async ({ sentBytes = 100, limitMs = 0, arrivesMs = 0 } = {}): Promise<number> => {
     const sentAt = clock.elapsedMs;
@@ -20,29 +20,29 @@ function start({ q, clock }: Virtual) {
 
 for (const [what, request, seconds] of [
   ["a small request", {}, 3],
-  ["an upload of 256 KiB", { sentBytes: 256 << 10 }, 7],
+  ["an upload of 128 KiB", { sentBytes: 128 << 10 }, 7],
   ["an upload of 4 MiB", { sentBytes: 4 << 20 }, 15],
   ["a download that stops after 6 s", { arrivesMs: 6_000 }, 8],
   ["an endless download", { arrivesMs: Infinity }, 15],
   ["a request with a limit of its own", { limitMs: 60_000 }, 60],
 ] as const)
-  test(`[PG-32] with a TTL of 30 s, ${what} fails after ${seconds} s`, async () => {
+  test(`[PG-32] with a TTL of 50 s, ${what} fails after ${seconds} s`, async () => {
     await using world = await virtual();
     assert.equal(await world.clock.runUntil(start(world).giveUp(request)), seconds);
   });
 
-test("[PG-32] the limit doubles after each timeout, and returns to 3 s later", async () => {
+test("[PG-32] the limit doubles after each timeout, and returns to 3 s after a quick reply", async () => {
   await using world = await virtual();
-  const [{ clock }, { giveUp }] = [world, start(world)];
+  const [{ clock }, { timer, giveUp }] = [world, start(world)];
   for (const seconds of [3, 6, 12, 15]) assert.equal(await clock.runUntil(giveUp()), seconds);
-  await clock.advance(30_000);
+  await timer.wait(Promise.resolve(), { socket: {}, sentBytes: 100, limitMs: 0 });
   assert.equal(await clock.runUntil(giveUp()), 3);
 });
 
 test("[RED-41] a request waits for the upload ahead of it", async () => {
   await using world = await virtual();
   const { giveUp } = start(world);
-  const both = Promise.all([giveUp({ sentBytes: 256 << 10 }), giveUp()]);
+  const both = Promise.all([giveUp({ sentBytes: 128 << 10 }), giveUp()]);
   assert.deepEqual(await world.clock.runUntil(both), [7, 7]);
 });
 
@@ -51,4 +51,9 @@ test("[RED-41] an upload that has ended quickly extends no later request", async
   const { timer, giveUp } = start(world);
   await timer.wait(Promise.resolve(), { socket: {}, sentBytes: 1 << 20, limitMs: 0 });
   assert.equal(await world.clock.runUntil(giveUp()), 3);
+});
+
+test("[PG-32] with the default TTL, a connection that dies in an upload is left after 3 s", async () => {
+  await using world = await virtual();
+  assert.equal(await world.clock.runUntil(start(world, 10_000).giveUp({ sentBytes: 1 << 20 })), 3);
 });

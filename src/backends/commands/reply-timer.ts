@@ -3,19 +3,19 @@
  * soon, but replacing a slow one would only start its transfer again.
  *
  * Invariants:
- * - I1 A request gets extra time only if it is large, if bytes keep arriving, or if a recent request
- *   was slow.
- * - I2 Extra time ends at half the session's TTL. A renewal can then still use a new connection.
+ * - I1 A request gets extra time only if it is large, if bytes keep arriving, or if the previous
+ *   request was slow.
+ * - I2 Extra time ends at `TTL_SHARE` of the session's TTL, to leave time for a new connection.
  * - I3 A request behind a large one gets at least until that one's deadline.
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import { SILENCE_MS } from "./dialect.ts";
 
 /** Socket buffers hide the progress of an upload, so it gets the time that it needs at this rate. */
-const UPLOAD_BYTES_PER_SECOND = 64 << 10;
+const UPLOAD_BYTES_PER_SECOND = 32 << 10;
 const CHECK_MS = 1_000;
-/** For this long after a slow request, the next ones may take twice its time. */
-const REMEMBER_MS = 30_000;
+/** With the default TTL, this share is `SILENCE_MS`. So only a longer TTL gives extra time. */
+const TTL_SHARE = 0.3;
 
 interface Transfer {
   readonly socket: { bytesRead?(): number };
@@ -29,12 +29,13 @@ export class ReplyTimer {
   readonly #extendedMsMax: number;
   /** The large requests in flight, with their deadlines. */
   readonly #uploads = new Map<Transfer, number>();
-  #slow = { tookMs: 0, forgetAt: -Infinity };
+  /** How long the previous request has waited. */
+  #previousMs = 0;
 
   /** Without `sessionTtlMs`, no request gets extra time. */
   constructor(clock: Clock, sessionTtlMs = 0) {
     this.#clock = clock;
-    this.#extendedMsMax = sessionTtlMs / 2;
+    this.#extendedMsMax = sessionTtlMs * TTL_SHARE;
   }
 
   /** Settles like `reply`, or rejects with a plain error when the time is up. */
@@ -50,7 +51,7 @@ export class ReplyTimer {
         hasEnded = true;
         cancel();
         this.#uploads.delete(transfer);
-        this.#noteEnd(sentAt);
+        this.#previousMs = clock.monotonicMs() - sentAt;
       };
       const check = (): void => {
         if (hasEnded) return;
@@ -72,15 +73,9 @@ export class ReplyTimer {
 
   #deadlineOf({ sentBytes, limitMs }: Transfer, now: number): number {
     const usualMs = Math.max(SILENCE_MS, limitMs);
-    const recentMs = now < this.#slow.forgetAt ? 2 * this.#slow.tookMs : 0;
     const uploadMs = 1_000 * Math.floor(sentBytes / UPLOAD_BYTES_PER_SECOND);
-    const extendedMs = Math.min(Math.max(usualMs + uploadMs, recentMs), this.#extendedMsMax);
+    const neededMs = Math.max(usualMs + uploadMs, 2 * this.#previousMs);
+    const extendedMs = Math.min(neededMs, this.#extendedMsMax);
     return Math.max(now + usualMs, now + extendedMs, ...this.#uploads.values());
-  }
-
-  #noteEnd(sentAt: number): void {
-    const now = this.#clock.monotonicMs();
-    const tookMs = now - sentAt;
-    if (2 * tookMs > SILENCE_MS) this.#slow = { tookMs, forgetAt: now + REMEMBER_MS };
   }
 }

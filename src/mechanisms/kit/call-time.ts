@@ -66,3 +66,11 @@ export class CallTime {
     return fail("TIMEOUT", { object, what, remedy, outcome: "definite" }, error ?? lastError);
   }
 }
+
+/**
+ * Returns the timeout of one attempt if all attempts may take `totalMs`. A large value may need more
+ * than the default, but a lost reply must leave time to try again.
+ */
+export function attemptMs(totalMs: number): number {
+  return Math.max(TIMEOUT_MS, Math.ceil(totalMs / 3));
+}

@@ -15,7 +15,7 @@ import { type CallOptions, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import { isDuration } from "../../../contract/retry-options.ts";
 import { processName } from "../../kit/attempt-history.ts";
 import { exceedsLimit } from "../../kit/batch.ts";
-import { CallTime } from "../../kit/call-time.ts";
+import { attemptMs, CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText, shortStack } from "../../kit/error-text.ts";
 import { waitForKey } from "../../kit/follow.ts";
@@ -97,6 +97,8 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
       clock.monotonicMs() < searchEndsAt && mayHideMore(taken, refused);
     const { timeoutMs: callMs = Infinity } = options;
     const asksUntil = clock.monotonicMs() + callMs - Math.min(callMs / 10, REPLY_MS_MAX);
+    const claimMs = step.claimMs ?? step.policy?.claimMs ?? 0;
+    const takeMs = attemptMs(Math.min(options.timeoutMs ?? 0, claimMs));
     let mayBeIdle = false;
     try {
       for (let isFirst = true; !isStopped(); isFirst = false) {
@@ -113,7 +115,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
         const take = async (): Promise<Taken> => {
           const timeoutMs = options.timeoutMs && time.requestTimeoutMs;
           if (on.layer.keyspace.sql !== undefined) await this.#awaitStaged({ signal, timeoutMs });
-          return await this.#take({ ...step, waits }, Math.min(TIMEOUT_MS, time.requestTimeoutMs));
+          return await this.#take({ ...step, waits }, Math.min(takeMs, time.requestTimeoutMs));
         };
         const taken = await retryWhileWaiting(on, time, signal, take);
         mayBeIdle = taken.pauseMs !== undefined;

@@ -14,9 +14,10 @@
 import { must } from "../../../base/assert.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
-import { type CallOptions, TIMEOUT_MS } from "../../../contract/keyspace.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
 import { shouldSplit } from "../../kit/batch.ts";
 import { type Batch, Batcher, type Call } from "../../kit/batcher.ts";
+import { attemptMs } from "../../kit/call-time.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { isTransient } from "../../kit/transient.ts";
@@ -138,10 +139,11 @@ export class Publisher extends Batcher<Item, Published[]> {
       producer: { ...this.#producer, sequence: ++this.#sequence },
     };
     const endsAt = Math.min(batch.deadline, clock.monotonicMs() + REPEAT_MS_MAX);
+    const limitMs = attemptMs(endsAt - clock.monotonicMs());
     for (let backoff: Backoff | undefined, isInDoubt = false; ;) {
       try {
         batch.mayBeApplied = true;
-        const timeoutMs = Math.max(1, Math.min(TIMEOUT_MS, endsAt - clock.monotonicMs()));
+        const timeoutMs = Math.max(1, Math.min(limitMs, endsAt - clock.monotonicMs()));
         const appended = await this.#on.run(publish, args, { signal: aborting.signal, timeoutMs });
         if (appended.retention) warnOfRetention(this.#on, topic, appended.retention);
         return this.#complete(request, appended, args.spread);

@@ -12,6 +12,7 @@ import { retry } from "../../../base/ports/backoff.ts";
 import { idle } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { attemptMs } from "../../kit/call-time.ts";
 import { Claim, HandlerSignal, RENEW_SHARE } from "../../kit/claim.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { waitWarner } from "../../kit/warn.ts";
@@ -243,7 +244,8 @@ async function report(on: PrimitiveObject, claimed: ClaimOf, step: Step): Promis
   };
   try {
     const ports = { clock: idle(layer.clock), entropy: layer.entropy };
-    return await retry(ports, () => send(on, claimed, step), { canRetry });
+    const timeoutMs = step.do === "finish" ? attemptMs(claimed.claimMs) : undefined;
+    return await retry(ports, () => send(on, claimed, step, timeoutMs), { canRetry });
   } finally {
     for (const end of ends) end();
   }
