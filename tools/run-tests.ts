@@ -15,6 +15,8 @@ import { DIST, isInTier, listTestFiles, LONG_EFFORT, TIERS } from "./tiers.ts";
 /** A file that runs longer than this, multiplied by `--effort`, hangs. It is killed and fails. */
 const FILE_MS_MAX = 360_000;
 
+const CLOCK_JUMP_MS = 1_000;
+
 /** These take minutes, and get twice that time. They start first, so that no run ends with idle cores. */
 const SLOW = /\.long\.test|examples\.ci|browser\.ci/;
 
@@ -159,6 +161,20 @@ function runFile(path: string): Promise<Result> {
   });
 }
 
+/**
+ * Runs a file again if it has failed and the machine's wall clock has jumped meanwhile, as when a
+ * virtual machine is paused. Every running store then rightly raises its CLOCK alarm.
+ */
+async function runOnSteadyClock(path: string): Promise<Result> {
+  const offsetMs = (): number => Date.now() - performance.now();
+  const before = offsetMs();
+  const result = await runFile(path);
+  const jumpMs = Math.round(offsetMs() - before);
+  if (result.failed === 0 || Math.abs(jumpMs) < CLOCK_JUMP_MS) return result;
+  console.log(`The wall clock has jumped by ${jumpMs} ms. Repeating ${relative(root, path)} once.`);
+  return await runFile(path);
+}
+
 function idleMs(): number {
   return cpus().reduce((sum, { times }) => sum + times.idle, 0);
 }
@@ -184,7 +200,7 @@ async function main(): Promise<void> {
   const failed: string[] = [];
   const running = new Set<Promise<void>>();
   const start = (path: string): void => {
-    const run = runFile(path).then((totals) => {
+    const run = runOnSteadyClock(path).then((totals) => {
       sum.passed += totals.passed;
       sum.failed += totals.failed;
       sum.skipped += totals.skipped;
