@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ReplyTimer } from "../../src/backends/commands/reply-timer.ts";
+import type { Clock } from "../../src/base/ports/clock.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
 
 const NEVER = new Promise<never>(() => {});
@@ -56,4 +57,19 @@ test("[RED-41] an upload that has ended quickly extends no later request", async
 test("[PG-32] with the default TTL, a connection that dies in an upload is left after 3 s", async () => {
   await using world = await virtual();
   assert.equal(await world.clock.runUntil(start(world, 10_000).giveUp({ sentBytes: 1 << 20 })), 3);
+});
+
+test("[PG-32] a pause between a timer and its check does not drop a waiting reply", async () => {
+  let nowMs = 0;
+  const due: (() => void)[] = [];
+  const clock: Clock = {
+    monotonicMs: () => nowMs,
+    wallMs: () => nowMs,
+    after: (_, fire) => (due.push(fire), () => {}),
+    soon: (fire) => void due.push(fire),
+  };
+  const transfer = { socket: {}, sentBytes: 100, limitMs: 0 };
+  const waiting = new ReplyTimer(clock).wait(Promise.resolve("reply"), transfer);
+  for (nowMs of [1_000, 5_000]) due.shift()?.();
+  assert.equal(await waiting, "reply");
 });

@@ -155,7 +155,7 @@ function condition(dialect: Dialect, compare: contract.Compare): unknown {
   const { key, end } = bounds(dialect, compare);
   const { target, result } = compare;
   requireVersioned(dialect, compare.key, compare.end);
-  const value = target.kind === "value" ? dialect.encode(target.value) : int64(target.value);
+  const value = target.kind === "value" ? dialect.encodeValue(target.value) : int64(target.value);
   return [key, end, target.kind, SIGNS[result], value];
 }
 
@@ -226,7 +226,12 @@ class Branch {
     const at = revision > 0 ? int64(revision) : undefined;
     if (revision > 0 && this.#isNew(revision))
       this.#command.needRevision(key, revision, this.#when);
-    if (request.end === undefined && key !== "") {
+    // Only a scan can leave out the value. At a past revision, each scan would search the history.
+    const omitsValue =
+      (request.keysOnly || request.countOnly) &&
+      at === undefined &&
+      !this.#dialect.isUnversioned?.(key);
+    if (request.end === undefined && key !== "" && !omitsValue) {
       const found = this.#addToSharedStep("get", key, this.#dialect.encode(key), at);
       return (done) => ({ kind: "range", ...selectRange(found(done), request, done.revision) });
     }
@@ -265,7 +270,7 @@ class Branch {
       "put",
       this.#dialect.encode(key),
       put.prevKv === true ? "row" : "",
-      ignoreValue ? null : this.#dialect.encode(put.value),
+      ignoreValue ? null : this.#dialect.encodeValue(put.value),
       ignoreLease ? null : String(lease),
     ]);
     return (done) => {

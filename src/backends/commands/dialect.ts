@@ -12,7 +12,8 @@ export const RETENTION_MS = 300_000;
 export const SILENCE_MS = 3_000;
 /**
  * A snapshot's changes omit the values that do not fit into this size, so that renewals do not wait
- * behind the values of other clients. The executor's snapshots are exempt.
+ * behind the values of other clients. The executor's snapshots are exempt. A scan with `readsAhead`
+ * stops before a larger value.
  */
 export const FOLLOWED_BYTES_MAX: number = 32 << 10;
 
@@ -24,7 +25,9 @@ export interface Dialect {
   readonly isUnversioned?: (key: Bytes, end?: Bytes) => boolean;
   /** Reports whether a range may hold unversioned keys. A watch of that range would miss events. */
   readonly mayHoldUnversioned?: (key: Bytes, end: Bytes) => boolean;
+  /** Encodes a key. */
   readonly encode: (bytes: Bytes) => string;
+  readonly encodeValue: (bytes: Bytes) => string;
   readonly decode: (text: string) => Bytes;
 }
 

@@ -117,7 +117,7 @@ async function attempt(
 }
 
 function fieldsOf(
-  { encode, keyBytesMax }: Dialect,
+  { encode, encodeValue, keyBytesMax }: Dialect,
   step: MoveChange,
   shown: Shown,
 ): Partial<Change> {
@@ -127,7 +127,7 @@ function fieldsOf(
   requireOlder(step, shown.revision);
   const rows = step.kvs.map(({ key, value, createRevision, modRevision, version, lease }): Row => {
     if (key.length > keyBytesMax) throw keyTooLong(key, keyBytesMax);
-    return [encode(key), encode(value), createRevision, modRevision, version, int64(lease)];
+    return [encode(key), encodeValue(value), createRevision, modRevision, version, int64(lease)];
   });
   return { rows, leases: step.leases.map(({ id, ttlMs }) => [int64(id), ttlMs]) };
 }

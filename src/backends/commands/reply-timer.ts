@@ -53,9 +53,9 @@ export class ReplyTimer {
         this.#uploads.delete(transfer);
         this.#previousMs = clock.monotonicMs() - sentAt;
       };
-      const check = (): void => {
+      const check = (now: number): void => {
         if (hasEnded) return;
-        const [now, before] = [clock.monotonicMs(), bytesRead];
+        const before = bytesRead;
         bytesRead = socket.bytesRead?.();
         if (bytesRead !== before)
           deadline = Math.max(deadline, Math.min(now + 2 * CHECK_MS, sentAt + this.#extendedMsMax));
@@ -64,7 +64,11 @@ export class ReplyTimer {
         reject(new Error(`no reply within ${Math.round(deadline - sentAt)} ms`));
       };
       // If this process was busy, the reply may be waiting in the socket. Let it arrive first.
-      const checkIn = (ms: number) => clock.after(ms, () => clock.soon(check), { idle: true });
+      const checkSoon = (): void => {
+        const now = clock.monotonicMs();
+        clock.soon(() => check(now));
+      };
+      const checkIn = (ms: number) => clock.after(ms, checkSoon, { idle: true });
       let cancel = checkIn(CHECK_MS);
       reply.then(end, end);
       reply.then(resolve, reject);

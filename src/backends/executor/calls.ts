@@ -6,6 +6,7 @@ import { FIRE_DEADLINE } from "../../contract/deadline.ts";
 import { asciiJson } from "../../contract/json-data.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type { Reply, RunResponse } from "../../contract/requests.ts";
+import { pack, unpack } from "../commands/escape.ts";
 
 export interface Call {
   readonly name: string;
@@ -39,8 +40,10 @@ export function firesDeadline({ name }: Call): boolean {
   return name === FIRE_DEADLINE;
 }
 
+const packed = (json: Bytes): string => pack(json) ?? json;
+
 export function encodeCalls(calls: readonly Call[]): string {
-  return asciiJson(calls.map(({ name, prefix, args }) => [name, prefix, args]));
+  return asciiJson(calls.map(({ name, prefix, args }) => [name, prefix, packed(args)]));
 }
 
 /** Returns no calls for text that this release cannot read. Their caller then runs them itself. */
@@ -50,7 +53,7 @@ export function decodeCalls(text: string, procedures: ProcedureSet): readonly Ca
       name,
       procedure: procedures.get(name),
       prefix,
-      args,
+      args: unpack(args) ?? args,
     }));
   } catch {
     return [];
@@ -61,7 +64,9 @@ export function decodeCalls(text: string, procedures: ProcedureSet): readonly Ca
 export function encodeAnswer(replies: readonly Reply[]): string {
   return asciiJson(
     replies.map((reply) =>
-      reply.ok ? [reply.response.revision, (reply.response as RunResponse).result] : reply.failure,
+      reply.ok
+        ? [reply.response.revision, packed((reply.response as RunResponse).result)]
+        : reply.failure,
     ),
   );
 }
@@ -69,7 +74,7 @@ export function encodeAnswer(replies: readonly Reply[]): string {
 export function decodeAnswer(text: string): readonly Reply[] {
   return (JSON.parse(text) as ([number, Bytes] | Failure)[]).map((each) =>
     Array.isArray(each)
-      ? { ok: true, response: { revision: each[0], result: each[1] } }
+      ? { ok: true, response: { revision: each[0], result: unpack(each[1]) ?? each[1] } }
       : { ok: false, failure: each },
   );
 }

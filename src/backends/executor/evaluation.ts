@@ -55,6 +55,8 @@ export interface Read {
   readonly range: Range;
   /** The part of `range` that the mirror lacks, if any. */
   readonly missing: Range | undefined;
+  /** True if the mirror lacks a key that the call writes without reading it. */
+  readonly isBlindMiss?: boolean;
 }
 
 export class Evaluation implements ReadSource {
@@ -152,7 +154,7 @@ export class Evaluation implements ReadSource {
   }
 
   get(key: Bytes): KeyValue | undefined {
-    const kv = this.#lookUp(key);
+    const kv = this.#lookUp(key, "read");
     if (kv !== undefined) this.#see(kv);
     return kv;
   }
@@ -215,7 +217,7 @@ export class Evaluation implements ReadSource {
       require: (_growth, purpose) => requireRoom(purpose),
       after: () => "none",
       bytesOf: (key, write) => {
-        const entry = write ?? this.#lookUp(key);
+        const entry = write ?? this.#lookUp(key, "write");
         return entry !== undefined && "value" in entry ? key.length + entry.value.length : 0;
       },
     });
@@ -235,7 +237,7 @@ export class Evaluation implements ReadSource {
         continue;
       }
       // A write depends on the key's present version, so it counts as a read.
-      if (this.#lookUp(key) !== undefined || write.kind === "put") changes.push(write);
+      if (this.#lookUp(key, "write") !== undefined || write.kind === "put") changes.push(write);
     }
     return { changes, needs };
   }
@@ -261,18 +263,19 @@ export class Evaluation implements ReadSource {
     this.bytes += key.length + (kv?.value.length ?? 0);
   }
 
-  #lookUp(key: Bytes): KeyValue | undefined {
+  #lookUp(key: Bytes, purpose: "read" | "write"): KeyValue | undefined {
     if (!this.#keysRead.has(key)) {
       if (!this.may("read", key)) throw unversionedKey(key);
       this.#keysRead.add(key);
       const scan = { from: key, to: after(key), limit: 1, reverse: false };
-      this.#record(scan, scan);
+      this.#record(scan, scan, purpose === "write");
     }
     return this.#mirror.get(key);
   }
 
-  #record(scan: Scan, range: Range): void {
-    const read = { scan, range, missing: this.#mirror.unknownPart(range) };
+  #record(scan: Scan, range: Range, isBlind = false): void {
+    const missing = this.#mirror.unknownPart(range);
+    const read = { scan, range, missing, isBlindMiss: isBlind && missing !== undefined };
     this.reads.push(read);
     if (read.missing !== undefined) this.misses.push(read);
   }

@@ -142,6 +142,11 @@ export interface Range {
 export interface Scan extends Range {
   readonly limit: number | undefined;
   readonly reverse: boolean;
+  /**
+   * The keys that are fetched only in case they are needed: those after `from`, or all. The page ends before the first of
+   * them that has a large value.
+   */
+  readonly readsAhead?: "next" | "all";
 }
 
 /** All keys of a range, in key order. */

@@ -21,7 +21,7 @@ export function scansFor(reads: readonly Read[], fetches: number): readonly Scan
   const scans = new Map<string, Scan>();
   for (const read of reads) {
     const scan = widen(read, extra, fetches);
-    const name = `${scan.reverse} ${nameOf(scan)}`;
+    const name = `${scan.reverse} ${scan.readsAhead} ${nameOf(scan)}`;
     const other = scans.get(name);
     if (other === undefined || (scan.limit ?? Infinity) > (other.limit ?? Infinity))
       scans.set(name, scan);
@@ -37,7 +37,7 @@ export function sequentialScans(misses: readonly Read[]): readonly Scan[] {
   const counts = new Map<string, number>();
   const scans = new Map<Bytes, Scan>();
   const add = (from: Bytes, to: Bytes): void =>
-    void scans.set(to, { from, to, limit: EXTRA_KEYS_MAX, reverse: false });
+    void scans.set(to, { from, to, limit: EXTRA_KEYS_MAX, reverse: false, readsAhead: "next" });
   for (const { from } of misses.map(({ scan }) => scan).filter(isOneKey)) {
     const stem = from.slice(0, -1);
     counts.set(stem, (counts.get(stem) ?? 0) + 1);
@@ -54,21 +54,33 @@ function isOneKey({ from, to }: Scan): boolean {
   return to === after(from);
 }
 
-/** Returns the page that `scan` has found. Unless it is complete, it ends at the last of `kvs`. */
-export function pageOf({ from, to, reverse }: Scan, isComplete: boolean, kvs: KeyValue[]): Page {
+/**
+ * Returns the page that `scan` has found. It ends before `largeKey`, if the backend has stopped there.
+ * Otherwise an incomplete page ends at the last of `kvs`.
+ */
+export function pageOf(
+  { from, to, reverse }: Scan,
+  isComplete: boolean,
+  kvs: KeyValue[],
+  largeKey: Bytes | undefined,
+): Page {
+  if (largeKey !== undefined) return { from, to: largeKey, kvs };
   const last = isComplete ? undefined : kvs.at(-1)?.key;
   if (reverse) return { from: last ?? from, to, kvs: kvs.reverse() };
   return { from, to: last === undefined ? to : after(last), kvs };
 }
 
-function widen({ scan, missing = scan }: Read, extra: number, fetches: number): Scan {
+function widen({ scan, missing = scan, isBlindMiss }: Read, extra: number, fetches: number): Scan {
   const { from, to, limit, reverse } = scan;
+  // Before the first fetch, a call may have derived the key that it writes from a wrong guess.
+  const readsAhead = isBlindMiss && fetches === 0 ? "all" : "next";
+  const ahead = { from, reverse: false, readsAhead } as const;
   // If the key is absent, the next key shows how far the gap extends. New keys often fill that gap.
   if (isOneKey(scan) && fetches < 2)
-    return { from, to: endOfPrefix(from, from.indexOf("/")), limit: 1, reverse: false };
+    return { ...ahead, to: endOfPrefix(from, from.indexOf("/")), limit: 1 };
   // More distant keys may have large values that no call needs, such as the events of a topic.
   if (isOneKey(scan))
-    return { from, to: endOfPrefix(from, from.lastIndexOf("/")), limit: extra, reverse: false };
+    return { ...ahead, to: endOfPrefix(from, from.lastIndexOf("/")), limit: extra };
   const rest = reverse ? { from, to: missing.to } : { from: missing.from, to };
   const most = 2 * Math.ceil(limit ?? Infinity) + extra;
   return { ...rest, limit: Number.isSafeInteger(most) ? most : undefined, reverse };

@@ -34,7 +34,13 @@ import {
   type RunOptions,
 } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
-import type { Reply, TxnOperation, TxnRequest, TxnResponse } from "../../contract/requests.ts";
+import type {
+  RangeRequest,
+  Reply,
+  TxnOperation,
+  TxnRequest,
+  TxnResponse,
+} from "../../contract/requests.ts";
 import type { Write } from "../../contract/procedure-tx.ts";
 import { BatchLimit, bulkOf, totalBulk } from "../../contract/send-window.ts";
 import { Shedding, shedFailure, urgentFirst } from "../../contract/shedding.ts";
@@ -51,8 +57,9 @@ import {
   type Outcome,
   type ReadCache,
 } from "./batch.ts";
+import { LargeValues } from "./large-values.ts";
 import { LeasedKeys } from "./leased-keys.ts";
-import { applyWrites, readName, rangeFor, type ReadResult, type Read } from "./reads.ts";
+import { applyPut, applyWrites, readName, rangeFor, type ReadResult, type Read } from "./reads.ts";
 
 /** A call fails with CONTENTION after this many conflicts. */
 const CONFLICTS_MAX = 64;
@@ -159,6 +166,7 @@ class Pump {
   readonly #options: PumpOptions;
   readonly #queues = new Map<string, Queue>();
   readonly #leased = new LeasedKeys();
+  readonly #large: LargeValues;
   readonly #limit: BatchLimit;
   #lastNow = 0;
   #calls = 0;
@@ -166,6 +174,7 @@ class Pump {
   constructor(keyspace: Keyspace, options: PumpOptions) {
     this.#keyspace = keyspace;
     this.#options = options;
+    this.#large = new LargeValues(keyspace);
     this.#limit = new BatchLimit(options.clock);
   }
 
@@ -334,23 +343,39 @@ class Pump {
     for (let from = 0; from < reads.length; from += OPERATIONS_MAX) {
       const page = reads.slice(from, from + OPERATIONS_MAX).map(withReadAhead);
       const revision = cache.revision === 0 ? undefined : cache.revision;
-      const success = page.map((read) => rangeFor(read, revision));
+      const success = page.map((read) => this.#large.shorten(rangeFor(read, revision)));
       const request = { kind: "txn" as const, compare: [], success, failure: [] };
       const read = await this.#keyspace.call(request, this.#optionsOf(jobs));
       if (cache.revision === 0) cache.revision = read.revision;
-      cacheResults(cache, page, read);
+      this.#cacheResults(cache, page, success, read);
     }
+  }
+
+  /** A large value that has changed stays out of the cache, so the next evaluation misses it. */
+  #cacheResults(
+    cache: ReadCache,
+    reads: readonly Read[],
+    requests: readonly RangeRequest[],
+    { responses }: TxnResponse,
+  ): void {
+    reads.forEach((read, at) => {
+      const result = responses[at];
+      const kvs =
+        result?.kind === "range" && this.#large.fill(requests[at] as RangeRequest, result.kvs);
+      if (kvs) cache.results.set(readName(read), { read, kvs });
+    });
   }
 
   async #commit(round: Round, evaluation: Evaluation, readAt: number): Promise<void> {
     const { queue, jobs } = round;
     const { outcomes, writes, used } = evaluation;
     const reads = [...used.values()].map((result) => withReadAhead(result.read));
+    const rereads = reads.map((read) => this.#large.shorten(rangeFor(read)));
     const request: TxnRequest = {
       kind: "txn",
       compare: conditionsOf(used.values(), readAt),
       success: [...writes.values()].map(operation),
-      failure: reads.map((read) => rangeFor(read)),
+      failure: rereads,
     };
     jobs.forEach((job, at) => (job.state.sent = wrote(outcomes[at])));
     const writers = jobs.filter((job) => job.state.sent);
@@ -373,12 +398,18 @@ class Pump {
       this.#limit.note(totalBulk(jobs), tookMs, committed !== undefined);
     }
     if (committed.succeeded) {
-      queue.cache = cacheAfterCommit(evaluation, committed.revision, freshFor);
+      const { revision } = committed;
+      for (const [key, write] of writes)
+        this.#large.set(
+          key,
+          write.kind === "put" ? applyPut(write, undefined, revision) : undefined,
+        );
+      queue.cache = cacheAfterCommit(evaluation, revision, freshFor);
       this.#leased.remember(queue.cache);
-      return this.#complete(queue, jobs, outcomes, committed.revision);
+      return this.#complete(queue, jobs, outcomes, revision);
     }
     queue.cache = { revision: committed.revision, results: new Map(), freshFor };
-    cacheResults(queue.cache, reads, committed);
+    this.#cacheResults(queue.cache, reads, rereads, committed);
     await this.#handleConflict(queue, jobs);
   }
 
@@ -480,13 +511,6 @@ function operation(write: Write): TxnOperation {
 
 function withReadAhead(read: Read): Read {
   return read.limit === undefined ? read : { ...read, limit: read.limit + READ_AHEAD };
-}
-
-function cacheResults(cache: ReadCache, reads: readonly Read[], { responses }: TxnResponse): void {
-  reads.forEach((read, at) => {
-    const result = responses[at];
-    if (result?.kind === "range") cache.results.set(readName(read), { read, kvs: result.kvs });
-  });
 }
 
 /**

@@ -22,7 +22,7 @@ import { SKIPS_MAX } from "../../contract/epoch.ts";
 import { RETENTION_MS } from "../commands/dialect.ts";
 import { NOTICE_BYTES_MAX } from "../commands/notices.ts";
 import { CLOCK_STEP_MS } from "../commands/store-time.ts";
-import { RESULT_SQL, settingsSql } from "./read-sql.ts";
+import { RESULT_SQL, settingsSql, valueSql } from "./read-sql.ts";
 
 /**
  * The maximum number of old rows that one commit deletes from `history`, and likewise from
@@ -89,7 +89,7 @@ declare
 begin
   with changed as (
     select n, bytes(w->>1) as key, w->>0 = 'put' as is_put, w->>2 as wants, k as before,
-      case when w->>0 = 'put' then row(bytes(w->>1), coalesce(bytes(w->>3), k.value), coalesce(k.created, next), next,
+      case when w->>0 = 'put' then row(bytes(w->>1), coalesce(${valueSql("w->>3")}, k.value), coalesce(k.created, next), next,
         coalesce(k.version, 0) + 1, coalesce((w->>4)::bigint, k.lease))::keys end as after
     from jsonb_array_elements(writes) with ordinality given (w, n) left join keys k on k.key = bytes(w->>1)
     where w->>0 = 'put' or k.key is not null

@@ -43,7 +43,11 @@ interface SyncReply extends Reply {
   readonly changes:
     | readonly (Row | readonly [deleted: string] | readonly [omitted: string, value: null])[]
     | null;
-  readonly pages: readonly (readonly [isComplete: boolean, rows: readonly Row[]])[];
+  readonly pages: readonly (readonly [
+    isComplete: boolean,
+    rows: readonly Row[],
+    largeKey: string | null,
+  ])[];
   readonly term: port.Term | null;
   readonly posts: readonly [caller: string, sequence: number, until: number, calls: string][];
   readonly hasWaited: boolean;
@@ -185,8 +189,8 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   }
 }
 
-function encodeScan({ from, to, limit, reverse }: port.Scan): unknown {
-  return [escapeBytes(from), escapeBytes(to), limit, reverse];
+function encodeScan({ from, to, limit, reverse, readsAhead }: port.Scan): unknown {
+  return [escapeBytes(from), escapeBytes(to), limit, reverse, readsAhead];
 }
 
 function encodeRound(round: port.Round, since: number): object {
@@ -228,7 +232,7 @@ function encodeWrites(writes: readonly port.Write[], since: number): unknown {
     const write: unknown[] = [revision - since, escapeBytes(key), previous, true];
     if (kv !== undefined) {
       const created = kv.createRevision > since ? since - kv.createRevision : kv.createRevision;
-      write.push(escapeBytes(kv.value), created, kv.version, String(kv.lease));
+      write.push(DIALECT.encodeValue(kv.value), created, kv.version, String(kv.lease));
     }
     positions.set(key, encoded.push(write));
   }
@@ -244,11 +248,12 @@ function snapshotOf({ scans, rescans }: port.SyncRequest, reply: SyncReply): por
       if (row.length === 2) return { key, kv: "omitted" };
       return { key, kv: row.length === 1 ? undefined : keyValue(DIALECT, row) };
     }),
-    pages: reply.pages.map(([isComplete, rows], at) =>
+    pages: reply.pages.map(([isComplete, rows, largeKey], at) =>
       pageOf(
         requested[at] as port.Scan,
         isComplete,
         rows.map((row) => keyValue(DIALECT, row)),
+        largeKey ? unescapeBytes(largeKey) : undefined,
       ),
     ),
     term: reply.term ?? undefined,

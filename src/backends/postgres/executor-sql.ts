@@ -14,7 +14,7 @@ import { FOLLOWED_BYTES_MAX, RETENTION_MS } from "../commands/dialect.ts";
 import { NOTICE_BYTES_MAX } from "../commands/notices.ts";
 import { TERM_MS } from "../executor/port.ts";
 import { FLUSH_SQL } from "./commit-sql.ts";
-import { PAGE_BYTES, ROW_BYTES, settingsSql } from "./read-sql.ts";
+import { PAGE_BYTES, ROW_BYTES, settingsSql, valueSql } from "./read-sql.ts";
 
 /** A snapshot lists no changes if there are more than these. The client then reads its keys again. */
 const CHANGES_MAX = 512;
@@ -134,12 +134,12 @@ begin
   return to_json(changes);
 end $$;
 
--- Runs scans of the form [from, to, limit, reverse] until the result is large. Each result is a
--- flag that says whether the scan reached the end of its range, and the rows.
+-- Runs scans of the form [from, to, limit, reverse, readsAhead] until the result is large. Each page
+-- says whether its scan has reached the end. Then come the rows, and the large key that has stopped it.
 create or replace function ${schema}.pages(scans jsonb) returns json language plpgsql stable as $$
 declare
   low bytea; high bytea; most bigint; scanning refcursor; k ${schema}.keys;
-  kept json[]; pages json[] := '{}'; size bigint := 0;
+  kept json[]; large bytea; pages json[] := '{}'; size bigint := 0;
 begin
   for i in 0 .. jsonb_array_length(scans) - 1 loop
     exit when size >= ${PAGE_BYTES};
@@ -149,15 +149,19 @@ begin
     else
       open scanning for select * from keys where key >= low and key < high and key <> '' order by key limit most;
     end if;
-    kept := '{}';
+    kept := '{}'; large := null;
     loop
       fetch scanning into k;
       exit when not found;
+      if length(k.value) > ${FOLLOWED_BYTES_MAX} and (scans->i->>4 = 'all' or scans->i->>4 = 'next' and k.key <> low) then
+        large := k.key;
+        exit;
+      end if;
       kept := kept || shown(k);
       size := size + ${ROW_BYTES} + length(k.key) + length(k.value);
       exit when size >= ${PAGE_BYTES} or cardinality(kept) = most;
     end loop;
-    pages := pages || json_build_array(not found, kept);
+    pages := pages || json_build_array(not found, kept, encode(large, 'escape'));
     close scanning;
   end loop;
   return to_json(pages);
@@ -254,7 +258,7 @@ create or replace function ${schema}.write_round(writes jsonb, head bigint, now_
 language plpgsql as $$
 declare
   written ${schema}.keys[] := array(
-    select case when w->>4 is not null then row(bytes(w->>1), bytes(w->>4),
+    select case when w->>4 is not null then row(bytes(w->>1), ${valueSql("w->>4")},
       case when (w->5)::bigint < 0 then head - (w->5)::bigint else (w->5)::bigint end,
       head + (w->0)::bigint, (w->6)::bigint, (w->>7)::bigint)::keys end
     from jsonb_array_elements(writes) w);

@@ -9,7 +9,7 @@
  */
 import { MOVE_PAGE_BYTES, MOVE_PAGE_KEYS } from "../../contract/move.ts";
 import { FLUSH_SQL } from "./commit-sql.ts";
-import { settingsSql } from "./read-sql.ts";
+import { settingsSql, valueSql } from "./read-sql.ts";
 import { moveLockKeySql } from "./transactions/sql.ts";
 
 /** The SQLSTATE of a store that is not serving. */
@@ -128,7 +128,7 @@ begin
     when 'load' then
       insert into leases select (l->>0)::bigint, (l->1)::bigint, 0 from jsonb_array_elements(request->'leases') l
         on conflict do nothing;
-      insert into keys select bytes(r->>0), bytes(r->>1), (r->2)::bigint, (r->3)::bigint, (r->4)::bigint, (r->>5)::bigint
+      insert into keys select bytes(r->>0), ${valueSql("r->>1")}, (r->2)::bigint, (r->3)::bigint, (r->4)::bigint, (r->>5)::bigint
         from jsonb_array_elements(request->'rows') r on conflict do nothing;
     when 'discard' then
       if discard_page() then phase := 'discarded'; end if;

@@ -7,6 +7,7 @@
  */
 import { BURST_BYTES } from "../../contract/watch-stream.ts";
 import { DELETED_MAX } from "../commands/dialect.ts";
+import { PACKED_BYTES_MIN } from "../commands/escape.ts";
 import { TERM_MS } from "../executor/port.ts";
 import { timeSql } from "./time-sql.ts";
 
@@ -49,6 +50,14 @@ export const RESULT_SQL = `result := json_build_object('revision', head, 'held',
     result := json_build_object('revision', head, 'held', held, 'answers', '[]'::json, 'isTooLarge', true);
   end if;`;
 
+/** The mark of base64, without a backslash whose meaning depends on the server's settings. */
+const MARK_SQL = "chr(92) || 'b'";
+
+/** Returns the expression that decodes a value of `Dialect.encodeValue`. */
+export function valueSql(text: string): string {
+  return `(case when starts_with(${text}, ${MARK_SQL}) then decode(substr(${text}, 3), 'base64') else bytes(${text}) end)`;
+}
+
 export function readSql(schema: string): string {
   return [valuesSql, timeSql, conditionsSql, rangesSql, answerSql, entrySql]
     .map((part) => part(schema))
@@ -65,10 +74,21 @@ create or replace function ${schema}.bound(escaped text) returns bytea language 
   select coalesce(decode(escaped, 'escape'), decode(repeat('ff', ${KEY_BYTES_MAX + 1}), 'hex'))
 $$;
 
+-- Encodes a long value, in base64 if escapes would be longer.
+create or replace function ${schema}.packed(value bytea) returns text language plpgsql stable as $$
+declare
+  escaped text := encode(value, 'escape');
+begin
+  if octet_length(to_json(escaped)::text) <= length(value) * 1.34 then return escaped; end if;
+  return ${MARK_SQL} || replace(encode(value, 'base64'), chr(10), '');
+end $$;
+
 create or replace function ${schema}.shown(k ${schema}.keys, with_value boolean default true)
 returns json language sql stable as $$
   select case when k.key is not null then json_build_array(
-    encode(k.key, 'escape'), case when with_value then encode(k.value, 'escape') else '' end,
+    encode(k.key, 'escape'),
+    case when with_value is not true then '' when length(k.value) < ${PACKED_BYTES_MIN} then encode(k.value, 'escape')
+      else ${schema}.packed(k.value) end,
     k.created, k.modified, k.version, k.lease::text) end
 $$;
 `;
@@ -89,7 +109,7 @@ begin
         when 'create' then btint8cmp(coalesce(k.created, 0), (c->>4)::bigint)
         when 'version' then btint8cmp(coalesce(k.version, 0), (c->>4)::bigint)
         when 'lease' then btint8cmp(coalesce(k.lease, 0), (c->>4)::bigint)
-        else byteacmp(k.value, bytes(c->>4)) end)::integer)) is not true);
+        else byteacmp(k.value, ${valueSql("c->>4")}) end)::integer)) is not true);
     held := held || jsonb_build_object(i, holds);
   end loop;
   return held;

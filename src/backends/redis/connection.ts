@@ -107,7 +107,7 @@ export class Connection {
   readonly #options: ConnectionOptions;
   readonly #keys: readonly string[];
   readonly #timer: ReplyTimer;
-  #hashes: Readonly<Record<string, readonly string[]>> = {};
+  #hashes: Readonly<Record<string, readonly string[]>> | undefined;
   #socket: PrimaryConnection | undefined;
   #isGreeted = false;
   #opening: Promise<void> | undefined;
@@ -173,16 +173,13 @@ export class Connection {
 
   async #greet(socket: RedisConnection): Promise<void> {
     const variants = Object.keys(HEADERS);
-    const args = [
-      HASHES_LUA,
-      1,
-      this.#keys[0] as string,
-      BODY,
-      LIMITS_BODY,
-      ...Object.values(this.#headers),
-    ];
+    // The scripts are large, and a reconnect must be quick. Without them, this only refuses a replica.
+    const scripts = this.#hashes ? [] : [BODY, LIMITS_BODY, ...Object.values(this.#headers)];
+    const args = [HASHES_LUA, 1, this.#keys[0] as string, ...scripts];
     const hashes = (await this.#ask(socket, "EVAL", args)) as readonly List[];
-    this.#hashes = Object.fromEntries(hashes.map((both, at) => [variants[at], both.map(bytesOf)]));
+    this.#hashes ??= Object.fromEntries(
+      hashes.map((both, at) => [variants[at], both.map(bytesOf)]),
+    );
     const { creates, entropy } = this.#options;
     const hello = { op: "hello", newId: creates ? String(id63(entropy)) : undefined };
     await this.#run(socket, hello, { variant: "hello" });
@@ -218,7 +215,7 @@ export class Connection {
       return [this.#keys.length, ...this.#keys, isAscii(json) ? json : toArray(json), text];
     };
     const [noteTime, checkEpoch] = [time.measure(), epoch.expectReply()];
-    const hash = this.#hashes[variant]?.[Number(isLimit)] as string;
+    const hash = this.#hashes?.[variant]?.[Number(isLimit)] as string;
     const load = (error: unknown): Promise<RedisReply> => {
       if (codeOf(error) !== "NOSCRIPT") throw error;
       // EVAL loads and runs in one step, so another SCRIPT FLUSH cannot come between.

@@ -197,8 +197,8 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   }
 }
 
-function encodeScan({ from, to, limit, reverse }: port.Scan): unknown {
-  return [from, to, limit, reverse];
+function encodeScan({ from, to, limit, reverse, readsAhead }: port.Scan): unknown {
+  return [from, to, limit, reverse, readsAhead];
 }
 
 function encodeRound(round: port.Round, since: number): object {
@@ -257,8 +257,13 @@ function snapshotOf(request: port.SyncRequest, { reply, hasWaited }: Sent): port
   return {
     revision,
     changes: changes === null ? undefined : mapPairs(changes, changeOf),
-    pages: pages.map(([isComplete, rows], at) =>
-      pageOf(requested[at] as port.Scan, isComplete === 1, mapPairs(rows, kvOf)),
+    pages: pages.map(([isComplete, rows, largeKey], at) =>
+      pageOf(
+        requested[at] as port.Scan,
+        isComplete === 1,
+        mapPairs(rows, kvOf),
+        largeKey ? bytesOf(largeKey) : undefined,
+      ),
     ),
     term: termOf(term),
     posts: posts.map(([caller, sequence, until, calls]) => ({

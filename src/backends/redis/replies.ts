@@ -21,6 +21,7 @@ export const DIALECT: Dialect = {
   isUnversioned: (key, end) => isEntryKey(end === undefined ? key : entryKeyUnder(key)),
   mayHoldUnversioned: mayHoldEntries,
   encode: (bytes) => bytes,
+  encodeValue: (bytes) => bytes,
   decode: (encoded) => encoded as Bytes,
 };
 

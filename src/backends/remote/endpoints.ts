@@ -14,7 +14,7 @@ import { type Address, addressText } from "../../base/ports/network.ts";
 const DEFAULT_PORT = 2379;
 /** The maximum number of advertised endpoints to keep. */
 const ADVERTISED_MAX = 64;
-/** A member may only be restarting, so its failures count only this long after the disconnect. */
+/** A member may only be restarting, so its failures are ignored for this long after a disconnect. */
 const RESTART_MS = 5_000;
 
 export class Endpoints {

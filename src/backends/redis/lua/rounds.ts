@@ -38,16 +38,36 @@ local function changesSince(since)
   return found
 end
 
--- Runs scans of the form from, to, limit, reverse until the result is large. Each page says whether
--- its scan has reached the end of its range, and has the rows.
+-- Returns the keys of a scan, and the large key that has stopped it. It lists them in growing steps,
+-- so that a scan which stops early is cheap.
+local function keysOfScan(scan, most)
+  local ahead = given(scan[5])
+  if not ahead then return listKeys(scan[1], scan[2], most, scan[4]), false end
+  local count, keys = 0, nil
+  repeat
+    local first = count + 1
+    count = math.min(most, math.max(4, 8 * count))
+    keys = listKeys(scan[1], scan[2], count, false)
+    if first == 1 and ahead == 'next' and keys[1] == scan[1] then first = 2 end
+    if first <= #keys and hasLargeRow(keys, first, #keys) then
+      for i = first, #keys do
+        if call('HSTRLEN', ROWS, keys[i]) > ${FOLLOWED_BYTES_MAX} then return {unpack(keys, 1, i - 1)}, keys[i] end
+      end
+    end
+  until #keys < count or count == most
+  return keys, false
+end
+
+-- Runs scans of the form from, to, limit, reverse, readsAhead until the result is large. Each page
+-- says whether its scan has reached the end. Then come the rows, and the large key that has stopped it.
 local function addPages(pages, scans, left)
   for _, scan in ipairs(scans) do
     if left.bytes <= 0 or left.keys <= 0 then return end
     local most = math.min(given(scan[3]) or math.huge, left.keys)
-    local keys, found = listKeys(scan[1], scan[2], most, scan[4]), {}
+    local found, keys, large = {}, keysOfScan(scan, most)
     local covered, bytes = fetch(keys, left.bytes)
     for i = 1, covered do append(found, keys[i], rows[keys[i]]) end
-    pages[#pages + 1] = {covered == #keys and covered < most, found}
+    pages[#pages + 1] = {covered == #keys and covered < most, found, covered == #keys and large}
     left.bytes, left.keys = left.bytes - bytes, left.keys - covered - 1
   end
 end

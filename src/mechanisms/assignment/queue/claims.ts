@@ -269,7 +269,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
 
   async #keepsResult(claimId: string, { signal, timeoutMs }: CallOptions): Promise<boolean> {
     const name = `#${this.#parse(claimId).job}`;
-    const step = { do: "look", name, prefix: this.#on.prefix } as const;
+    const step = { do: "look", name, omitsPayload: true, prefix: this.#on.prefix } as const;
     const reply = await this.#on.step(queueSteps, step, { signal, timeoutMs });
     return reply.is === "found" && keepsResult(reply.found.job);
   }

@@ -149,12 +149,15 @@ export type QueueStep = QueueArgs &
         readonly edit?: JobRequest | undefined;
         readonly childrenFirst?: boolean | undefined;
       } & NamedJob)
-    | { readonly do: "look" | "follow"; readonly name: string }
+    | ({ readonly do: "look" | "follow" } & Look)
     | ({ readonly do: "sweep" } & SweepStep)
     /** With `state`, it spares a job that somebody has retried since the caller listed it. */
     | ({ readonly do: "delete"; readonly state?: Ended | undefined } & NamedJob)
     | { readonly do: "pause" | "resume"; readonly tenant?: string | undefined }
   );
+
+const lookFields = { name: is.bytes, omitsPayload: is.optional(is.flag) };
+type Look = is.Shape<typeof lookFields>;
 
 const sizesField = is.optional(is.list(flowSizeSchema));
 const queueStep = is.variants<QueueStep, "do", "prefix">(
@@ -178,8 +181,8 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
     delete: { ...namedFields, state: is.optional(is.oneOf("done", "failed")) },
     setPolicy: { policy: policySchema },
     override: { limits: is.optional(overrideSchema) },
-    look: { name: is.bytes },
-    follow: { name: is.bytes },
+    look: lookFields,
+    follow: lookFields,
     sweep: {
       mark: is.optional(is.bytes),
       range: is.optional(is.bytes),
@@ -217,7 +220,8 @@ type StepReply =
   | Taken
   | Renewed
   | Swept
-  | { readonly is: "found"; readonly found: FoundJob }
+  /** `revision` is that of the job's record. It is set if a large payload was omitted. */
+  | { readonly is: "found"; readonly found: FoundJob; readonly revision?: number | undefined }
   /** `started` is true if a worker has claimed the cancelled job, now or earlier. */
   | { readonly is: "ok"; readonly duplicate?: boolean | undefined; readonly started?: boolean }
   /** There is no job to act on. `exists` is true if the job exists but is in the wrong state. */
@@ -233,6 +237,8 @@ type StepReply =
  * transaction may read and write 96 keys, and a delayed job needs 8.
  */
 const PAGE = 8;
+/** Reading a smaller record again costs less than checking first whether it has changed. */
+const LARGE_BYTES = 32 << 10;
 
 /** Releases jobs whose delay has passed, and deletes expired job records and rate-limit state. */
 export const ripen: Procedure<RipenArgs, void> = deadlineProcedure(
@@ -385,10 +391,11 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
         });
       case "follow": {
         const name = nameOf(jobs, step.name);
-        return Object.assign(inspect(jobs, name), { since: numberedSince(jobs, name) });
+        const reply = inspect(jobs, name, step.omitsPayload);
+        return Object.assign(reply, { since: numberedSince(jobs, name) });
       }
       case "look":
-        return inspect(jobs, nameOf(jobs, step.name));
+        return inspect(jobs, nameOf(jobs, step.name), step.omitsPayload);
       case "pause":
       case "resume":
         return setPaused(jobs, step.do === "pause", step.tenant);
@@ -515,7 +522,7 @@ function nameOf(jobs: Jobs, given: string): string {
   return earlier !== undefined && jobs.get(keys.job(latest)) === undefined ? earlier : latest;
 }
 
-export function inspect(jobs: Jobs, name: string): QueueReply {
+export function inspect(jobs: Jobs, name: string, omitsPayload = false): QueueReply {
   const found = jobs.find(name);
   if (found === undefined) {
     const ending = endingOf(jobs, name);
@@ -526,7 +533,12 @@ export function inspect(jobs: Jobs, name: string): QueueReply {
   const ahead =
     state === "parked" ? (jobs.holdersOf(job.id)[1] ?? slotHolder(jobs, job.key ?? "")) : undefined;
   const running = state === "running" ? runningAttempt(jobs, name) : undefined;
-  return { is: "found", found: { ...found, notes, ahead, ...running } };
+  const all = { ...found, notes, ahead, ...running };
+  if (!omitsPayload) return { is: "found", found: all };
+  const { value = "", modRevision } = jobs.get(keys.job(name)) ?? {};
+  // Revision 0 stands for this transaction.
+  const revision = value.length < LARGE_BYTES || modRevision === 0 ? undefined : modRevision;
+  return { is: "found", found: { ...all, job: { ...job, payload: undefined } }, revision };
 }
 
 /** Finds the worker that has claimed a job. */

@@ -16,6 +16,7 @@ import {
 import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
 import type { CheckedBatchHandler } from "../../kit/batch-results.ts";
 import { pollChanges, waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import { withRefusals, type TxOptions } from "../../kit/sql-transaction.ts";
@@ -403,22 +404,19 @@ export class Queue<K extends string> extends Claims<unknown> {
   }
 
   async #getStored(id: string, options?: CallOptions): Promise<JobInfo | undefined> {
-    const found = await this.#find(id, options);
+    const { found } = (await this.#step({ do: "look", name: this.#nameOf(id) }, options)) as Looked;
     return found === undefined ? undefined : infoOf(found);
   }
 
   async result(id: string, options: WaitOptions = {}): Promise<JobResult> {
     requireCallOptions(this.#on.object, options, { waitMs: true });
     const call = { signal: options.signal, timeoutMs: options.timeoutMs };
-    const { found, ending, policy = this.#definition } = await this.#look(id, call);
+    const { found, ending, revision, policy = this.#definition } = await this.#look(id, call);
     const keepMs = (found ? found.job.keep[0] : policy.keepResultMs) ?? 0;
     if (keepMs === 0 && ending === undefined)
       throw this.#on.invalid("keeps no results", "Define the queue with keepResultMs.");
     if (found === undefined) return this.#refusalOf(id, ending);
-    const end = await waitForKey(this.#on, this.#on.key(keys.job(found.name)), options, (kv) => {
-      const job = kv && jobRecord.decode(kv);
-      return job?.addedAt === found.job.addedAt ? job.end : "gone";
-    });
+    const end = await this.#awaitEnd(found, revision, options);
     if (end === undefined) return { ok: false, reason: "timeout", why: `${id} has not ended` };
     if (end !== "gone" && end.is === "done") {
       const what = { item: `${this.#on.itemName} ${id}`, name: "its result" };
@@ -428,6 +426,23 @@ export class Queue<K extends string> extends Claims<unknown> {
     const last = onlyOf(found.job.addedAt, await this.#look(formatJobNumber(found.name), call));
     const failure = { is: "failed", why: last.found?.tries.error } as const;
     return this.#refusalOf(id, last.ending ?? (end === "gone" ? undefined : failure));
+  }
+
+  /** With the `revision` of the job's record, it reads the payload only after a change. */
+  async #awaitEnd(
+    { name, job }: FoundJob,
+    revision: number | undefined,
+    options: WaitOptions,
+  ): Promise<FoundJob["job"]["end"] | "gone"> {
+    const key = this.#on.key(keys.job(name));
+    const check = (kv: KeyValue | undefined) => {
+      if (kv?.value === "" && kv.modRevision === revision) return undefined;
+      const stored = kv && jobRecord.decode(kv);
+      return stored?.addedAt === job.addedAt ? stored.end : "gone";
+    };
+    // Reading the record throws the error that explains what is wrong with it.
+    if (job.isUnreadable === true) return await waitForKey(this.#on, key, options, check);
+    return job.end ?? (await waitForKey(this.#on, key, options, check, undefined, revision));
   }
 
   #refusalOf(id: string, ending: Pick<Ending, "is" | "why"> | undefined): JobResult {
@@ -561,7 +576,10 @@ export class Queue<K extends string> extends Claims<unknown> {
     const { queue: given, ...listing } = options;
     requireListOptions(this.#on, listing, CHILD_STATES);
     const only = given === undefined ? undefined : definitionOf(given);
-    const found = await this.#find(id, { signal: options.signal, timeoutMs: options.timeoutMs });
+    const { found } = await this.#look(id, {
+      signal: options.signal,
+      timeoutMs: options.timeoutMs,
+    });
     if (found === undefined) return;
     const children = listItems(this.#on, listing, {
       states: CHILD_STATES,
@@ -580,10 +598,10 @@ export class Queue<K extends string> extends Claims<unknown> {
     let [last, seenAt]: [JobInfo | undefined, number] = [undefined, 0];
     let [addedAt, epoch]: [number | undefined, number] = [undefined, 0];
     let [since, isDeleted]: [number | undefined, boolean] = [undefined, false];
+    const look = this.#follower(options);
     const read = async (): Promise<Looked> => {
       const sentAt = clock.wallMs();
-      const name = this.#nameOf(last?.number ?? id);
-      const looked = (await this.#step({ do: "follow", name }, options)) as Looked;
+      const looked = await look(this.#nameOf(last?.number ?? id));
       isDeleted = looked.since !== (since ??= looked.since ?? NaN);
       const isRenumbered =
         isDeleted && looked.since !== undefined && epoch === epochOf(this.#on.layer);
@@ -621,6 +639,27 @@ export class Queue<K extends string> extends Claims<unknown> {
     throw fail("TIMEOUT", { object: this.#on.object, what, remedy, outcome: "definite" });
   }
 
+  /** Returns a function that reads a job. It fetches the payload again only after an edit. */
+  #follower(options: CallOptions): (name: string) => Promise<Looked> {
+    let known: { readonly version: string; readonly json: string } | undefined;
+    const look = async (name: string): Promise<Looked> => {
+      const omitsPayload = known !== undefined;
+      const looked = (await this.#step({ do: "follow", name, omitsPayload }, options)) as Looked;
+      if (looked.found === undefined) return looked;
+      const { job } = looked.found;
+      const version = `${job.addedAt} ${job.editedAt}`;
+      known ??= { version, json: JSON.stringify({ payload: job.payload }) };
+      if (known.version !== version) {
+        known = undefined;
+        return await look(name);
+      }
+      // The caller may change a payload that it was given, so each gets its own copy.
+      if (omitsPayload) Object.assign(job, JSON.parse(known.json));
+      return looked;
+    };
+    return look;
+  }
+
   async pause(given: TenantOptions = {}): Promise<Accepted> {
     const [tenant, options] = splitTenant(this.#on, given);
     // Staged calls only add jobs, so a pause need not wait for a backlog of them.
@@ -645,7 +684,7 @@ export class Queue<K extends string> extends Claims<unknown> {
     const explanation = await explainQueue(
       this.#kind,
       this.#on,
-      (number) => this.#getStored(number, options),
+      (number) => this.#look(number, options).then(({ found }) => found && infoOf(found)),
       options,
     );
     return await withRefusals(this.#on, explanation, options);
@@ -692,12 +731,10 @@ export class Queue<K extends string> extends Claims<unknown> {
     return part.startsWith("#") ? "#" : part;
   }
 
-  async #find(id: string, options?: CallOptions): Promise<FoundJob | undefined> {
-    return (await this.#look(id, options)).found;
-  }
-
+  /** Reads a job without its payload. */
   async #look(id: string, options?: CallOptions): Promise<Looked> {
-    return (await this.#step({ do: "look", name: this.#nameOf(id) }, options)) as Looked;
+    const step = { do: "look", name: this.#nameOf(id), omitsPayload: true } as const;
+    return (await this.#step(step, options)) as Looked;
   }
 
   #step(step: StepOf<QueueStep>, options?: CallOptions): Promise<QueueReply> {
@@ -716,6 +753,7 @@ function toAccepted(reply: QueueReply): Accepted {
 /** A job, or how it has ended if it was deleted. */
 interface Looked extends Pick<QueueReply, "policy"> {
   readonly found?: FoundJob;
+  readonly revision?: number | undefined;
   /** See `numberedSince`. */
   readonly since?: number | undefined;
   readonly ending?: (Ending & { readonly name: string }) | undefined;
