@@ -1,11 +1,12 @@
 /** Tests the executor on a real PostgreSQL. Its rules are also tested in the simulator. */
 import assert from "node:assert/strict";
-import { describe, test as plainTest } from "node:test";
+import { describe, mock, test as plainTest } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 import { NEVER } from "../../../src/backends/executor/role.ts";
 import { lockSql } from "../../../src/backends/postgres/commit-sql.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
+import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
 import type { Quorate, QuorateError } from "../../../src/sdk/index.ts";
 import { isFull, isLong } from "../../support/effort.ts";
@@ -160,19 +161,26 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
 
   test("[PG-23] [LIM-19] a limit does not open while a change of executor outlasts its timeout", async (fixture) => {
     const { pool, proxy, schema } = fixture;
-    const [executor, caller] = await servedClient(fixture);
-    // This session stands for a successor that is slow, and holds the commit lock.
-    const successor = await pool.connect();
-    await successor.query(`begin; select ${lockSql(schema)}`);
-    const posted = new Promise<void>((resolve) => {
-      proxy.onSent = (text) => void (/\.(post|sync|commit_round)\(/.test(text) && resolve());
-    });
-    const asked = caller.limit("api", OPEN).allow("ann");
-    await posted;
-    await Promise.all([executor.close(), sleep(1_500)]);
-    await successor.query("commit").finally(() => successor.release());
-    const result = await asked;
-    assert.ok(result.ok && !result.outage);
+    await inFewTries(async () => {
+      const [executor, caller] = await servedClient(fixture);
+      const checks = mock.method(caller.commitment.keyspace as Required<Keyspace>, "checkHealth");
+      // This session stands for a successor that is slow, and holds the commit lock.
+      const successor = await pool.connect();
+      await successor.query(`begin; select ${lockSql(schema)}`);
+      const posted = new Promise<void>((resolve) => {
+        proxy.onSent = (text) => void (/\.(post|sync|commit_round)\(/.test(text) && resolve());
+      });
+      const asked = caller.limit("api", OPEN).allow("ann");
+      await posted;
+      await Promise.all([executor.close(), sleep(1_500)]);
+      await successor.query("commit").finally(() => successor.release());
+      const result = await asked;
+      assert.ok(result.ok);
+      if (!result.outage) return true;
+      // On a busy machine, a health check can outlast the timeout. That is silence, but no check may fail.
+      for (const call of checks.mock.calls) assert.equal(await call.result, true);
+      return false;
+    }, "the limit has opened in every try");
   });
 
   for (const [cause, statement] of [

@@ -557,7 +557,7 @@ begin
         when 'create' then btint8cmp(coalesce(k.created, 0), (c->>4)::bigint)
         when 'version' then btint8cmp(coalesce(k.version, 0), (c->>4)::bigint)
         when 'lease' then btint8cmp(coalesce(k.lease, 0), (c->>4)::bigint)
-        else byteacmp(k.value, bytes(c->>4)) end)::integer)) is not true);
+        else byteacmp(k.value, (case when starts_with(c->>4, chr(92) || 'b') then decode(substr(c->>4, 3), 'base64') else bytes(c->>4) end)) end)::integer)) is not true);
     held := held || jsonb_build_object(i, holds);
   end loop;
   return held;
@@ -957,7 +957,7 @@ begin
     when 'load' then
       insert into leases select (l->>0)::bigint, (l->1)::bigint, 0 from jsonb_array_elements(request->'leases') l
         on conflict do nothing;
-      insert into keys select bytes(r->>0), bytes(r->>1), (r->2)::bigint, (r->3)::bigint, (r->4)::bigint, (r->>5)::bigint
+      insert into keys select bytes(r->>0), (case when starts_with(r->>1, chr(92) || 'b') then decode(substr(r->>1, 3), 'base64') else bytes(r->>1) end), (r->2)::bigint, (r->3)::bigint, (r->4)::bigint, (r->>5)::bigint
         from jsonb_array_elements(request->'rows') r on conflict do nothing;
     when 'discard' then
       if discard_page() then phase := 'discarded'; end if;
@@ -1006,6 +1006,21 @@ end $$;
 
 
 --
+-- Name: packed(bytea); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.packed(value bytea) RETURNS text
+    LANGUAGE plpgsql STABLE
+    AS $$
+declare
+  escaped text := encode(value, 'escape');
+begin
+  if octet_length(to_json(escaped)::text) <= length(value) * 1.34 then return escaped; end if;
+  return chr(92) || 'b' || replace(encode(value, 'base64'), chr(10), '');
+end $$;
+
+
+--
 -- Name: pages(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
@@ -1014,7 +1029,7 @@ CREATE FUNCTION quorate.pages(scans jsonb) RETURNS json
     AS $$
 declare
   low bytea; high bytea; most bigint; scanning refcursor; k quorate.keys;
-  kept json[]; pages json[] := '{}'; size bigint := 0;
+  kept json[]; large bytea; pages json[] := '{}'; size bigint := 0;
 begin
   for i in 0 .. jsonb_array_length(scans) - 1 loop
     exit when size >= 4194304;
@@ -1024,15 +1039,19 @@ begin
     else
       open scanning for select * from keys where key >= low and key < high and key <> '' order by key limit most;
     end if;
-    kept := '{}';
+    kept := '{}'; large := null;
     loop
       fetch scanning into k;
       exit when not found;
+      if length(k.value) > 32768 and (scans->i->>4 = 'all' or scans->i->>4 = 'next' and k.key <> low) then
+        large := k.key;
+        exit;
+      end if;
       kept := kept || shown(k);
       size := size + 64 + length(k.key) + length(k.value);
       exit when size >= 4194304 or cardinality(kept) = most;
     end loop;
-    pages := pages || json_build_array(not found, kept);
+    pages := pages || json_build_array(not found, kept, encode(large, 'escape'));
     close scanning;
   end loop;
   return to_json(pages);
@@ -1507,7 +1526,9 @@ CREATE FUNCTION quorate.shown(k quorate.keys, with_value boolean DEFAULT true) R
     LANGUAGE sql STABLE
     AS $$
   select case when k.key is not null then json_build_array(
-    encode(k.key, 'escape'), case when with_value then encode(k.value, 'escape') else '' end,
+    encode(k.key, 'escape'),
+    case when with_value is not true then '' when length(k.value) < 256 then encode(k.value, 'escape')
+      else quorate.packed(k.value) end,
     k.created, k.modified, k.version, k.lease::text) end
 $$;
 
@@ -1782,7 +1803,7 @@ declare
 begin
   with changed as (
     select n, bytes(w->>1) as key, w->>0 = 'put' as is_put, w->>2 as wants, k as before,
-      case when w->>0 = 'put' then row(bytes(w->>1), coalesce(bytes(w->>3), k.value), coalesce(k.created, next), next,
+      case when w->>0 = 'put' then row(bytes(w->>1), coalesce((case when starts_with(w->>3, chr(92) || 'b') then decode(substr(w->>3, 3), 'base64') else bytes(w->>3) end), k.value), coalesce(k.created, next), next,
         coalesce(k.version, 0) + 1, coalesce((w->>4)::bigint, k.lease))::keys end as after
     from jsonb_array_elements(writes) with ordinality given (w, n) left join keys k on k.key = bytes(w->>1)
     where w->>0 = 'put' or k.key is not null
@@ -1810,7 +1831,7 @@ CREATE FUNCTION quorate.write_round(writes jsonb, head bigint, now_ms bigint) RE
     AS $$
 declare
   written quorate.keys[] := array(
-    select case when w->>4 is not null then row(bytes(w->>1), bytes(w->>4),
+    select case when w->>4 is not null then row(bytes(w->>1), (case when starts_with(w->>4, chr(92) || 'b') then decode(substr(w->>4, 3), 'base64') else bytes(w->>4) end),
       case when (w->5)::bigint < 0 then head - (w->5)::bigint else (w->5)::bigint end,
       head + (w->0)::bigint, (w->6)::bigint, (w->>7)::bigint)::keys end
     from jsonb_array_elements(writes) w);
@@ -2019,13 +2040,13 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798759335461	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798759335502	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798759335502	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383735393333353438362c227061796c6f6164223a2273746f726564227d",3,3,1,0)
-3	3	1798759335502	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798759335502	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3120313030303030302031203020302030203020302030",3,3,1,0)
-3	5	1798759335502	\\x712f656d61696c732f743030303030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030303030306c666c732f","\\\\x31",3,3,1,0)
-3	6	1798759335502	\\x712f656d61696c732f486370	\N	("\\\\x712f656d61696c732f486370","\\\\x32393937393332322031203020302030203020302030203009",3,3,1,0)
+2	1	1798840413861	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798840413909	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798840413909	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383834303431333838362c227061796c6f6164223a2273746f726564227d",3,3,1,0)
+3	3	1798840413909	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798840413909	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3120313030303030302031203020302030203020302030",3,3,1,0)
+3	5	1798840413909	\\x712f656d61696c732f743030303030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030303030306c666c732f","\\\\x31",3,3,1,0)
+3	6	1798840413909	\\x712f656d61696c732f486370	\N	("\\\\x712f656d61696c732f486370","\\\\x32393938303637332031203020302030203020302030203009",3,3,1,0)
 \.
 
 
@@ -2037,11 +2058,11 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383735393333353438362c227061796c6f6164223a2273746f726564227d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383834303431333838362c227061796c6f6164223a2273746f726564227d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f67	\\x3120313030303030302031203020302030203020302030	3	3	1	0
 \\x712f656d61696c732f743030303030303030306c666c732f	\\x31	3	3	1	0
-\\x712f656d61696c732f486370	\\x32393937393332322031203020302030203020302030203009	3	3	1	0
+\\x712f656d61696c732f486370	\\x32393938303637332031203020302030203020302030203009	3	3	1	0
 \.
 
 
@@ -2058,7 +2079,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	91515dbe-7b68-491b-b695-325657616907	1798759335402965	1	2026-12-31 23:22:12.548545+00	16798/00000001/7725608744396231922	[]	0	0	0	none		
+1	1	eece57af-55fe-4f96-8c6a-9bca8a8a60b2	1798840413776517	1	2027-01-01 21:53:27.96074+00	16800/00000001/7725716959960660668	[]	0	0	0	none		
 \.
 
 
@@ -2067,7 +2088,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1ueuxjrkjbnli10jw0751yqh9l","salt":"8ecbfb677cdd8ed191b61cc557abfc90","attempt":1,"until":1798759335544,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"z947vq11e0bq314m8qt2bokb","salt":"9e01a2bdd107691df35ce84efb1f4e21","attempt":1,"until":1798840413966,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -2084,9 +2105,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-7474159207798568630	1	1798759335439	[]
-7474159207798568630	2	1798759335461	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-3879524743404113165	1	1798759335502	"2"
+3419655425074524793	1	1798840413831	[]
+3419655425074524793	2	1798840413861	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+7600652508972146269	1	1798840413909	"2"
 \.
 
 
@@ -2095,8 +2116,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent, lane, id_mark, key_mark) FROM stdin;
-1	1798759335547	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1ueuxjrkjbnli10jw0751yqh9l","state":{"print":"","claim":"1ueuxjrkjbnli10jw0751yqh9l","salt":"8ecbfb677cdd8ed191b61cc557abfc90","attempt":1,"until":1798759335544,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f	\N	\N	\N
-3	1798759335557	assignment/queue/steps@5	{"procedure":"assignment/queue/steps@5","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"113qhbhvlsdgov53yp6jcjnfx"},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f	\N	\N	\N
+1	1798840413977	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"z947vq11e0bq314m8qt2bokb","state":{"print":"","claim":"z947vq11e0bq314m8qt2bokb","salt":"9e01a2bdd107691df35ce84efb1f4e21","attempt":1,"until":1798840413966,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f	\N	\N	\N
+3	1798840413984	assignment/queue/steps@5	{"procedure":"assignment/queue/steps@5","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"qw7hwu9599lg16sonia5qu8u9"},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f	\N	\N	\N
 \.
 
 
