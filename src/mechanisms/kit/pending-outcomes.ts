@@ -31,6 +31,8 @@ interface Ended {
 const TURN_MAX = 128;
 /** Each successful turn raises a lowered limit by this factor. */
 const GROWTH = 1.02;
+/** If a turn is too large, an outcome above this size is the likely cause. */
+const SUSPECT_BULK = 1 << 20;
 const DEFER_MS = 1_000;
 /** A worker with this many deferred outcomes takes no more work. */
 const DEFERRED_MAX = 1_000;
@@ -167,7 +169,10 @@ export class PendingOutcomes<A extends Ended> {
       this.#limit >= 2 &&
       (isLarge || code === "TIMEOUT" || (isRefused && second !== undefined))
     ) {
-      this.#limit /= 2;
+      // Halving would send a single large outcome again at each step.
+      const isOneLarge =
+        code === "TOO_LARGE" && second === undefined && this.#sentBulk > SUSPECT_BULK;
+      this.#limit = isOneLarge ? 1 : this.#limit / 2;
       return isRefused;
     }
     if (!isRefused || first === undefined) return false;
