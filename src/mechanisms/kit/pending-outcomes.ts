@@ -7,6 +7,7 @@
  * - I2 An outcome is replaced by a failure only if it can never be stored.
  * - I3 Large outcomes wait for room in a window that the workers of a connection share. Turns go on
  *   without them, so that the wait costs no claim.
+ * - I4 A refused turn renews no claim. So if a renewal is due, a turn without outcomes follows it.
  */
 import type { QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -31,8 +32,6 @@ interface Ended {
 const TURN_MAX = 128;
 /** Each successful turn raises a lowered limit by this factor. */
 const GROWTH = 1.02;
-/** If a turn is too large, an outcome above this size is the likely cause. */
-const SUSPECT_BULK = 1 << 20;
 const DEFER_MS = 1_000;
 /** A worker with this many deferred outcomes takes no more work. */
 const DEFERRED_MAX = 1_000;
@@ -55,13 +54,17 @@ export function turnWindows(clock: Clock, connection: Keyspace): TurnWindows {
 
 export class PendingOutcomes<A extends Ended> {
   readonly #clock: Clock;
-  readonly #fresh = new Map<A, Bulky>();
+  #fresh = new Map<A, Bulky>();
   readonly #batchLimit: BatchLimit;
   /** Each deferred attempt, with the value of `#successes` when it was refused. */
   readonly #deferred = new Map<A, number>();
   #deferredUntil = 0;
   #successes = 0;
   #limit = TURN_MAX;
+  /** The largest outcome of a turn that was too large, and that turn's limit. It is sent alone. */
+  #suspect: { readonly attempt: A; readonly limit: number } | undefined;
+  #wasRefused = false;
+  #onlyRenews = false;
   #sent: readonly A[] = [];
   #sentBulk = 0;
   #sentAt = 0;
@@ -95,7 +98,11 @@ export class PendingOutcomes<A extends Ended> {
 
   /** An estimate of how many items fit into one request. */
   get limit(): number {
-    return Math.floor(this.#limit);
+    return this.#onlyRenews || this.#suspect !== undefined ? 1 : Math.floor(this.#limit);
+  }
+
+  get onlyRenews(): boolean {
+    return this.#onlyRenews;
   }
 
   get bulkMax(): number {
@@ -134,8 +141,14 @@ export class PendingOutcomes<A extends Ended> {
   }
 
   /** Returns the attempts for the next turn. Call `stored` or `refused` with its result. */
-  take(): readonly A[] {
+  take(renewAt: number): readonly A[] {
     this.#sentAt = this.#clock.monotonicMs();
+    this.#onlyRenews = this.#wasRefused && this.#sentAt >= renewAt;
+    this.#wasRefused = false;
+    if (this.#onlyRenews) {
+      [this.#isBehind, this.#sentBulk] = [true, 0];
+      return (this.#sent = []);
+    }
     const isDue = this.#deferred.size > 0 && this.#sentAt >= this.#deferredUntil;
     const [oldest] = isDue ? this.#deferred.keys() : [];
     const fresh = oldest === undefined ? this.#sendable : [];
@@ -152,27 +165,28 @@ export class PendingOutcomes<A extends Ended> {
     this.#batchLimit.note(bulk, this.#clock.monotonicMs() - this.#sentAt, true);
     if (this.#sentBulk > 0) this.release(true);
     this.#successes++;
+    this.#onlyRenews = false;
     this.#limit = Math.min(TURN_MAX, this.#limit * GROWTH);
     for (const attempt of this.#sent) this.#remove(attempt);
   }
 
-  /** Returns true if the next turn is smaller, so that it can follow at once. */
+  /** Returns true if the next turn is different, so that it can follow at once. */
   refused(error: QuorateError): boolean {
     const { code, failure } = error;
     if (!this.#sent.some((attempt) => this.#deferred.has(attempt))) this.release();
     this.#batchLimit.note(0, this.#clock.monotonicMs() - this.#sentAt, false);
     const isLarge = code === "TOO_LARGE" || code === "TOO_MANY_OPERATIONS";
     const isRefused = code === "QUOTA" || !isTransient(error);
+    if (this.#onlyRenews) {
+      this.#onlyRenews = false;
+      return isRefused;
+    }
+    this.#wasRefused = isRefused;
     const [first, second] = this.#sent;
     // On backends where each read is a round trip, a turn with many items may always time out.
-    if (
-      this.#limit >= 2 &&
-      (isLarge || code === "TIMEOUT" || (isRefused && second !== undefined))
-    ) {
-      // Halving would send a single large outcome again at each step.
-      const isOneLarge =
-        code === "TOO_LARGE" && second === undefined && this.#sentBulk > SUSPECT_BULK;
-      this.#limit = isOneLarge ? 1 : this.#limit / 2;
+    if (this.limit >= 2 && (isLarge || code === "TIMEOUT" || (isRefused && second !== undefined))) {
+      if (code === "TOO_LARGE") this.#isolateLargest();
+      this.#limit /= 2;
       return isRefused;
     }
     if (!isRefused || first === undefined) return false;
@@ -180,6 +194,8 @@ export class PendingOutcomes<A extends Ended> {
     // If other turns have succeeded since its last refusal, only this outcome lacks a permission.
     const isForbidden =
       code === "PERMISSION_DENIED" && this.#successes > (this.#deferred.get(first) ?? Infinity);
+    // An outcome that is too large alone says nothing about how many others fit.
+    if (isLarge && first === this.#suspect?.attempt) this.#limit = this.#suspect.limit;
     this.#remove(first);
     if (hasData && (isLarge || isForbidden)) {
       first.fail(unstorableResult(isLarge ? "it is too large" : failure.what));
@@ -191,7 +207,17 @@ export class PendingOutcomes<A extends Ended> {
     return false;
   }
 
+  /** Moves the largest outcome to the front. Halving alone would send it again at each step. */
+  #isolateLargest(): void {
+    const sizeOf = (attempt: A): number => this.#fresh.get(attempt)?.bulk ?? 0;
+    const [attempt] = this.#sent.toSorted((a, b) => sizeOf(b) - sizeOf(a));
+    if (attempt === undefined || sizeOf(attempt) <= SMALL_BULK) return;
+    this.#suspect = { attempt, limit: this.#limit };
+    this.#fresh = new Map([[attempt, { bulk: sizeOf(attempt) }], ...this.#fresh]);
+  }
+
   #remove(attempt: A): void {
+    if (attempt === this.#suspect?.attempt) this.#suspect = undefined;
     if (!this.#fresh.delete(attempt)) this.#deferred.delete(attempt);
   }
 }

@@ -61,6 +61,8 @@ export interface TurnRequest<T, D> {
    * must send an outcome without data of other tasks, because a refusal is blamed on the outcome.
    */
   readonly limit: number;
+  /** True if the turn must carry no data of any task, because a refusal would cost the claims. */
+  readonly onlyRenews?: boolean;
   /** A source claims no further task once their payloads have about this many bytes. */
   readonly bulkMax: number;
   /** The age of the newest attempt outside `reports`, if any. Undefined after a stop. */

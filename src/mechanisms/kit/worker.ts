@@ -140,6 +140,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   /** When to ask for work, and when to take a turn even without capacity. */
   #pollAt = 0;
   #renewAt = Infinity;
+  /** Unlike `#renewAt`, this changes only after a successful turn. */
+  #renewalDueAt = Infinity;
   /** An estimate of how many tasks can start within `START_MS`. */
   #startLimit = Infinity;
   /** From this monotonic time on, outcomes do not wait for room. */
@@ -294,7 +296,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
 
   async #turn(leaves: boolean): Promise<void> {
     const { source } = this.#context;
-    const [sent, { limit, bulkMax, claimsMax }] = [this.#ended.take(), this.#ended];
+    const [sent, { limit, bulkMax, claimsMax }] = [
+      this.#ended.take(this.#renewalDueAt),
+      this.#ended,
+    ];
     const reports = sent.map(({ task, outcome }) => ({ task, outcome: outcome as Outcome<D> }));
     const held = (): T[] => [...this.#attempts.values()].flatMap((a) => (a.isHeld ? a.task : []));
     const sentAt = this.#clock.monotonicMs();
@@ -315,6 +320,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       wantsFailures,
       want,
       limit,
+      onlyRenews: this.#ended.onlyRenews,
       bulkMax,
       busyMs,
       leaves,
@@ -331,8 +337,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     // If this turn asked for no work, poll as soon as the worker has capacity again.
     const now = this.#clock.monotonicMs();
     this.#pollAt = Math.min(this.#pollAt, want === 0 ? 0 : now + reply.pollInMs);
-    if (this.#attempts.size > 0)
-      this.#renewAt = Math.min(this.#renewAt, sentAt + source.claimMs * RENEW_SHARE);
+    this.#renewalDueAt = this.#attempts.size > 0 ? sentAt + source.claimMs * RENEW_SHARE : Infinity;
+    this.#renewAt = Math.min(this.#renewAt, this.#renewalDueAt);
     const [claim, hasMore] = [this.#claim, reply.tasks.length > 0 && reply.pollInMs === 0];
     const supply = {
       hasMore,

@@ -1,6 +1,7 @@
 /** The argument of a job handler, and what the handler leaves in it for the worker to report. */
 import { fail } from "../../../base/errors.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { WRITE_BYTES_MAX } from "../../../contract/procedure.ts";
 import { dateOf, optionalDate } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
@@ -146,6 +147,8 @@ export function prepareRun<T>(
       const stored = await storedResult("result", resultSchema, result);
       if ("problem" in stored) throw unstorableResult(stored.problem);
       value = job.hasResult && stored.value;
+      // No backend would store it, and sending it would delay renewals.
+      if (jsonBytes(value) > WRITE_BYTES_MAX) throw unstorableResult("it is too large");
     }
     isFinished = true;
     if (value === undefined && staged === undefined) return undefined;

@@ -17,6 +17,9 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { bulkOf } from "../../../contract/send-window.ts";
 import { hasLostTooMany, processName } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
+import { exceedsLimit } from "../../kit/batch.ts";
+import { isTransient } from "../../kit/transient.ts";
+import { warn } from "../../kit/warn.ts";
 import { followRange } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
@@ -54,6 +57,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   readonly #cancelled = new Map<string, string>();
   /** The latest progress of each attempt, by claim and job name, until the backend has stored it. */
   readonly #progress = new Map<string, Report>();
+  /** The claims whose progress was refused. Each later update would repeat the refused log. */
+  readonly #muted = new Set<string>();
   /** All names of this worker start with its id, so that one watch covers them. */
   readonly #id: string;
   #names = 0;
@@ -98,6 +103,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
 
   /** Sends a job's progress with the next turn. */
   protected noteProgress(notes: Report): void {
+    if (this.#muted.has(notes.claim + notes.job)) return;
     this.#progress.set(notes.claim + notes.job, notes);
     this.#events.flush();
   }
@@ -179,7 +185,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       ({ task: { job } }) => this.#progress.get(job.claim + job.name) ?? [],
     );
     const others = limit === 1 && request.reports.length > 0 ? [] : this.#progress.values();
-    const progress = [...new Set([...urgent, ...others])].slice(0, limit);
+    const progress = [...new Set([...urgent, ...others])].slice(0, request.onlyRenews ? 0 : limit);
     // Progress can rewrite a large record. So at limit 1, a turn with progress takes no jobs or failures.
     const takes = !isFull && (limit > 1 || progress.length === 0);
     const outcomes = request.reports.map(({ task, outcome }): Report => {
@@ -196,18 +202,27 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     });
     // The unanswered turn may already have claimed as many jobs as the worker can run.
     const want = this.#isReplyLost || !takes ? 0 : request.want;
-    const [by, turn, reports] = [processName(on), ++this.#turn, [...progress, ...outcomes]];
-    const [policy, restMs] = [this.#ownPolicy, this.#restMs];
-    const step = { worker, by, turn, policy, restMs, reports, want, bulkMax, busyMs, leaves };
+    const [by, policy, restMs] = [processName(on), this.#ownPolicy, this.#restMs];
+    const step = { worker, by, policy, restMs, want, bulkMax, busyMs, leaves };
     const notices = { told: request.told, wantsFailures: request.wantsFailures && takes };
-    const reply = await this.call(
-      { do: "turn", ...step, ...notices, payloadMax },
-      { timeoutMs },
-    ).catch((error: unknown) => {
-      this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
-      // The backend registers a worker only in turn 1.
-      if (turn === 1 && !this.#isReplyLost) this.#turn = 0;
-      throw error;
+    const send = (reports: readonly Report[]): Promise<TurnResult> => {
+      const turn = ++this.#turn;
+      const whole = { do: "turn", ...step, ...notices, turn, reports, payloadMax } as const;
+      return this.call(whole, { timeoutMs }).catch((error: unknown) => {
+        this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
+        // The backend registers a worker only in turn 1.
+        if (turn === 1 && !this.#isReplyLost) this.#turn = 0;
+        throw error;
+      });
+    };
+    const reply = await send([...progress, ...outcomes]).catch(async (error: unknown) => {
+      if (progress.length === 0 || !QuorateError.is(error) || error.code === "QUOTA") throw error;
+      if (exceedsLimit(error) ? limit > 1 : isTransient(error) || error.outcome !== "definite")
+        throw error;
+      // A proxy may refuse a long log. That must block neither the outcome nor the renewal.
+      const without = await send(outcomes);
+      if (without.is === "claimed") this.#muteLargest(progress.splice(0), request.held(), error);
+      return without;
     });
     if (reply.is !== "claimed") return reply;
     this.policy = applyDefaults(on.prefix, reply.policy ?? policy);
@@ -225,6 +240,16 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const claims = await this.call({ do: "claims", ...known }, { timeoutMs });
     const { failures, paused, hasRate, mustDrain } = reply;
     return claims.is === "claimed" ? { ...claims, failures, paused, hasRate, mustDrain } : claims;
+  }
+
+  #muteLargest(refused: readonly Report[], held: readonly JobTask[], error: QuorateError): void {
+    const { claim, job: name } = refused.reduce((a, b) => (bulkOf(b) > bulkOf(a) ? b : a));
+    const labels = new Map(held.map(({ job, label }) => [job.claim + job.name, label]));
+    for (const key of this.#muted) if (!labels.has(key)) this.#muted.delete(key);
+    this.#muted.add(claim + name);
+    this.#progress.delete(claim + name);
+    const label = labels.get(claim + name) ?? `a ${this.#on.itemName}`;
+    warn(this.#on, `${label} stores no more progress or log lines in this attempt`, error);
   }
 
   #rename(): void {
