@@ -9,12 +9,17 @@
  * - At the present rate, some of the waiting calls would time out.
  */
 import { failure, type Failure, type QuorateError } from "../base/errors.ts";
+import { type RunOptions, TIMEOUT_MS } from "./keyspace.ts";
 import { type BatchLimit, type Bulky, totalBulk } from "./send-window.ts";
 
 /** A call needs the time of this many batches, because their times vary. */
 const MARGIN = 4;
 /** So few calls are no backlog, and keep their order. */
 const IN_ORDER_MAX = 16;
+/** A call above this size can be slow to send, and a proxy may refuse it. */
+const SLOW_CALL_BYTES = 16 << 10;
+/** A batch counts as stalled after this share of a renewal's timeout. */
+const STALLED_SHARE = 3 / 4;
 
 interface Timed extends Bulky {
   readonly timeoutMs: number;
@@ -65,6 +70,32 @@ export function urgentFirst<C extends Timed>(waiting: C[], limit: BatchLimit): C
       : toFront(waiting, (call) => call.isUrgent === true || call === oldest);
   if (totalBulk(calls) <= limit.bytes) return calls;
   return toFront(calls, (call) => call.isRenewal === true || call === calls[0]);
+}
+
+/**
+ * Returns the renewals that should go first and alone, if the first `count` calls include a large one.
+ * They then share neither its delay nor its failure. Skip this for the batch after them.
+ */
+export function renewalsBefore<C extends Timed>(
+  waiting: readonly C[],
+  count: number,
+  sizeOf: (call: C) => number,
+): C[] {
+  const renewals = waiting.filter((call) => call.isRenewal === true);
+  if (renewals.length === 0 || waiting.length === 1) return [];
+  const largest = Math.max(...waiting.slice(0, count).map(sizeOf));
+  return largest > SLOW_CALL_BYTES ? renewals.filter((call) => sizeOf(call) < largest / 2) : [];
+}
+
+/**
+ * Reports whether a new call should go beside a batch that has been in flight for `ageMs`. The reply
+ * of that batch may be lost, and its timeout can be longer than a claim.
+ */
+export function bypassesBatch(
+  { isRenewal, timeoutMs = TIMEOUT_MS }: RunOptions,
+  ageMs: number,
+): boolean {
+  return isRenewal === true && ageMs >= timeoutMs * STALLED_SHARE;
 }
 
 /** Returns the calls that match, followed by the others. It tests them in their order. */

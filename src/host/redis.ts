@@ -88,8 +88,8 @@ function socketOf(client: Client, db: number, events: RedisEvents): RedisSocket 
   const logIn = async (): Promise<void> => {
     await client.connect();
     // `ioredis` 5.4 is ready before the login is answered. A refusal then comes as an event.
-    await client.callBuffer("ping", []).catch(() => {});
-    if (db !== 0) await client.callBuffer("select", [db]);
+    const answered = client.callBuffer("ping", []).catch(() => {});
+    await Promise.all([answered, db !== 0 && client.callBuffer("select", [db])]);
     if (client.status !== "ready") throw new Error("the connection is closed");
     socket = client.stream?.unref();
     client.on("end", () => events.broken());

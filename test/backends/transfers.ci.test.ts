@@ -1,6 +1,8 @@
 /** A slow transfer to or from PostgreSQL and Redis does not count as a broken connection. */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
+import { utf8 } from "../../src/base/bytes.ts";
+import { procedure } from "../../src/contract/procedure.ts";
 import type { ConnectOptions, Quorate } from "../../src/sdk/index.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
 import { onPostgres } from "./postgres/fixture.ts";
@@ -54,6 +56,31 @@ onPostgres("slow transfers on PostgreSQL", 3, (test) => {
   for (const name of Object.keys(TRANSFERS))
     test(`[PG-32] ${name} of five seconds keeps its connection`, ({ url, client }) =>
       check(name, url, client));
+
+  test("[WRK-3] an urgent call does not wait for the upload of a later one", async ({
+    url,
+    client,
+  }) => {
+    const proxy = await NarrowProxy.start(url);
+    try {
+      await using q = await client(proxy.url, { sessionTtlMs: 60_000 });
+      const { keyspace } = q.commitment;
+      const put = procedure(
+        "test/put@1",
+        (tx, value: string) => tx.put(utf8("key"), utf8(value)),
+        () => "key",
+      );
+      await keyspace.run(put, "first");
+      proxy.narrow();
+      const [bytes] = await Promise.all([
+        keyspace.run(put, "small", { ...PATIENT, isUrgent: true }).then(() => proxy.bytes),
+        keyspace.run(put, VALUE, PATIENT),
+      ]);
+      assert.ok(bytes < VALUE.length, `it ended after ${bytes} bytes`);
+    } finally {
+      proxy.close();
+    }
+  });
 });
 
 onRedis("slow transfers on Redis", (test) => {

@@ -32,6 +32,8 @@ import { Rounds } from "./rounds.ts";
 /** The maximum number of this client's calls in one message. A long round would delay heartbeats. */
 const CALLS_MAX = 128;
 const ARGS_BYTES_MAX = 1 << 20;
+/** A full batch of small steps stays below this size. */
+const LARGE_ARGS_BYTES = 64 << 10;
 /** An idle executor renews its term this often. Without `announcesPosts`, it polls sooner. */
 const LOOK_MS_MAX = 64;
 /** The longest pause of an executor that gets no notifications. */
@@ -325,7 +327,10 @@ export class Runner {
 /** Returns the first calls that fit into one message, and at least one. */
 function fitting(calls: readonly OwnCall[]): readonly OwnCall[] {
   let [bytes, count] = [0, 0];
-  return calls.filter((call, at) => {
+  // A renewal must not wait for the upload of a later call.
+  const large = calls.findIndex(({ args }) => args.length > LARGE_ARGS_BYTES);
+  const small = calls.slice(0, Math.max(0, large));
+  return (small.some(({ isUrgent }) => isUrgent) ? small : calls).filter((call, at) => {
     bytes += call.args.length;
     count += call.count;
     return at === 0 || (bytes <= ARGS_BYTES_MAX && count <= CALLS_MAX);

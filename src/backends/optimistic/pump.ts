@@ -43,7 +43,14 @@ import type {
 } from "../../contract/requests.ts";
 import type { Write } from "../../contract/procedure-tx.ts";
 import { BatchLimit, bulkOf, totalBulk } from "../../contract/send-window.ts";
-import { Shedding, shedFailure, urgentFirst } from "../../contract/shedding.ts";
+import {
+  bypassesBatch,
+  renewalsBefore,
+  Shedding,
+  shedFailure,
+  toFront,
+  urgentFirst,
+} from "../../contract/shedding.ts";
 import { OPERATIONS_MAX } from "../../contract/validate.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
@@ -111,6 +118,9 @@ export type Evaluate = <A, R>(
   options?: RunOptions,
 ) => Promise<ProcedureResult<R>>;
 
+/** After a conflict, renewals wait in their queue for the time of this many such commits. */
+const NO_BYPASS_COMMITS = 10;
+
 interface Job extends Call {
   readonly state: CallState;
   readonly done: (reply: Reply) => void;
@@ -152,6 +162,12 @@ interface Queue {
    * find the call that caused the rejection.
    */
   runsSingleCall: boolean;
+  /** True if the last batch came from `renewalsBefore`. */
+  hasRenewed?: boolean;
+  /** When the current attempt began, by the monotonic clock. */
+  beganAt?: number | undefined;
+  /** Until this time, no renewal bypasses the queue. */
+  bypassFrom?: number;
   /** The pauses between the conflicts of the first call. */
   backoff?: Backoff | undefined;
 }
@@ -210,7 +226,10 @@ class Pump {
           conflicts: 0,
           abandoned: false,
         };
-        this.#enqueue(contention, job);
+        const { beganAt = Infinity, bypassFrom = 0 } = this.#queues.get(contention) ?? {};
+        const now = this.#options.clock.monotonicMs();
+        const bypasses = now >= bypassFrom && bypassesBatch(options, now - beganAt);
+        this.#enqueue(bypasses ? `${contention}\nbypass` : contention, job);
       },
       () => {
         if (job !== undefined) job.abandoned = true;
@@ -247,6 +266,7 @@ class Pump {
       await this.#attempt(queue);
     }
     queue.pumping = false;
+    queue.beganAt = undefined;
     for (const [contention, each] of this.#queues) {
       if (this.#queues.size <= QUEUES_MAX) break;
       if (!each.pumping) this.#queues.delete(contention);
@@ -255,15 +275,17 @@ class Pump {
 
   async #attempt(queue: Queue): Promise<void> {
     const { clock } = this.#options;
-    const beganAt = clock.monotonicMs();
+    const beganAt = (queue.beganAt = clock.monotonicMs());
     const late = queue.shedding.select(queue.jobs, beganAt);
     if (late.length > 0) this.#fail(queue, late, shedFailure(this.#keyspace.label));
     queue.jobs = urgentFirst(queue.jobs, this.#limit);
-    const jobs = queue.jobs.slice(
-      0,
-      queue.runsSingleCall ? 1 : this.#limit.count(queue.jobs, CALLS_MAX),
-    );
-    queue.runsSingleCall = false;
+    const count = queue.runsSingleCall ? 1 : this.#limit.count(queue.jobs, CALLS_MAX);
+    const sizeOf = ({ args }: Job): number => args.length;
+    const renewals = new Set(queue.hasRenewed ? [] : renewalsBefore(queue.jobs, count, sizeOf));
+    queue.hasRenewed = renewals.size > 0;
+    if (queue.hasRenewed) queue.jobs = toFront(queue.jobs, (job) => renewals.has(job));
+    else queue.runsSingleCall = false;
+    const jobs = queue.jobs.slice(0, Math.min(renewals.size, CALLS_MAX) || count);
     try {
       await this.#round({ queue, jobs });
     } catch (error) {
@@ -410,6 +432,9 @@ class Pump {
     }
     queue.cache = { revision: committed.revision, results: new Map(), freshFor };
     this.#cacheResults(queue.cache, reads, rereads, committed);
+    // A renewal may have overtaken this slow commit, and the next one would do so again.
+    const now = this.#options.clock.monotonicMs();
+    queue.bypassFrom = Math.max(queue.bypassFrom ?? 0, now + NO_BYPASS_COMMITS * (now - sentAt));
     await this.#handleConflict(queue, jobs);
   }
 

@@ -172,17 +172,19 @@ export class Connection {
   }
 
   async #greet(socket: RedisConnection): Promise<void> {
-    const variants = Object.keys(HEADERS);
-    // The scripts are large, and a reconnect must be quick. Without them, this only refuses a replica.
-    const scripts = this.#hashes ? [] : [BODY, LIMITS_BODY, ...Object.values(this.#headers)];
-    const args = [HASHES_LUA, 1, this.#keys[0] as string, ...scripts];
-    const hashes = (await this.#ask(socket, "EVAL", args)) as readonly List[];
-    this.#hashes ??= Object.fromEntries(
-      hashes.map((both, at) => [variants[at], both.map(bytesOf)]),
-    );
+    this.#hashes ??= await this.#askHashes(socket);
     const { creates, entropy } = this.#options;
     const hello = { op: "hello", newId: creates ? String(id63(entropy)) : undefined };
     await this.#run(socket, hello, { variant: "hello" });
+  }
+
+  /** Rejects on a replica. The scripts are large, so they are sent only for the first connection. */
+  async #askHashes(socket: RedisConnection): Promise<Record<string, readonly string[]>> {
+    const variants = Object.keys(HEADERS);
+    const scripts = this.#hashes ? [] : [BODY, LIMITS_BODY, ...Object.values(this.#headers)];
+    const args = [HASHES_LUA, 1, this.#keys[0] as string, ...scripts];
+    const hashes = (await this.#ask(socket, "EVAL", args)) as readonly List[];
+    return Object.fromEntries(hashes.map((both, at) => [variants[at], both.map(bytesOf)]));
   }
 
   /** Returns true if the script has found that it lacks a revision which this client has seen. */
@@ -216,11 +218,13 @@ export class Connection {
     };
     const [noteTime, checkEpoch] = [time.measure(), epoch.expectReply()];
     const hash = this.#hashes?.[variant]?.[Number(isLimit)] as string;
-    const load = (error: unknown): Promise<RedisReply> => {
+    const load = async (error: unknown): Promise<RedisReply> => {
       if (codeOf(error) !== "NOSCRIPT") throw error;
+      // A replica must not cache `hello`, or its promotion could go unnoticed.
+      if (variant === "hello") await this.#askHashes(socket);
       // EVAL loads and runs in one step, so another SCRIPT FLUSH cannot come between.
       const script = this.#headers[variant] + (isLimit ? LIMITS_BODY : BODY);
-      return this.#ask(socket, "EVAL", [script, ...argsWith(true)], limitMs);
+      return await this.#ask(socket, "EVAL", [script, ...argsWith(true)], limitMs);
     };
     const reply = await this.#ask(socket, "EVALSHA", [hash, ...argsWith()], limitMs).catch(load);
     const [revision, now, nextExpiry, notice, result] = reply as Envelope;

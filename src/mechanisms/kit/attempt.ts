@@ -36,6 +36,7 @@ export interface AttemptContext<T extends Task, J, D> {
   /** Set if the backend confirms final failures. `onError` gets them only after that. */
   readonly storesFailures?: boolean | undefined;
   readonly onEnd: (attempt: Attempt<T, J, D>) => void;
+  readonly onProgress?: (attempt: Attempt<T, J, D>) => void;
 }
 
 /** An outbox retries without limit, and a message should not show that number. */
@@ -51,6 +52,8 @@ export function logFieldsOf(task: Task, isFinal?: boolean): object {
 export class Attempt<T extends Task, J, D> {
   task: T;
   outcome: Outcome<D> | undefined;
+  /** The latest progress, until the backend has stored it. */
+  progress: object | undefined;
   /** False once the backend has ended the claim. The outcome may still count. */
   isHeld = true;
   /** When the worker received the task, by the monotonic clock. */
@@ -62,6 +65,7 @@ export class Attempt<T extends Task, J, D> {
   /** The error of a last attempt, until the backend has answered its report. */
   #untold: { readonly thrown: unknown } | undefined;
   #isReclaimed = false;
+  #isMuted = false;
   #hasReturned = false;
   #cancelTimeout: Cancel | undefined;
   /** When the handler began, by the monotonic clock. Set only if the channel has subscribers. */
@@ -159,6 +163,17 @@ export class Attempt<T extends Task, J, D> {
     else void this.#tell(thrown, isFinal);
   }
 
+  /** Drops refused progress and all later progress, because each update repeats the whole log. */
+  muteProgress(error: QuorateError): void {
+    [this.progress, this.#isMuted] = [undefined, true];
+    this.#log(`${this.task.label} stores no more progress or log lines in this attempt`, error);
+  }
+
+  warnOfUnsent(error: QuorateError): void {
+    const what = `the result of ${this.task.label} cannot be sent, although small requests succeed`;
+    this.#log(`${what}. Check the proxy's size limit, or raise claimMs for a slow link`, error);
+  }
+
   /** Tells the user that the backend has failed the work for good. Never rejects. */
   async tellFinal({ error, hasPayload }: StoredFailure<T>): Promise<void> {
     const untold = this.#untold;
@@ -201,8 +216,13 @@ export class Attempt<T extends Task, J, D> {
   }
 
   #prepare(): Promise<Prepared<J, D> | { readonly problem: string }> {
+    const onProgress = (progress: object): void => {
+      if (this.#isMuted) return;
+      this.progress = progress;
+      this.#context.onProgress?.(this);
+    };
     return this.#context.source
-      .prepare(this.task, () => this.#signal.get())
+      .prepare(this.task, () => this.#signal.get(), onProgress)
       .catch((error: unknown) => ({ problem: `the worker's schema threw: ${errorText(error)}` }));
   }
 

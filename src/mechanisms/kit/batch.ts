@@ -9,6 +9,8 @@
  * - I2 A step that has not been sent has certainly not run.
  * - I3 A step that throws changes nothing, and the other steps of its batch still commit.
  * - I4 A batcher is kept only while it has steps, so an idle namespace takes no memory.
+ * - I5 Before a batch with a large step, the small renewals get a batch of their own.
+ * - I6 Renewals bypass a stalled batch through a second batcher. They then keep no order with other steps.
  *
  * Cost: one round trip and one flush per batch.
  */
@@ -18,6 +20,7 @@ import type { Keyspace, RunOptions } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { BATCH_KEYS_MAX, type Procedure, type Tx } from "../../contract/procedure.ts";
 import { bulkOf } from "../../contract/send-window.ts";
+import { bypassesBatch, renewalsBefore } from "../../contract/shedding.ts";
 import { deferCall, type DeferredCall } from "../../contract/sql.ts";
 import { Batcher, type Call, OVERLAP_CALLS_MIN } from "./batcher.ts";
 import { readArguments } from "./procedure.ts";
@@ -121,6 +124,9 @@ class StepBatcher<S, R> extends Batcher<S, R> {
   readonly #busy: Map<string, unknown>;
   #batchSize = STEPS_MAX;
   #steadyBatches = 0;
+  /** True if the last batch was one for renewals (I5). */
+  #hasRenewed = false;
+  #bypass: StepBatcher<S, R> | undefined;
   #turnBeganAt = this.layer.clock.monotonicMs();
   /** Set while the callers of one of two concurrent batches get their results and call again. */
   #handingOut: Promise<void> | undefined;
@@ -141,7 +147,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     const options = given.isUrgent && isRenewal?.(step) ? { ...given, isRenewal: true } : given;
     const { keyspace, prefix } = this.layer;
     if (keyspace.batchesCalls !== true && keyspace.spansRequests !== true) {
-      const call = this.enqueue(step, options);
+      const call = this.#batcherOf(options).enqueue(step, options);
       // Folded steps share most of their bytes.
       if (folding === undefined && !call.isRenewal) call.bulk = bulkOf(step);
       return call.result;
@@ -149,6 +155,13 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     return keyspace
       .run(this.#procedure, [step], { ...options, prefix })
       .then(({ result }) => unwrapStep(result[0]));
+  }
+
+  #batcherOf(options: RunOptions): StepBatcher<S, R> {
+    const oldest = options.isRenewal === true ? this.inFlight[0] : undefined;
+    if (!oldest || !bypassesBatch(options, this.layer.clock.monotonicMs() - oldest.sentAt))
+      return this;
+    return (this.#bypass ??= new StepBatcher(this.layer, this.#procedure, new Map()));
   }
 
   protected override onBusy(): () => void {
@@ -203,7 +216,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     const most = Math.max(1, HOT_SHARE * served.length);
     const behind = new Set([...counts].filter(([, count]) => count > most).map(([key]) => key));
     if (behind.size === 0) return;
-    this.postpone((step) => {
+    this.postpone(({ item: step }) => {
       if (!keysOf(step).some((key) => behind.has(key))) return false;
       // Postpone later steps on this step's other keys too, to keep their order (I1).
       for (const key of keysOf(step)) behind.add(key);
@@ -211,9 +224,21 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     });
   }
 
+  /** Moves the renewals of I5 to the front, and returns how many to send. */
+  #letRenewalsPass(waiting: readonly Call<S, R>[], count: number): number {
+    if (this.#procedure.isRenewal === undefined) return 0;
+    const sizeOf = ({ bulk, item }: Call<S, R>): number => bulk || bulkOf(item);
+    const renewals = new Set(this.#hasRenewed ? [] : renewalsBefore(waiting, count, sizeOf));
+    this.#hasRenewed = renewals.size > 0;
+    if (this.#hasRenewed) this.postpone((call) => !renewals.has(call));
+    return Math.min(renewals.size, STEPS_MAX);
+  }
+
   protected override async sendNext(waiting: readonly Call<S, R>[]): Promise<void> {
     const { keyspace, prefix } = this.layer;
-    const batch = this.take(this.limit.count(waiting, this.#nextSize(waiting)));
+    const count = this.limit.count(waiting, this.#nextSize(waiting));
+    const renewals = this.#letRenewalsPass(waiting, count);
+    const batch = this.take(renewals || count);
     const { calls } = batch;
     const { signal, timeoutMs, isUrgent } = this.optionsOf(batch);
     try {
@@ -224,7 +249,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
       if (this.#handingOut !== undefined) await this.#handingOut;
       else if (this.inFlight.length > 1) this.#handingOut = this.#handOutAlone();
       if (this.#steadyBatches > 0) this.#steadyBatches--;
-      else this.#batchSize = Math.min(2 * this.#batchSize, STEPS_MAX);
+      else if (renewals === 0) this.#batchSize = Math.min(2 * this.#batchSize, STEPS_MAX);
       this.#letOthersPass(steps);
       calls.forEach((call, at) => {
         const outcome = must(result[at], "a result for each step");
@@ -235,9 +260,11 @@ class StepBatcher<S, R> extends Batcher<S, R> {
       const isDefinite = QuorateError.is(error) && error.outcome === "definite";
       // This step alone caused any splits, so the batch size may grow again at once.
       if (calls.length === 1) this.#steadyBatches = 0;
-      if (calls.length === 1 || !isDefinite || !shouldSplit(error)) throw error;
+      // A worker blames a refusal on its own data, so it must not get that of another step.
+      const isDenied = isUrgent === true && QuorateError.is(error, "PERMISSION_DENIED");
+      if (calls.length === 1 || !isDefinite || !(isDenied || shouldSplit(error))) throw error;
       // No step was applied. Halve the batch until it fits or the offending step is isolated.
-      this.#batchSize = Math.ceil(calls.length / 2);
+      this.#batchSize = Math.min(this.#batchSize, Math.ceil(calls.length / 2));
       if (exceedsLimit(error)) this.#steadyBatches = STEADY_BATCHES;
       this.putBack(batch);
     }

@@ -75,6 +75,7 @@ export interface Batch<Item, Result> {
   readonly calls: readonly Call<Item, Result>[];
   /** The latest timeout of its calls, on the monotonic clock. */
   readonly deadline: number;
+  readonly sentAt: number;
   readonly aborting: AbortController;
   /** A sender clears this while it knows that its attempts have had no effect. */
   mayBeApplied: boolean;
@@ -168,7 +169,8 @@ export abstract class Batcher<Item, Result> {
   protected take(count: number): Batch<Item, Result> {
     const calls = this.#waiting.splice(0, count);
     const deadline = calls.reduce((latest, call) => Math.max(latest, call.deadline), 0);
-    const batch = { calls, deadline, aborting: new AbortController(), mayBeApplied: true };
+    const sentAt = this.layer.clock.monotonicMs();
+    const batch = { calls, deadline, sentAt, aborting: new AbortController(), mayBeApplied: true };
     for (const call of calls) call.batch = batch;
     this.inFlight = [...this.inFlight, batch];
     this.#overlap();
@@ -192,8 +194,8 @@ export abstract class Batcher<Item, Result> {
   }
 
   /** Moves the waiting calls that match to the end of the queue. It tests them in their order. */
-  protected postpone(matches: (item: Item) => boolean): void {
-    this.#waiting = toFront(this.#waiting, ({ item }) => !matches(item));
+  protected postpone(matches: (call: Call<Item, Result>) => boolean): void {
+    this.#waiting = toFront(this.#waiting, (call) => !matches(call));
   }
 
   /** Fails a call that may still be waiting. */

@@ -1,13 +1,17 @@
 /**
- * The outcomes that a worker has yet to store. A turn succeeds or fails as a whole, so a refused
- * turn is halved until the refused outcome is alone.
+ * The outcomes and progress that a worker has yet to store. A turn succeeds or fails as a whole, so
+ * a refused turn is halved until the cause is alone. I1, I3 and I4 also hold for progress.
  *
  * Invariants:
  * - I1 A refused outcome is deferred, so that it blocks neither other outcomes nor renewals.
- * - I2 An outcome is replaced by a failure only if it can never be stored.
+ * - I2 An outcome is replaced by a failure only if it can never be stored. Such progress is dropped.
  * - I3 Large outcomes wait for room in a window that the workers of a connection share. Turns go on
  *   without them, so that the wait costs no claim.
  * - I4 A refused turn renews no claim. So if a renewal is due, a turn without outcomes follows it.
+ * - I5 A proxy or a slow link can fail large requests with the errors of an outage. So after a
+ *   second failure, turns are empty until one succeeds. The largest item is then sent alone.
+ * - I6 An outcome ends its claim, so it is never sent before the progress of its attempt.
+ *   Progress that holds back an outcome is dropped sooner, because a late outcome can repeat work.
  */
 import type { QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -20,12 +24,30 @@ import {
   totalBulk,
   type WindowCall,
 } from "../../contract/send-window.ts";
+import { exceedsLimit } from "./batch.ts";
 import { type Outcome, unstorableResult } from "./outcome.ts";
 import { isTransient } from "./transient.ts";
 
-interface Ended {
+interface Reporter {
   readonly outcome: Outcome<unknown> | undefined;
+  progress: object | undefined;
   fail(error: unknown): void;
+  muteProgress(error: QuorateError): void;
+  warnOfUnsent(error: QuorateError): void;
+}
+
+/** What one turn carries of an attempt. */
+interface Item<A> {
+  readonly attempt: A;
+  readonly progress: object | undefined;
+  readonly hasOutcome: boolean;
+}
+
+interface Refusal {
+  readonly code: string;
+  /** The number of successful turns before it. */
+  readonly successes: number;
+  readonly repeats: number;
 }
 
 /** One turn claims at most this many tasks, and carries at most this many outcomes. */
@@ -33,6 +55,8 @@ const TURN_MAX = 128;
 /** Each successful turn raises a lowered limit by this factor. */
 const GROWTH = 1.02;
 const DEFER_MS = 1_000;
+/** An item counts as the cause of transient errors after this many, with successful turns between. */
+const REPEATS_MAX = 3;
 /** A worker with this many deferred outcomes takes no more work. */
 const DEFERRED_MAX = 1_000;
 /** Outcomes or payloads with at most this bulk in total need no room in a window. */
@@ -52,20 +76,28 @@ export function turnWindows(clock: Clock, connection: Keyspace): TurnWindows {
   return windows;
 }
 
-export class PendingOutcomes<A extends Ended> {
+export class PendingOutcomes<A extends Reporter> {
   readonly #clock: Clock;
+  readonly #ended = new Set<A>();
   #fresh = new Map<A, Bulky>();
   readonly #batchLimit: BatchLimit;
-  /** Each deferred attempt, with the value of `#successes` when it was refused. */
-  readonly #deferred = new Map<A, number>();
+  /** Each deferred attempt, with its last refusal. */
+  readonly #deferred = new Map<A, Refusal>();
   #deferredUntil = 0;
   #successes = 0;
   #limit = TURN_MAX;
+  /** A lower limit that only serves to find a refused item. Unlike `#limit`, it recovers quickly. */
+  #searchLimit = Infinity;
+  /** True if the last turn with items has failed. */
+  #hasFailed = false;
+  /** True once progress has proved to be the cause of a refusal. */
+  #hasMuted = false;
   /** The largest outcome of a turn that was too large, and that turn's limit. It is sent alone. */
   #suspect: { readonly attempt: A; readonly limit: number } | undefined;
-  #wasRefused = false;
-  #onlyRenews = false;
-  #sent: readonly A[] = [];
+  /** Says when the next turn must be empty (I4, I5). */
+  #renewsFirst: "ifDue" | "always" | undefined;
+  #turnIs: "usual" | "renewal" | "deferred" = "usual";
+  #sent: readonly Item<A>[] = [];
   #sentBulk = 0;
   #sentAt = 0;
   #isBehind = false;
@@ -79,8 +111,9 @@ export class PendingOutcomes<A extends Ended> {
     this.#batchLimit = new BatchLimit(clock);
   }
 
+  /** The number of outcomes. */
   get size(): number {
-    return this.#fresh.size + this.#deferred.size;
+    return this.#ended.size;
   }
 
   get isFull(): boolean {
@@ -98,11 +131,9 @@ export class PendingOutcomes<A extends Ended> {
 
   /** An estimate of how many items fit into one request. */
   get limit(): number {
-    return this.#onlyRenews || this.#suspect !== undefined ? 1 : Math.floor(this.#limit);
-  }
-
-  get onlyRenews(): boolean {
-    return this.#onlyRenews;
+    return this.#turnIs !== "usual" || this.#suspect !== undefined
+      ? 1
+      : Math.min(Math.floor(this.#limit), this.#searchLimit);
   }
 
   get bulkMax(): number {
@@ -120,8 +151,13 @@ export class PendingOutcomes<A extends Ended> {
     return this.#deferred.size > 0 ? this.#deferredUntil : Infinity;
   }
 
+  /** Call it when the attempt has new progress or an outcome. */
   add(attempt: A): void {
-    this.#fresh.set(attempt, { bulk: bulkOf(attempt.outcome) });
+    if (attempt.outcome !== undefined) this.#ended.add(attempt);
+    if (this.#deferred.has(attempt)) return;
+    // The bulk must not shrink, because only a turn with bulk frees the room that was reserved for it.
+    const { bulk = 0 } = this.#fresh.get(attempt) ?? {};
+    this.#fresh.set(attempt, { bulk: Math.max(bulk, pendingBulk(attempt)) });
   }
 
   /** Asks for room for the next outcomes if they are large, and calls `send` when they have it. */
@@ -140,24 +176,32 @@ export class PendingOutcomes<A extends Ended> {
     this.#place = undefined;
   }
 
-  /** Returns the attempts for the next turn. Call `stored` or `refused` with its result. */
-  take(renewAt: number): readonly A[] {
+  /** Returns the items for the next turn. Call `stored` or `refused` with its result. */
+  take(renewAt: number): readonly Item<A>[] {
     this.#sentAt = this.#clock.monotonicMs();
-    this.#onlyRenews = this.#wasRefused && this.#sentAt >= renewAt;
-    this.#wasRefused = false;
-    if (this.#onlyRenews) {
+    const when = this.#renewsFirst;
+    [this.#renewsFirst, this.#turnIs] = [undefined, "usual"];
+    if (when === "always" || (when === "ifDue" && this.#sentAt >= renewAt)) {
+      this.#turnIs = "renewal";
       [this.#isBehind, this.#sentBulk] = [true, 0];
       return (this.#sent = []);
     }
     const isDue = this.#deferred.size > 0 && this.#sentAt >= this.#deferredUntil;
     const [oldest] = isDue ? this.#deferred.keys() : [];
+    if (oldest !== undefined) this.#turnIs = "deferred";
     const fresh = oldest === undefined ? this.#sendable : [];
     const sizes = fresh.map(([, size]) => size);
     const most = Math.min(this.limit, this.#place?.flight ? this.#place.count : Infinity);
     const count = this.#batchLimit.count(sizes, most);
     this.#isBehind = count < Math.min(sizes.length, this.limit);
     this.#sentBulk = totalBulk(sizes.slice(0, count));
-    return (this.#sent = oldest === undefined ? fresh.slice(0, count).map(([a]) => a) : [oldest]);
+    const attempts = oldest === undefined ? fresh.slice(0, count).map(([a]) => a) : [oldest];
+    // A refusal of this turn would be blamed on its item, so progress goes without its outcome.
+    const isAlone = this.limit === 1;
+    return (this.#sent = attempts.map((attempt) => {
+      const { progress, outcome } = attempt;
+      return { attempt, progress, hasOutcome: outcome !== undefined && !(isAlone && progress) };
+    }));
   }
 
   stored(claimed: readonly Bulky[]): void {
@@ -165,59 +209,122 @@ export class PendingOutcomes<A extends Ended> {
     this.#batchLimit.note(bulk, this.#clock.monotonicMs() - this.#sentAt, true);
     if (this.#sentBulk > 0) this.release(true);
     this.#successes++;
-    this.#onlyRenews = false;
+    this.#turnIs = "usual";
     this.#limit = Math.min(TURN_MAX, this.#limit * GROWTH);
-    for (const attempt of this.#sent) this.#remove(attempt);
+    for (const { attempt, progress, hasOutcome } of this.#sent) {
+      if (attempt.progress === progress) attempt.progress = undefined;
+      if (hasOutcome) {
+        this.#remove(attempt);
+        this.#ended.delete(attempt);
+      } else if (attempt.outcome && !attempt.progress && this.#fresh.has(attempt))
+        this.#fresh.set(attempt, { bulk: pendingBulk(attempt) });
+      else this.#requeue(attempt);
+    }
+    if (this.#sent.length > 0)
+      [this.#searchLimit, this.#hasFailed] = [2 * this.#searchLimit, false];
+    if (this.#fresh.size === 0) this.#searchLimit = Infinity;
   }
 
   /** Returns true if the next turn is different, so that it can follow at once. */
-  refused(error: QuorateError): boolean {
-    const { code, failure } = error;
-    if (!this.#sent.some((attempt) => this.#deferred.has(attempt))) this.release();
+  refused(error: QuorateError, isStopping: boolean): boolean {
+    const [{ code }, { limit }, turnIs] = [error, this, this.#turnIs];
+    this.#turnIs = "usual";
+    if (turnIs !== "deferred") this.release();
     this.#batchLimit.note(0, this.#clock.monotonicMs() - this.#sentAt, false);
-    const isLarge = code === "TOO_LARGE" || code === "TOO_MANY_OPERATIONS";
     const isRefused = code === "QUOTA" || !isTransient(error);
-    if (this.#onlyRenews) {
-      this.#onlyRenews = false;
+    if (turnIs === "renewal") {
+      this.#renewsFirst = isRefused ? undefined : "always";
       return isRefused;
     }
-    this.#wasRefused = isRefused;
     const [first, second] = this.#sent;
+    const isBulky = totalBulk(this.#sent.map(sizeOfItem)) > SMALL_BULK;
+    const mayBeLarge = !isRefused && isBulky && (limit === 1 || this.#hasFailed);
+    this.#hasFailed ||= first !== undefined;
+    this.#renewsFirst = mayBeLarge ? "always" : isRefused || isBulky ? "ifDue" : undefined;
     // On backends where each read is a round trip, a turn with many items may always time out.
-    if (this.limit >= 2 && (isLarge || code === "TIMEOUT" || (isRefused && second !== undefined))) {
-      if (code === "TOO_LARGE") this.#isolateLargest();
-      this.#limit /= 2;
+    const isTooMuch = exceedsLimit(error) || code === "TIMEOUT";
+    if (limit >= 2 && (isTooMuch || mayBeLarge || (isRefused && second !== undefined))) {
+      if (mayBeLarge || code === "TOO_LARGE") this.#isolateLargest();
+      if (isTooMuch || code === "QUOTA") this.#limit /= 2;
+      else this.#searchLimit = Math.ceil(this.#sent.length / 2);
       return isRefused;
     }
-    if (!isRefused || first === undefined) return false;
-    const hasData = first.outcome?.is === "done" && first.outcome.data !== undefined;
-    // If other turns have succeeded since its last refusal, only this outcome lacks a permission.
-    const isForbidden =
-      code === "PERMISSION_DENIED" && this.#successes > (this.#deferred.get(first) ?? Infinity);
-    // An outcome that is too large alone says nothing about how many others fit.
-    if (isLarge && first === this.#suspect?.attempt) this.#limit = this.#suspect.limit;
-    this.#remove(first);
-    if (hasData && (isLarge || isForbidden)) {
-      first.fail(unstorableResult(isLarge ? "it is too large" : failure.what));
-      this.add(first);
-      return true;
+    if (first === undefined || !(isRefused || mayBeLarge)) return false;
+    const goesOn = this.#blame(first, error);
+    if (isStopping && !first.hasOutcome && !first.attempt.progress) this.#muteEnded(error);
+    return goesOn;
+  }
+
+  /** A stopped worker has no time to try each log alone. */
+  #muteEnded(error: QuorateError): void {
+    this.release();
+    for (const attempt of this.#ended) {
+      if (attempt.progress === undefined) continue;
+      attempt.muteProgress(error);
+      this.#requeue(attempt);
     }
-    this.#deferred.set(first, this.#successes);
-    this.#deferredUntil = this.#clock.monotonicMs() + DEFER_MS;
-    return false;
+  }
+
+  /** Gives up an item that can never be stored, and returns true. Defers any other. */
+  #blame({ attempt, hasOutcome }: Item<A>, error: QuorateError): boolean {
+    const [{ code, failure }, isLarge] = [error, exceedsLimit(error)];
+    const hasData = attempt.outcome?.is === "done" && attempt.outcome.data !== undefined;
+    // If other turns succeed between its failures, the item itself is the cause.
+    const [successes, last] = [this.#successes, this.#deferred.get(attempt)];
+    const isRepeat = last !== undefined && successes > last.successes;
+    const repeats = (last?.repeats ?? 0) + Number(isRepeat);
+    const isCause = isRepeat && (isTransient(error) ? repeats === REPEATS_MAX : code === last.code);
+    // An item that fails alone says nothing about how many others fit.
+    if (attempt === this.#suspect?.attempt) this.#limit = this.#suspect.limit;
+    const holdsBack =
+      attempt.outcome !== undefined && (isRepeat || (this.#hasMuted && !isTransient(error)));
+    if (!hasOutcome && (isLarge || isCause || holdsBack)) {
+      this.#hasMuted = true;
+      attempt.muteProgress(error);
+    } else if (hasOutcome && hasData && (isLarge || (isCause && code === "PERMISSION_DENIED")))
+      attempt.fail(unstorableResult(isLarge ? "it is too large" : failure.what));
+    else {
+      if (isCause && isTransient(error) && code !== "QUOTA") attempt.warnOfUnsent(error);
+      // An empty turn shows whether the backend refuses everything.
+      if (!hasOutcome && !this.#hasMuted) this.#renewsFirst = "always";
+      // A stream of new refusals must not postpone the older ones.
+      if (last !== undefined || this.#deferred.size === 0)
+        this.#deferredUntil = this.#clock.monotonicMs() + DEFER_MS;
+      this.#remove(attempt);
+      this.#deferred.set(attempt, { code, successes, repeats });
+      return !hasOutcome && last === undefined && !isTransient(error);
+    }
+    this.#requeue(attempt);
+    return true;
   }
 
   /** Moves the largest outcome to the front. Halving alone would send it again at each step. */
   #isolateLargest(): void {
     const sizeOf = (attempt: A): number => this.#fresh.get(attempt)?.bulk ?? 0;
-    const [attempt] = this.#sent.toSorted((a, b) => sizeOf(b) - sizeOf(a));
+    const [attempt] = this.#sent
+      .map((item) => item.attempt)
+      .toSorted((a, b) => sizeOf(b) - sizeOf(a));
     if (attempt === undefined || sizeOf(attempt) <= SMALL_BULK) return;
     this.#suspect = { attempt, limit: this.#limit };
     this.#fresh = new Map([[attempt, { bulk: sizeOf(attempt) }], ...this.#fresh]);
+  }
+
+  /** Moves what is left of an attempt behind the others, so that frequent progress starves none. */
+  #requeue(attempt: A): void {
+    this.#remove(attempt);
+    if (attempt.progress !== undefined || attempt.outcome !== undefined) this.add(attempt);
   }
 
   #remove(attempt: A): void {
     if (attempt === this.#suspect?.attempt) this.#suspect = undefined;
     if (!this.#fresh.delete(attempt)) this.#deferred.delete(attempt);
   }
+}
+
+function pendingBulk({ outcome, progress }: Reporter): number {
+  return bulkOf(outcome) + bulkOf(progress);
+}
+
+function sizeOfItem({ attempt, progress, hasOutcome }: Item<Reporter>): Bulky {
+  return { bulk: bulkOf(progress) + (hasOutcome ? bulkOf(attempt.outcome) : 0) };
 }

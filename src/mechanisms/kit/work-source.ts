@@ -48,6 +48,8 @@ export interface StoredFailure<T> {
 export interface TurnRequest<T, D> {
   /** The outcomes to store. They are sent again until a turn succeeds. */
   readonly reports: readonly { readonly task: T; readonly outcome: Outcome<D> }[];
+  /** What `onProgress` has received last for some tasks. It must be stored before `reports`. */
+  readonly progress: readonly object[];
   /** Returns all tasks that the worker believes it holds, including those in `reports`. */
   readonly held: () => readonly T[];
   /** The ids of the stored failures that `onError` or the logger has handled. */
@@ -56,13 +58,6 @@ export interface TurnRequest<T, D> {
   readonly wantsFailures: boolean;
   /** The number of tasks that the worker can start. */
   readonly want: number;
-  /**
-   * The number of items that fit into one request, by the worker's estimate. If it is 1, a source
-   * must send an outcome without data of other tasks, because a refusal is blamed on the outcome.
-   */
-  readonly limit: number;
-  /** True if the turn must carry no data of any task, because a refusal would cost the claims. */
-  readonly onlyRenews?: boolean;
   /** A source claims no further task once their payloads have about this many bytes. */
   readonly bulkMax: number;
   /** The age of the newest attempt outside `reports`, if any. Undefined after a stop. */
@@ -129,5 +124,6 @@ export interface WorkSource<T extends Task, J, D> {
   prepare(
     task: T,
     signal: () => AbortSignal,
+    onProgress: (progress: object) => void,
   ): Promise<Prepared<J, D> | { readonly problem: string }>;
 }

@@ -129,7 +129,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   readonly #attempts = new Map<string, Attempt<T, J, D>>();
   /** The attempts that have not started, oldest first. */
   readonly #waiting = new Set<Attempt<T, J, D>>();
-  readonly #ended: PendingOutcomes<Attempt<T, J, D>>;
+  readonly #pending: PendingOutcomes<Attempt<T, J, D>>;
   readonly #failures: FinalFailures<T, J, D>;
   /** A woken worker takes a turn even without capacity, so that the turn wakes another. */
   readonly #wakeUps = new WakeUps(() => this.flush());
@@ -161,14 +161,20 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     this.#clock = idle(on.layer.clock);
     this.#concurrency = concurrency;
     this.#batches = batching && new AttemptBatches(on, batching, concurrency);
-    this.#ended = new PendingOutcomes(this.#clock, on.layer.keyspace);
+    this.#pending = new PendingOutcomes(this.#clock, on.layer.keyspace);
     const onEnd = (attempt: Attempt<T, J, D>): void => {
       this.#waiting.delete(attempt);
-      this.#ended.add(attempt);
+      this.#pending.add(attempt);
+      this.#wake();
+    };
+    const onProgress = (attempt: Attempt<T, J, D>): void => {
+      // A handler can go on after its outcome is stored.
+      if (this.#attempts.get(attempt.task.key) !== attempt) return;
+      this.#pending.add(attempt);
       this.#wake();
     };
     const source = createSource(this);
-    this.#context = { on, source, handler, onError, onEnd, storesFailures: true };
+    this.#context = { on, source, handler, onError, onEnd, onProgress, storesFailures: true };
     this.#failures = new FinalFailures(this.#context, () => this.flush());
   }
 
@@ -205,7 +211,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       stopping: this.#stopping.signal,
       run: () =>
         this.#loop().finally(() => {
-          this.#ended.release();
+          this.#pending.release();
           this.#claim?.lose("the worker has stopped");
           for (const attempt of this.#attempts.values()) attempt.tellUnconfirmed();
         }),
@@ -231,24 +237,24 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const warnOf = waitWarner(this.#on, "a worker");
     for (;;) {
       const leaves = this.#mayLeave;
-      if (this.#clock.monotonicMs() >= this.#hurriesAt) this.#ended.release();
-      else this.#ended.reserve(() => this.#wake());
+      if (this.#clock.monotonicMs() >= this.#hurriesAt) this.#pending.release();
+      else this.#pending.reserve(() => this.#wake());
       try {
         if (leaves || this.#msUntilTurn() <= 0) await this.#turn(leaves);
         backoff = undefined;
-        if (this.#ended.size === 0) warnOf(undefined);
+        if (this.#pending.size === 0) warnOf(undefined);
       } catch (error) {
         if (!QuorateError.is(error) || isStoreReplaced(error)) throw error;
         // A stopped worker that holds nothing does not wait for the backend.
         if (error.code === "CLOSED" || (stopping.aborted && this.#attempts.size === 0)) return;
         this.flush();
-        if (this.#ended.refused(error)) continue;
+        if (this.#pending.refused(error, stopping.aborted)) continue;
         const isOutage = isTransient(error) && error.code !== "QUOTA";
         if (!this.#hasWorked && !isOutage && error.code !== "QUOTA") throw error;
         // The connection logs an outage once for all of its workers.
         if (!isOutage) warnOf(error);
         // A worker whose turns keep failing must not block the outcomes of other workers.
-        if (backoff !== undefined) this.#ended.release();
+        if (backoff !== undefined) this.#pending.release();
         backoff ??= new Backoff(ports, { maxMs: maxMs() });
         await backoff.pause(stopping.aborted ? undefined : stopping);
         continue;
@@ -271,18 +277,18 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
 
   /** The number of tasks that the worker has room for. */
   get #capacity(): number {
-    if (this.#stopping.signal.aborted || this.#ended.isFull) return 0;
+    if (this.#stopping.signal.aborted || this.#pending.isFull) return 0;
     if (this.#batches !== undefined) return this.#batches.room(this.#waiting.size);
     if (this.#waiting.size > 0) return 0;
-    return this.#concurrency - (this.#attempts.size - this.#ended.size);
+    return this.#concurrency - (this.#attempts.size - this.#pending.size);
   }
 
   #msUntilTurn(): number {
     if (this.#mayLeave) return 0;
     const pollAt = this.#capacity > 0 ? Math.max(this.#pollAt, this.#claimsFrom) : Infinity;
     const batchAt = this.#batches?.dueAt(this.#waiting) ?? Infinity;
-    const hurryAt = this.#ended.lacksRoom ? this.#hurriesAt : Infinity;
-    const turnAt = Math.min(this.#ended.dueAt, this.#renewAt, pollAt, batchAt, hurryAt);
+    const hurryAt = this.#pending.lacksRoom ? this.#hurriesAt : Infinity;
+    const turnAt = Math.min(this.#pending.dueAt, this.#renewAt, pollAt, batchAt, hurryAt);
     return turnAt - this.#clock.monotonicMs();
   }
 
@@ -296,15 +302,15 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
 
   async #turn(leaves: boolean): Promise<void> {
     const { source } = this.#context;
-    const [sent, { limit, bulkMax, claimsMax }] = [
-      this.#ended.take(this.#renewalDueAt),
-      this.#ended,
-    ];
+    const items = this.#pending.take(this.#renewalDueAt);
+    const { limit, bulkMax, claimsMax } = this.#pending;
+    const sent = items.filter((item) => item.hasOutcome).map((item) => item.attempt);
+    const progress = items.map((item) => item.progress).filter((each) => each !== undefined);
     const reports = sent.map(({ task, outcome }) => ({ task, outcome: outcome as Outcome<D> }));
     const held = (): T[] => [...this.#attempts.values()].flatMap((a) => (a.isHeld ? a.task : []));
     const sentAt = this.#clock.monotonicMs();
-    // The smallest turn carries only its outcome, so that nothing else can cause its refusal.
-    const room = limit === 1 && sent.length > 0 ? 0 : limit;
+    // The smallest turn carries only its item, so that nothing else can cause its refusal.
+    const room = limit === 1 && items.length > 0 ? 0 : limit;
     const want =
       sentAt < this.#claimsFrom ? 0 : Math.min(this.#capacity, room, claimsMax, this.#startLimit);
     const timeoutMs = Math.max(REQUEST_MS_MIN, source.claimMs * RENEW_SHARE);
@@ -315,12 +321,11 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
     const request = {
       reports,
+      progress,
       held,
       told,
       wantsFailures,
       want,
-      limit,
-      onlyRenews: this.#ended.onlyRenews,
       bulkMax,
       busyMs,
       leaves,
@@ -329,7 +334,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const reply = await source.turn(request);
     this.#hasWorked = true;
     if (reply.is === "lost") return this.#loseAll();
-    this.#ended.stored(reply.tasks);
+    this.#pending.stored(reply.tasks);
     for (const attempt of sent) this.#attempts.delete(attempt.task.key);
     this.#accept(reply, sentAt);
     this.#failures.accept(told, sent, reply.failures);

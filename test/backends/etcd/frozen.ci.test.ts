@@ -175,3 +175,18 @@ test(
     ]);
   },
 );
+
+test("[WRK-3] a commit whose reply is lost costs no other call its claim", OPTIONS, async (t) => {
+  const server = await startEtcd();
+  t.after(() => server.stop());
+  const proxy = await TcpProxy.start(`etcd://${server.endpoint}`);
+  t.after(() => proxy.close());
+  await using q = await connect(proxy.url);
+  const calls = q.once("calls", { keepMs: 60_000, onUnknown: "rerun" });
+  let swallowed = 0;
+  proxy.onSent = (text) => (text.includes("a result") && swallowed++ === 0 ? "swallow" : undefined);
+  await calls.run("healthy", async ({ signal }) => {
+    await calls.run("stalled", () => "a result", { timeoutMs: 45_000 });
+    assert.deepEqual([swallowed > 0, signal.aborted], [true, false]);
+  });
+});

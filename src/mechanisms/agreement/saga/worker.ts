@@ -7,6 +7,7 @@ import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { partText } from "../../assignment/queue/layout.ts";
 import { withRetry } from "../../assignment/queue/policy.ts";
+import type { Report } from "../../assignment/queue/reports.ts";
 import type { JobData, JobTask } from "../../assignment/queue/running-job.ts";
 import type { TurnResult, WorkerStep } from "../../assignment/queue/turn.ts";
 import { JobSource } from "../../assignment/queue/worker.ts";
@@ -94,6 +95,7 @@ class SagaSource extends JobSource<Call> {
   async prepare(
     { job, attempt, tokenBase }: JobTask,
     signal: () => AbortSignal,
+    onProgress: (progress: Report) => void,
   ): Promise<kit.Prepared<Call, JobData> | { readonly problem: string }> {
     const assignment = job.payload as Assignment | undefined;
     if (assignment === undefined) return { problem: "its run is missing or unreadable" };
@@ -111,14 +113,14 @@ class SagaSource extends JobSource<Call> {
     const { code, dataOf } = found;
     if (!assignment.reportsStart) return { argument: { code, context }, dataOf };
     const reportAndRun: Call["code"] = (given) => {
-      this.noteProgress({ job: job.name, claim: job.claim, is: "progress" });
+      onProgress({ job: job.name, claim: job.claim, is: "progress" });
       return code(given);
     };
     return { argument: { code: reportAndRun, context }, dataOf };
   }
 }
 
-/** Drops the start of each step whose outcome is in the turn. The worker loop cannot split that pair. */
+/** Drops the start of each step whose outcome is in the turn. That saves a write. */
 function withoutEndedStarts(step: WorkerStep): WorkerStep {
   // Progress comes first in a turn.
   if (step.do !== "turn" || step.reports[0]?.is !== "progress") return step;

@@ -17,9 +17,6 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { bulkOf } from "../../../contract/send-window.ts";
 import { hasLostTooMany, processName } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
-import { exceedsLimit } from "../../kit/batch.ts";
-import { isTransient } from "../../kit/transient.ts";
-import { warn } from "../../kit/warn.ts";
 import { followRange } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
@@ -55,10 +52,6 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   readonly #room: ClaimRoom;
   /** Cancellation reasons by job name, including the jobs of other workers. */
   readonly #cancelled = new Map<string, string>();
-  /** The latest progress of each attempt, by claim and job name, until the backend has stored it. */
-  readonly #progress = new Map<string, Report>();
-  /** The claims whose progress was refused. Each later update would repeat the refused log. */
-  readonly #muted = new Set<string>();
   /** All names of this worker start with its id, so that one watch covers them. */
   readonly #id: string;
   #names = 0;
@@ -92,6 +85,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   abstract prepare(
     task: JobTask,
     signal: () => AbortSignal,
+    onProgress: (progress: Report) => void,
   ): Promise<kit.Prepared<J, JobData> | { readonly problem: string }>;
 
   protected abstract call(step: WorkerStep, options: CallOptions): Promise<TurnResult>;
@@ -99,13 +93,6 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   /** Lets a primitive replace the label and the policies of a task. */
   protected describe(task: JobTask): JobTask {
     return task;
-  }
-
-  /** Sends a job's progress with the next turn. */
-  protected noteProgress(notes: Report): void {
-    if (this.#muted.has(notes.claim + notes.job)) return;
-    this.#progress.set(notes.claim + notes.job, notes);
-    this.#events.flush();
   }
 
   async turn(request: Request): Promise<kit.TurnReply<JobTask>> {
@@ -126,7 +113,6 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       if (full !== undefined && request.held().length === 0) throw full;
       return { is: "lost" };
     }
-    if (this.#progress.size > 0) this.#events.flush();
     // Turns must also renew the claims that the worker has yet to fetch.
     const idleTurnMs = this.#isReplyLost
       ? this.claimMs * RENEW_SHARE
@@ -174,20 +160,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   }
 
   async #send(request: Request, isFull: boolean, payloadMax?: number): Promise<TurnResult> {
-    const [on, worker, { limit, bulkMax, busyMs, leaves, timeoutMs }] = [
-      this.#on,
-      this.#name,
-      request,
-    ];
-    if (isFull) this.#progress.clear();
-    // The progress of a job must arrive before its outcome, which ends the claim.
-    const urgent = (this.#progress.size === 0 ? [] : request.reports).flatMap(
-      ({ task: { job } }) => this.#progress.get(job.claim + job.name) ?? [],
-    );
-    const others = limit === 1 && request.reports.length > 0 ? [] : this.#progress.values();
-    const progress = [...new Set([...urgent, ...others])].slice(0, request.onlyRenews ? 0 : limit);
-    // Progress can rewrite a large record. So at limit 1, a turn with progress takes no jobs or failures.
-    const takes = !isFull && (limit > 1 || progress.length === 0);
+    const [on, worker, { bulkMax, busyMs, leaves, timeoutMs }] = [this.#on, this.#name, request];
+    const progress = isFull ? [] : (request.progress as readonly Report[]);
     const outcomes = request.reports.map(({ task, outcome }): Report => {
       const { name: job, claim } = task.job;
       const old = task.worker === worker ? undefined : task.worker;
@@ -201,35 +175,21 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       return { job, claim, worker: old, retry: task.retry, ...outcome };
     });
     // The unanswered turn may already have claimed as many jobs as the worker can run.
-    const want = this.#isReplyLost || !takes ? 0 : request.want;
+    const want = this.#isReplyLost || isFull ? 0 : request.want;
     const [by, policy, restMs] = [processName(on), this.#ownPolicy, this.#restMs];
     const step = { worker, by, policy, restMs, want, bulkMax, busyMs, leaves };
-    const notices = { told: request.told, wantsFailures: request.wantsFailures && takes };
-    const send = (reports: readonly Report[]): Promise<TurnResult> => {
-      const turn = ++this.#turn;
-      const whole = { do: "turn", ...step, ...notices, turn, reports, payloadMax } as const;
-      return this.call(whole, { timeoutMs }).catch((error: unknown) => {
-        this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
-        // The backend registers a worker only in turn 1.
-        if (turn === 1 && !this.#isReplyLost) this.#turn = 0;
-        throw error;
-      });
-    };
-    const reply = await send([...progress, ...outcomes]).catch(async (error: unknown) => {
-      if (progress.length === 0 || !QuorateError.is(error) || error.code === "QUOTA") throw error;
-      if (exceedsLimit(error) ? limit > 1 : isTransient(error) || error.outcome !== "definite")
-        throw error;
-      // A proxy may refuse a long log. That must block neither the outcome nor the renewal.
-      const without = await send(outcomes);
-      if (without.is === "claimed") this.#muteLargest(progress.splice(0), request.held(), error);
-      return without;
+    const notices = { told: request.told, wantsFailures: request.wantsFailures && !isFull };
+    const [turn, reports] = [++this.#turn, [...progress, ...outcomes]];
+    const whole = { do: "turn", ...step, ...notices, turn, reports, payloadMax } as const;
+    const reply = await this.call(whole, { timeoutMs }).catch((error: unknown) => {
+      this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
+      // The backend registers a worker only in turn 1.
+      if (turn === 1 && !this.#isReplyLost) this.#turn = 0;
+      throw error;
     });
     if (reply.is !== "claimed") return reply;
     this.policy = applyDefaults(on.prefix, reply.policy ?? policy);
     warnOfOtherPolicy(on, policy, reply.policy);
-    for (const sent of progress)
-      if (this.#progress.get(sent.claim + sent.job) === sent)
-        this.#progress.delete(sent.claim + sent.job);
     this.#isReplyLost ||= this.#epoch !== epochOf(on.layer);
     this.#epoch = epochOf(on.layer);
     if (!this.#isReplyLost) return reply;
@@ -240,16 +200,6 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const claims = await this.call({ do: "claims", ...known }, { timeoutMs });
     const { failures, paused, hasRate, mustDrain } = reply;
     return claims.is === "claimed" ? { ...claims, failures, paused, hasRate, mustDrain } : claims;
-  }
-
-  #muteLargest(refused: readonly Report[], held: readonly JobTask[], error: QuorateError): void {
-    const { claim, job: name } = refused.reduce((a, b) => (bulkOf(b) > bulkOf(a) ? b : a));
-    const labels = new Map(held.map(({ job, label }) => [job.claim + job.name, label]));
-    for (const key of this.#muted) if (!labels.has(key)) this.#muted.delete(key);
-    this.#muted.add(claim + name);
-    this.#progress.delete(claim + name);
-    const label = labels.get(claim + name) ?? `a ${this.#on.itemName}`;
-    warn(this.#on, `${label} stores no more progress or log lines in this attempt`, error);
   }
 
   #rename(): void {
@@ -304,11 +254,12 @@ export class QueueSource<T> extends JobSource<RunningJob<T>> {
   async prepare(
     task: JobTask,
     signal: () => AbortSignal,
+    onProgress: (progress: Report) => void,
   ): Promise<kit.Prepared<RunningJob<T>, JobData> | { readonly problem: string }> {
     const parsed = await validateWithSchema(this.#definition.payload, task.job.payload);
     if ("problem" in parsed)
       return { problem: `the payload does not match the worker's schema: ${parsed.problem}` };
     const typed = { payload: parsed.value, resultSchema: this.#definition.result };
-    return prepareRun(this.#on, task, typed, signal, (notes) => this.noteProgress(notes));
+    return prepareRun(this.#on, task, typed, signal, onProgress);
   }
 }

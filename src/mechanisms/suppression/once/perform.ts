@@ -8,7 +8,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
-import { retry } from "../../../base/ports/backoff.ts";
+import { Backoff, retry } from "../../../base/ports/backoff.ts";
 import { idle } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
@@ -89,6 +89,8 @@ export type Step = OnceStep extends infer S
   : never;
 
 const TOO_LARGE = "result is too large";
+/** The longest pause after a failed renewal, as a share of `claimMs`. */
+const RETRY_SHARE = 1 / 15;
 
 /**
  * `signal` is an own property, so that a spread copies it. All attempts share its getter. In V8, a
@@ -177,16 +179,21 @@ function keepRenewing(
   const timeoutMs = Math.max(1_000, claimMs * RENEW_SHARE);
   let cancel = (): void => {};
   let isStopped = false;
+  let confirmedAt = claimed.sentAt;
+  let backoff: Backoff | undefined;
   const renew = async (): Promise<void> => {
     const sentAt = clock.monotonicMs();
     const step = { do: "extend", claimMs, isResolvable: attempt.isResolvable } as const;
     const isMine = await send(on, claimed, step, timeoutMs).catch(() => undefined);
     if (isMine === false) return claim.lose("its claim was taken over");
-    if (isMine === true) claim.renewed(sentAt);
-    if (!isStopped) renewAfter(sentAt);
+    if (isMine === true) claim.renewed((confirmedAt = sentAt));
+    // At the usual interval, two failed renewals would cost the claim.
+    if (isMine === true || clock.monotonicMs() > confirmedAt + claimMs) backoff = undefined;
+    else backoff ??= new Backoff(on.layer, { maxMs: claimMs * RETRY_SHARE });
+    if (!isStopped) renewAfter(sentAt, backoff?.nextMs());
   };
-  const renewAfter = (sentAt: number): void => {
-    cancel = clock.after(sentAt + claimMs * RENEW_SHARE - clock.monotonicMs(), () => void renew());
+  const renewAfter = (sentAt: number, ms = claimMs * RENEW_SHARE): void => {
+    cancel = clock.after(sentAt + ms - clock.monotonicMs(), () => void renew());
   };
   const ageMs = clock.monotonicMs() - claimed.sentAt;
   if (ageMs < claimMs * RENEW_SHARE) renewAfter(claimed.sentAt);
@@ -267,7 +274,10 @@ export function unstorableError(on: PrimitiveObject, name: string, problem: stri
   return fail("INVALID", {
     object: on.object,
     what: `the work for ${name} is done and does not run again, but its ${problem}`,
-    remedy: problem === TOO_LARGE ? "Return less than 4 MiB." : JSON_REMEDY,
+    remedy:
+      problem === TOO_LARGE
+        ? "Return less than 4 MiB, and less than any proxy allows."
+        : JSON_REMEDY,
     outcome: "indefinite",
   });
 }

@@ -301,7 +301,7 @@ export class PartitionWorker<T> {
     warn(on, what, problem, on.layer.logger ?? on.layer.standardError, logFieldsOf(delivery, true));
     if (onError === undefined) return;
     const signal = (): AbortSignal => this.#overdue;
-    const prepared = await source.prepare(delivery, signal).catch(() => ({ problem }));
+    const prepared = await source.prepare(delivery, signal, () => {}).catch(() => ({ problem }));
     const events = "argument" in prepared ? prepared.argument : withoutPayload(delivery, signal);
     try {
       await onError(new JobError(problem, { retry: false }), events, { isFinal: true });
