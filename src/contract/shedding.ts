@@ -75,16 +75,20 @@ export function urgentFirst<C extends Timed>(waiting: C[], limit: BatchLimit): C
 /**
  * Returns the renewals that should go first and alone, if the first `count` calls include a large one.
  * They then share neither its delay nor its failure. Skip this for the batch after them.
+ * A large renewal is as urgent as they are, so they pass it only if the last batch `hasFailed`.
  */
 export function renewalsBefore<C extends Timed>(
   waiting: readonly C[],
   count: number,
   sizeOf: (call: C) => number,
+  hasFailed: boolean,
 ): C[] {
   const renewals = waiting.filter((call) => call.isRenewal === true);
   if (renewals.length === 0 || waiting.length === 1) return [];
-  const largest = Math.max(...waiting.slice(0, count).map(sizeOf));
-  return largest > SLOW_CALL_BYTES ? renewals.filter((call) => sizeOf(call) < largest / 2) : [];
+  const passable = waiting.slice(0, count).filter((call) => hasFailed || call.isRenewal !== true);
+  const largest = Math.max(...passable.map(sizeOf));
+  if (largest <= SLOW_CALL_BYTES) return [];
+  return hasFailed ? renewals.filter((call) => sizeOf(call) < largest / 2) : renewals;
 }
 
 /**

@@ -281,7 +281,9 @@ class Pump {
     queue.jobs = urgentFirst(queue.jobs, this.#limit);
     const count = queue.runsSingleCall ? 1 : this.#limit.count(queue.jobs, CALLS_MAX);
     const sizeOf = ({ args }: Job): number => args.length;
-    const renewals = new Set(queue.hasRenewed ? [] : renewalsBefore(queue.jobs, count, sizeOf));
+    const renewals = new Set(
+      queue.hasRenewed ? [] : renewalsBefore(queue.jobs, count, sizeOf, queue.runsSingleCall),
+    );
     queue.hasRenewed = renewals.size > 0;
     if (queue.hasRenewed) queue.jobs = toFront(queue.jobs, (job) => renewals.has(job));
     else queue.runsSingleCall = false;

@@ -9,7 +9,7 @@
  * - I2 A step that has not been sent has certainly not run.
  * - I3 A step that throws changes nothing, and the other steps of its batch still commit.
  * - I4 A batcher is kept only while it has steps, so an idle namespace takes no memory.
- * - I5 Before a batch with a large step, the small renewals get a batch of their own.
+ * - I5 Before a batch with a large step, the renewals get a batch of their own.
  * - I6 Renewals bypass a stalled batch through a second batcher. They then keep no order with other steps.
  *
  * Cost: one round trip and one flush per batch.
@@ -126,6 +126,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
   #steadyBatches = 0;
   /** True if the last batch was one for renewals (I5). */
   #hasRenewed = false;
+  #hasFailed = false;
   #bypass: StepBatcher<S, R> | undefined;
   #turnBeganAt = this.layer.clock.monotonicMs();
   /** Set while the callers of one of two concurrent batches get their results and call again. */
@@ -228,7 +229,9 @@ class StepBatcher<S, R> extends Batcher<S, R> {
   #letRenewalsPass(waiting: readonly Call<S, R>[], count: number): number {
     if (this.#procedure.isRenewal === undefined) return 0;
     const sizeOf = ({ bulk, item }: Call<S, R>): number => bulk || bulkOf(item);
-    const renewals = new Set(this.#hasRenewed ? [] : renewalsBefore(waiting, count, sizeOf));
+    const renewals = new Set(
+      this.#hasRenewed ? [] : renewalsBefore(waiting, count, sizeOf, this.#hasFailed),
+    );
     this.#hasRenewed = renewals.size > 0;
     if (this.#hasRenewed) this.postpone((call) => !renewals.has(call));
     return Math.min(renewals.size, STEPS_MAX);
@@ -246,6 +249,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
       const args = this.#procedure.folding?.fold(steps) ?? steps;
       const options = { signal, timeoutMs, prefix, isUrgent };
       const { result } = await keyspace.run(this.#procedure, args, options);
+      this.#hasFailed = false;
       if (this.#handingOut !== undefined) await this.#handingOut;
       else if (this.inFlight.length > 1) this.#handingOut = this.#handOutAlone();
       if (this.#steadyBatches > 0) this.#steadyBatches--;
@@ -257,6 +261,9 @@ class StepBatcher<S, R> extends Batcher<S, R> {
         else call.reject(new QuorateError(outcome.failure));
       });
     } catch (error) {
+      // A batch of renewals can fail because of a large one. The others must then pass that.
+      if (!this.#hasFailed) this.#hasRenewed = false;
+      this.#hasFailed = true;
       const isDefinite = QuorateError.is(error) && error.outcome === "definite";
       // This step alone caused any splits, so the batch size may grow again at once.
       if (calls.length === 1) this.#steadyBatches = 0;
