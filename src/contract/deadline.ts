@@ -76,6 +76,14 @@ export function deadlineTime(key: Bytes): number {
   return Number(key.slice(DEADLINE_PREFIX.length, DEADLINE_PREFIX.length + TIME_DIGITS));
 }
 
+/** Returns the prefix of the primitive that the deadline belongs to, such as `ns/a/q/mail`. */
+export function deadlineObject(key: string): string {
+  return key
+    .slice(OBJECT_AT)
+    .split("/", 2 * namespacesOf(key as Bytes).length + 2)
+    .join("/");
+}
+
 /** Returns the nested namespaces of the deadline's object, each as a segment such as `ns/a/`. */
 export function namespacesOf(key: Bytes): readonly string[] {
   const segments: string[] = [];
@@ -100,6 +108,9 @@ export function parseDeadline(key: Bytes, value: Bytes): DeadlineRecord {
   const { args, prefix = "", scope, user } = record;
   return { layout: 1, procedure: record.procedure, args, prefix, scope, user };
 }
+
+/** Only an executor returns "postponed", while it downloads values that the deadline needs. */
+export type FireResult = "fired" | "gone" | "early" | "postponed";
 
 export interface FireArgs {
   /** The key of the deadline to fire, as a byte string. */
@@ -143,7 +154,7 @@ export function findProcedure(
 export function fireDeadline(
   procedures: ProcedureSet,
   confine: (key: Bytes, record: DeadlineRecord) => void = refuseScope,
-): Procedure<FireArgs, "fired" | "gone" | "early"> {
+): Procedure<FireArgs, FireResult> {
   return procedure(
     FIRE_DEADLINE,
     (tx, { key, modRevision }) => {

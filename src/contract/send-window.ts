@@ -122,8 +122,10 @@ export class BatchLimit {
   #bytes = BYTES_START;
   #baseline = ASSUMED;
   #neededAtMs = 0;
+  readonly #plusMs: number;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, plusMs: number = BATCH_PLUS_MS) {
+    this.#plusMs = plusMs;
     this.#clock = clock;
   }
 
@@ -155,7 +157,7 @@ export class BatchLimit {
     const [moreBytes, moreMs] = [bulk - this.#baseline.bulk, tookMs - this.#baseline.ms];
     // A batch that is larger than the baseline shows the bandwidth. For any other batch, assume that
     // its bytes took all of its time.
-    const spareMs = BATCH_PLUS_MS - moreMs;
+    const spareMs = this.#plusMs - moreMs;
     const byBandwidth =
       moreBytes > 0 && spareMs > 0 ? ((moreBytes / bulk) * spareMs) / Math.max(1, moreMs) : -1;
     const factor = Math.min(1 + Math.max(spareMs / tookMs, byBandwidth), GROWTH.factorMax);

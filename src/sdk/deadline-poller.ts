@@ -15,6 +15,8 @@
  * - I5 Waiting for the next poll does not keep the process alive.
  * - I6 Namespaces take turns. The poller lists records faster than it fires them, so it soon finds
  *   those that wait behind the backlog of another namespace.
+ * - I7 A record that must download large values does not block others. An executor postpones it, and
+ *   it is fired again. On etcd, it fires in the background.
  *
  * Cost: about two reads per second for each active client.
  */
@@ -33,6 +35,7 @@ import {
   noteTrouble,
   parseDeadline,
   type FireArgs,
+  type FireResult,
 } from "../contract/deadline.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
@@ -42,6 +45,7 @@ import { idleClock } from "../host/clock.ts";
 import { exceedsLimit } from "../mechanisms/kit/batch.ts";
 import { allProcedures } from "../mechanisms/procedures.ts";
 import { BEAT_MS, sleep, toBeat } from "../base/ports/clock.ts";
+import { type Apart, isTooSlow, SlowDeadlines } from "./slow-deadlines.ts";
 
 const TAKEOVER_MS = 300;
 const POLL_MS = 600;
@@ -75,6 +79,7 @@ interface Poller {
   readonly keyspace: Keyspace;
   readonly signal: AbortSignal;
   readonly failures: DeadlineFailures;
+  readonly slow: SlowDeadlines;
   readonly logger: CommitmentLayer["logger"];
 }
 
@@ -114,7 +119,8 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
     closed.abort();
     pause.abort();
   });
-  const poller = { keyspace, signal, logger, failures: new DeadlineFailures() };
+  const slow = new SlowDeadlines(keyspace, idleClock, () => pause.abort());
+  const poller = { slow, keyspace, signal, logger, failures: new DeadlineFailures() };
   let retrying: Promise<void> | undefined;
   let looping: Promise<void> | undefined;
   let isPolling = false;
@@ -128,6 +134,7 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
   const poll = async (): Promise<number> => {
     if (keyspace.isReadOnly?.() === true) return Infinity;
     const [first] = await list(poller, DEADLINE_PREFIX, 1);
+    if ((first?.inMs ?? Infinity) > 0) slow.forget();
     const hasMoved = first?.key !== firstKey;
     firstKey = first?.key;
     const waitMs = (first?.inMs ?? Infinity) + (isInCharge ? 0 : TAKEOVER_MS);
@@ -192,6 +199,7 @@ async function fireDeadlines(
   const listed = new Map<Bytes, ListedDeadline>();
   let [lead, nextInMs, limit, relistAt] = [0, Infinity, PAGE, 0];
   let from: Bytes | undefined = DEADLINE_PREFIX;
+  const postponed = new Set<Bytes>();
   while (from !== undefined || !turns.isEmpty) {
     if (from !== undefined) {
       const records: readonly ListedDeadline[] = await list(poller, from, limit);
@@ -214,14 +222,20 @@ async function fireDeadlines(
       if (key === undefined) return;
       const record = must(listed.get(key), "a record was listed");
       listed.delete(key);
-      const result = await fireRecord(poller, record);
-      if (result !== "failed") lead += result === "fired" ? 1 : -1;
+      const result = await fireUnlessSlow(poller, record);
+      if (result === "postponed") postponed.add(key);
+      else if (result !== "failed" && result !== "slow") lead += result === "fired" ? 1 : -1;
     });
     await Promise.allSettled(firing);
     if (lead < before) return { lead: lead - before, nextInMs };
     // Records can be set for any time, so a long pass begins its listing again.
     if (lead > before && !turns.isEmpty && idleClock.monotonicMs() > relistAt)
       from ??= DEADLINE_PREFIX;
+    // No pause is needed, because these requests carry the download that the records wait for.
+    if (from === undefined && turns.isEmpty && postponed.size > 0) {
+      postponed.clear();
+      [from, limit] = [DEADLINE_PREFIX, PAGE];
+    }
   }
   return { lead, nextInMs };
 }
@@ -263,28 +277,46 @@ async function retryFailed(poller: Poller): Promise<void> {
   const { failures } = poller;
   try {
     while (failures.next !== undefined && failures.next.atMs <= idleClock.monotonicMs())
-      await fireRecord(poller, failures.next);
+      if ((await fireUnlessSlow(poller, failures.next)) === "slow") return;
   } catch {
     // The next poll continues with the same record.
   }
 }
 
+/** Returns "slow" if it leaves the record to the background. */
+async function fireUnlessSlow(
+  poller: Poller,
+  record: FireArgs,
+): Promise<FireResult | "failed" | "slow"> {
+  try {
+    if (!poller.slow.has(record.key)) return await fireRecord(poller, record);
+  } catch (error) {
+    if (!isTooSlow(error)) throw error;
+  }
+  poller.slow.start(record.key, (apart) => fireRecord(poller, record, apart));
+  return "slow";
+}
+
 /** Fires one record, and logs it if it fails. Throws if the fault lies with the backend. */
 async function fireRecord(
-  { keyspace, signal, failures, logger }: Poller,
+  { keyspace, signal, failures, logger, slow }: Poller,
   {
     key,
     modRevision,
     ignoresRevisions,
   }: FireArgs & Partial<Pick<ListedDeadline, "ignoresRevisions">>,
-): Promise<"fired" | "gone" | "early" | "failed"> {
+  apart?: Apart,
+): Promise<FireResult | "failed"> {
   const record = { key, modRevision };
   // A note is only a hint. If it cannot be written, the log still names the record.
   const note = (args: { readonly why?: string }): Promise<unknown> =>
     keyspace.run(noteTrouble, { key, ...args }, { signal }).catch(() => {});
   try {
-    const { result } = await keyspace.run({ ...fire, ignoresRevisions }, record, { signal });
-    if (failures.delete(key)) await note({});
+    const own = { ...fire, ignoresRevisions, transfer: slow.inForeground, ...apart };
+    // In the background each request has a timeout. One for them all would keep the process alive.
+    const timeoutMs = apart && Infinity;
+    const { result } = await keyspace.run(own, record, { signal, timeoutMs });
+    if (result !== "postponed" && failures.delete(key)) await note({});
     return result;
   } catch (error) {
     if (signal.aborted || isTransient(error)) throw error;

@@ -143,6 +143,7 @@ class Etcd implements Keyspace {
         return clock.wallMs();
       },
       tokenBase: () => this.#tokenBase,
+      usesTransfers: true,
       transact: (...given) => this.#call(...given),
     });
   }

@@ -26,6 +26,7 @@ import { GoneRows } from "./gone-rows.ts";
 import { Headroom } from "./headroom.ts";
 import type { Messages } from "./messages.ts";
 import { Mirror } from "./mirror.ts";
+import { PacedReads } from "./paced-reads.ts";
 import {
   Interrupted,
   type Link,
@@ -96,6 +97,7 @@ export class Rounds {
   readonly #messages: Messages;
   readonly #bypass: Bypass;
   readonly #goneRows: GoneRows;
+  readonly #paced: PacedReads;
   readonly #headroom = new Headroom();
   readonly #mirror = new Mirror();
   #posted: readonly Posted[] = [];
@@ -117,6 +119,7 @@ export class Rounds {
   constructor(options: RunnerOptions, role: Role, messages: Messages, bypass: Bypass) {
     this.#bypass = bypass;
     this.#goneRows = new GoneRows(options.clock);
+    this.#paced = new PacedReads(options.clock);
     this.#options = options;
     this.#role = role;
     this.#messages = messages;
@@ -158,6 +161,7 @@ export class Rounds {
     let [isFresh, isLocked, fetches, resets] = [false, false, 0, 0];
     this.#ownFirst = !this.#ownFirst;
     this.#attemptBeganAt = this.#options.clock.monotonicMs();
+    this.#paced.beginAttempt();
     // Claim the role before requesting the commit lock. Clients whose claim fails then post their
     // calls. If they queued for the lock, they would delay the new executor until it seemed silent.
     const bid = this.#options.backend.canUseExecutor && !isBypassing ? this.#role.bid : undefined;
@@ -186,7 +190,9 @@ export class Rounds {
       const request =
         resets > 1 ? this.#request([...scans, ...hits], []) : this.#request(scans, hits);
       const sentAt = this.#options.clock.monotonicMs();
-      const snapshot = await link.sync(request, takesLock);
+      const snapshot = await this.#paced.fetch(request, takesLock, (all) =>
+        link.sync(all, takesLock),
+      );
       if (forgetsAny(snapshot, reads)) resets++;
       if (takesLock && (snapshot.hasWaited || snapshot.revision !== request.since))
         this.#noteContention(snapshot, sentAt);
@@ -226,7 +232,8 @@ export class Rounds {
     const needsHeadroom =
       mayBeBypassed && (this.hasPosts || this.#bypass.firstForExecutor(calls) !== undefined);
     const headroom = needsHeadroom && mayWrite ? this.#headroom.at(beganAt) : 0;
-    const evaluation = new Evaluation(this.#mirror, this.#goneRows, this.#options, now, headroom);
+    const known = { goneRows: this.#goneRows, paced: this.#paced };
+    const evaluation = new Evaluation(this.#mirror, known, this.#options, now, headroom);
     const runOwn = (): Plan["own"] => evaluation.run(calls.filter(({ isOver }) => !isOver));
     const first = this.#ownFirst ? runOwn() : undefined;
     const posts: Plan["posts"][number][] = [];
@@ -265,7 +272,7 @@ export class Rounds {
     const sentAt = this.#options.clock.monotonicMs();
     let reply: Snapshot & { readonly verdict: Verdict };
     try {
-      reply = await link.commit(request, round);
+      reply = await this.#paced.fetch(request, false, (all) => link.commit(all, round));
     } catch (error) {
       // This process may be too slow to keep the lock.
       this.#lockedRounds = 0;

@@ -15,7 +15,7 @@
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { fail, type Failure } from "../../base/errors.ts";
-import type { CommitRevision, Procedure } from "../../contract/procedure.ts";
+import type { CommitRevision, Procedure, TxRangeOptions } from "../../contract/procedure.ts";
 import type { Compare, KeyValue } from "../../contract/requests.ts";
 import { Suspension } from "../../contract/suspension.ts";
 import { ProcedureTx, thrownBy, type ReadSource, type Write } from "../../contract/procedure-tx.ts";
@@ -265,10 +265,10 @@ class Attempt implements ReadSource {
   range(
     key: Bytes,
     end: Bytes,
-    options: { readonly limit?: number | undefined; readonly reverse?: boolean | undefined },
+    { limit, reverse, hasLargeValues }: TxRangeOptions,
   ): readonly KeyValue[] {
-    const order = options.reverse === true ? "reverse" : "key";
-    return this.#read({ order, key, end, limit: options.limit });
+    const order = reverse === true ? "reverse" : "key";
+    return this.#read({ order, key, end, limit, hasLargeValues });
   }
   byAge(key: Bytes, end: Bytes, limit: number | undefined): readonly KeyValue[] {
     return this.#read({ order: "age", key, end, limit });
@@ -313,9 +313,10 @@ class Attempt implements ReadSource {
     const limit = wanted.limit === undefined ? undefined : wanted.limit + gone;
     const read = limit === wanted.limit ? wanted : { ...wanted, limit };
     const readResult = { read, kvs: cached?.kvs.slice(0, limit) ?? [] };
+    const growth = cached?.read.hasLargeValues ? 1 : GROWTH;
     if (cached === undefined) this.missing.push(read);
     else if (isTruncated(cached) && isLonger(read, cached.read))
-      this.missing.push({ ...read, limit: limit === undefined ? undefined : GROWTH * limit });
+      this.missing.push({ ...read, limit: limit === undefined ? undefined : growth * limit });
     else addResult(this.used, name, readResult);
     return readResult;
   }

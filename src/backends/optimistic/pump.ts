@@ -102,6 +102,8 @@ export interface PumpOptions {
    * has resolved. The default offset is 0.
    */
   readonly tokenBase?: (() => number) | undefined;
+  /** True if reads run concurrently and are cheap without values, as `Procedure.transfer` needs. */
+  readonly usesTransfers?: boolean;
   /**
    * Sends a commit. `deadline` returns the monotonic time after which it should not take effect. If
    * the backend drops it for that reason, it throws a definite TIMEOUT. Default: `keyspace.call`.
@@ -369,10 +371,20 @@ class Pump {
       const revision = cache.revision === 0 ? undefined : cache.revision;
       const success = page.map((read) => this.#large.shorten(rangeFor(read, revision)));
       const request = { kind: "txn" as const, compare: [], success, failure: [] };
-      const read = await this.#keyspace.call(request, this.#optionsOf(jobs));
+      const read = await this.#transfer(jobs, request, (...all) => this.#keyspace.call(...all));
       if (cache.revision === 0) cache.revision = read.revision;
       this.#cacheResults(cache, page, success, read);
     }
+  }
+
+  #transfer(
+    jobs: readonly Job[],
+    request: TxnRequest,
+    send: (request: TxnRequest, options: CallOptions) => Promise<TxnResponse>,
+  ): Promise<TxnResponse> {
+    const [transfer, options] = [jobs[0]?.procedure.transfer, this.#optionsOf(jobs)];
+    if (transfer === undefined || !this.#options.usesTransfers) return send(request, options);
+    return transfer(request, (each, own) => send(each, { ...options, ...own }));
   }
 
   /** A large value that has changed stays out of the cache, so the next evaluation misses it. */
@@ -410,7 +422,7 @@ class Pump {
     const sentAt = this.#options.clock.monotonicMs();
     let committed: TxnResponse | undefined;
     try {
-      committed = await transact(request, this.#optionsOf(jobs), deadline);
+      committed = await this.#transfer(jobs, request, (...all) => transact(...all, deadline));
     } catch (error) {
       queue.cache = undefined;
       this.#handleCommitError(queue, jobs, outcomes, asFailure(error, this.#keyspace.label));
@@ -537,7 +549,9 @@ function operation(write: Write): TxnOperation {
 }
 
 function withReadAhead(read: Read): Read {
-  return read.limit === undefined ? read : { ...read, limit: read.limit + READ_AHEAD };
+  return read.limit === undefined || read.hasLargeValues
+    ? read
+    : { ...read, limit: read.limit + READ_AHEAD };
 }
 
 /**

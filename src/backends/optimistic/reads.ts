@@ -21,6 +21,7 @@ export interface Read {
   /** Omitted for a single-key read. */
   readonly end?: Bytes | undefined;
   readonly limit?: number | undefined;
+  readonly hasLargeValues?: boolean | undefined;
 }
 
 export interface ReadResult {

@@ -47,6 +47,7 @@ interface SyncReply extends Reply {
     isComplete: boolean,
     rows: readonly Row[],
     largeKey: string | null,
+    sizes: number[] | null,
   ])[];
   readonly term: port.Term | null;
   readonly posts: readonly [caller: string, sequence: number, until: number, calls: string][];
@@ -155,12 +156,13 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     await this.#select("resign", []);
   }
 
-  #encode({ since, scans, rescans, claim }: port.SyncRequest): object {
+  #encode({ since, scans, rescans, pacedBytes, claim }: port.SyncRequest): object {
     return {
       caller: this.caller,
       since,
       scans: scans.map(encodeScan),
       rescans: rescans.map(encodeScan),
+      pacedBytes,
       claim: claim && { ...claim, name: asciiJson(this.#options.name).slice(1, -1) },
     };
   }
@@ -189,8 +191,15 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   }
 }
 
-function encodeScan({ from, to, limit, reverse, readsAhead }: port.Scan): unknown {
-  return [escapeBytes(from), escapeBytes(to), limit, reverse, readsAhead];
+function encodeScan({ from, to, limit, reverse, readsAhead, isPaced, offset }: port.Scan): unknown {
+  return [
+    escapeBytes(from),
+    escapeBytes(to),
+    limit,
+    reverse,
+    readsAhead,
+    ...(isPaced ? [true, offset] : []),
+  ];
 }
 
 function encodeRound(round: port.Round, since: number): object {
@@ -248,12 +257,13 @@ function snapshotOf({ scans, rescans }: port.SyncRequest, reply: SyncReply): por
       if (row.length === 2) return { key, kv: "omitted" };
       return { key, kv: row.length === 1 ? undefined : keyValue(DIALECT, row) };
     }),
-    pages: reply.pages.map(([isComplete, rows, largeKey], at) =>
+    pages: reply.pages.map(([isComplete, rows, largeKey, sizes], at) =>
       pageOf(
         requested[at] as port.Scan,
         isComplete,
         rows.map((row) => keyValue(DIALECT, row)),
         largeKey ? unescapeBytes(largeKey) : undefined,
+        sizes ?? undefined,
       ),
     ),
     term: reply.term ?? undefined,

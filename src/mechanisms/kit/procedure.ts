@@ -19,6 +19,8 @@ import type { KeyValue } from "../../contract/requests.ts";
 export const PAGE_BYTES = 262_144;
 /** A value has at most 4 MiB, and a transaction may read 16 MiB. */
 const LARGE_VALUES_PER_READ = 3;
+/** On etcd each read is a round trip, and a page must end within a timeout. */
+const READS_PER_PAGE = 8;
 
 /** Returns a typed copy of `given`. Throws INVALID (definite), which names the wrong field. */
 export function readArguments<A>(name: string, schema: Schema<A>, given: unknown): A {
@@ -84,19 +86,23 @@ function withReserve<A, R>(reserve: Reserve, run: (tx: Tx, args: A) => R): typeo
 }
 
 /**
- * Reads the start of a range whose values may be large. Stops at `limit` keys or `PAGE_BYTES`.
- * `more` is true if keys may remain. Cost: one read for every three keys.
+ * Reads the start of a range whose values may be large. Stops at `limit` keys, `PAGE_BYTES` or 8 reads.
+ * `more` is true if keys may remain. Cost: one read for every three keys, or for more if no value
+ * exceeds a small `valueBytesMax`.
  */
 export function rangeByBytes(
   tx: Tx,
   key: Bytes,
   end: Bytes,
   limit: number,
+  valueBytesMax = Infinity,
 ): { readonly kvs: readonly KeyValue[]; readonly more: boolean } {
   const kvs: KeyValue[] = [];
-  for (let [from, bytes] = [key, 0]; kvs.length < limit && bytes < PAGE_BYTES;) {
-    const wanted = Math.min(LARGE_VALUES_PER_READ, limit - kvs.length);
-    const some = tx.range(from, end, { limit: wanted });
+  const perRead = Math.max(LARGE_VALUES_PER_READ, Math.floor(PAGE_BYTES / valueBytesMax));
+  const most = Math.min(limit, READS_PER_PAGE * perRead);
+  for (let [from, bytes] = [key, 0]; kvs.length < most && bytes < PAGE_BYTES;) {
+    const wanted = Math.min(perRead, most - kvs.length);
+    const some = tx.range(from, end, { limit: wanted, hasLargeValues: true });
     for (const kv of some) [from, bytes] = [after(kv.key), bytes + kv.value.length];
     kvs.push(...some);
     if (some.length < wanted) return { kvs, more: false };

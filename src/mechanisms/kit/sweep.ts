@@ -7,7 +7,7 @@
  *   records this.
  * - I2 After the last entry is deleted, neither the marker nor a deadline remains.
  * - I3 A sweep deletes only entries that it can read. It passes over the others.
- * - I4 While a large entry exists, the marker says so, and the sweep limits its pages by bytes.
+ * - I4 While a large entry exists, the marker bounds its size, and the sweep limits its pages by bytes.
  * - I5 An entry that expires much earlier than the others brings the next sweep forward.
  *
  * Cost: each sweep reads every entry. The next sweep starts after the entries' average remaining
@@ -18,7 +18,7 @@ import { STEPS_MAX, stepsLeft } from "../../contract/budget.ts";
 import type { Procedure, Tx } from "../../contract/procedure.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import { parseNumbers } from "./numbers.ts";
-import { byPrefix, deadlineProcedure, rangeByBytes } from "./procedure.ts";
+import { byPrefix, deadlineProcedure, PAGE_BYTES, rangeByBytes } from "./procedure.ts";
 import * as is from "./schema.ts";
 
 const sweepState = is.where(
@@ -36,8 +36,8 @@ const sweepState = is.where(
 type SweepState = is.Read<typeof sweepState>;
 
 const PAGE = 64;
-/** A full page of entries up to this size is half of what a transaction may read. */
-const SMALL_BYTES = 131_072;
+/** A full page of entries up to this size needs only one read. */
+const SMALL_BYTES = PAGE_BYTES / PAGE;
 /** A sweep that is brought forward still waits this long per entry that the last sweep kept. */
 const PAUSE_MS_PER_ENTRY = 1;
 /** A sweep is brought forward only if that divides its delay by more than this. */
@@ -64,13 +64,16 @@ export function sweepProcedure(
     (tx, { prefix, from, ...totals }) => {
       const end = `${prefix.slice(0, -1)}0` as Bytes;
       let { kept, leftMs } = totals;
-      const hasLarge = markerOf(tx, prefix)?.hasLarge === true;
+      const marker = markerOf(tx, prefix);
+      const largeBytes = marker?.largeBytes ?? 0;
       const next = (atMs: number): void =>
         scheduleSweep(tx, sweep, prefix, atMs, {
-          hasLarge,
+          largeBytes,
           earliestAt: tx.now + kept * PAUSE_MS_PER_ENTRY,
         });
-      const { kvs, more } = readPage(tx, `${from}\0` as Bytes, end, hasLarge);
+      // A client first runs this without the marker, and then fetches all that it has tried to read.
+      const bytesMax = marker && Math.max(largeBytes, SMALL_BYTES);
+      const { kvs, more } = rangeByBytes(tx, `${from}\0` as Bytes, end, PAGE, bytesMax);
       let last: KeyValue | undefined;
       for (const kv of kvs) {
         // Entries with many small values are expensive to parse.
@@ -85,7 +88,7 @@ export function sweepProcedure(
         tx.setDeadline(tx.now, prefix, sweep, { prefix, from: last.key, kept, leftMs });
       else if (kept > 0) next(tx.now + leftMs / kept);
       // Keep the marker of large entries until a sweep finds the range empty.
-      else if (hasLarge && kvs.length > 0) next(tx.now + PAUSE_MS);
+      else if (largeBytes > 0 && kvs.length > 0) next(tx.now + PAUSE_MS);
       else if (from === prefix || tx.range(`${prefix}\0` as Bytes, end, { limit: 1 }).length === 0)
         tx.delete(prefix as Bytes);
       else next(tx.now + PAUSE_MS);
@@ -107,7 +110,7 @@ export function sweepLater(
 ): void {
   const marker = markerOf(tx, prefix);
   if (marker === undefined)
-    return scheduleSweep(tx, sweep, prefix, atMs, { hasLarge: false, earliestAt: 0 });
+    return scheduleSweep(tx, sweep, prefix, atMs, { largeBytes: 0, earliestAt: 0 });
   const wantedAt = Math.max(atMs, marker.earliestAt, tx.now + PAUSE_MS_MIN);
   if (!(marker.dueAt - tx.now > EARLIER_FACTOR * (wantedAt - tx.now))) return;
   tx.cancelDeadline(marker.dueAt, prefix);
@@ -125,21 +128,13 @@ export function putSwept(
   { key, value }: Pick<KeyValue, "key" | "value">,
 ): void {
   tx.put(key, value);
-  if (value.length <= SMALL_BYTES || markerOf(tx, prefix)?.hasLarge === true) return;
+  if (value.length <= SMALL_BYTES) return;
   const marker = markerOf(tx, prefix);
-  if (marker !== undefined) putMarker(tx, prefix, { ...marker, hasLarge: true });
-  else scheduleSweep(tx, sweep, prefix, tx.now, { hasLarge: true, earliestAt: 0 });
-}
-
-function readPage(
-  tx: Tx,
-  key: Bytes,
-  end: Bytes,
-  hasLarge: boolean,
-): ReturnType<typeof rangeByBytes> {
-  if (hasLarge) return rangeByBytes(tx, key, end, PAGE);
-  const kvs = tx.range(key, end, { limit: PAGE });
-  return { kvs, more: kvs.length === PAGE };
+  if (value.length <= (marker?.largeBytes ?? 0)) return;
+  // Round up, so that the marker rarely changes.
+  const largeBytes = 2 ** (32 - Math.clz32(value.length - 1));
+  if (marker !== undefined) putMarker(tx, prefix, { ...marker, largeBytes });
+  else scheduleSweep(tx, sweep, prefix, tx.now, { largeBytes, earliestAt: 0 });
 }
 
 function scheduleSweep(
@@ -160,16 +155,17 @@ interface Marker {
   /** When the next sweep starts, and the earliest time to which it may be brought forward. */
   readonly dueAt: number;
   readonly earliestAt: number;
-  readonly hasLarge: boolean;
+  /** No entry is larger than this. It is 0 while all entries are small. */
+  readonly largeBytes: number;
 }
 
 function markerOf(tx: Tx, prefix: string): Marker | undefined {
   const value = tx.get(prefix as Bytes)?.value;
   if (value === undefined) return undefined;
   const numbers = parseNumbers(value, 3) ?? [];
-  return { dueAt: numbers[0] ?? 0, earliestAt: numbers[1] ?? 0, hasLarge: numbers[2] === 1 };
+  return { dueAt: numbers[0] ?? 0, earliestAt: numbers[1] ?? 0, largeBytes: numbers[2] ?? 0 };
 }
 
-function putMarker(tx: Tx, prefix: string, { dueAt, earliestAt, hasLarge }: Marker): void {
-  tx.put(prefix as Bytes, `${dueAt} ${Math.ceil(earliestAt)} ${Number(hasLarge)}` as Bytes);
+function putMarker(tx: Tx, prefix: string, { dueAt, earliestAt, largeBytes }: Marker): void {
+  tx.put(prefix as Bytes, `${dueAt} ${Math.ceil(earliestAt)} ${largeBytes}` as Bytes);
 }

@@ -1,6 +1,8 @@
-/** Tests that topic events travel on a second connection, where they cannot delay renewals. */
+/** Tests that topic events and slow cleanups travel on a second connection, where they cannot delay renewals. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { utf8 } from "../../../src/base/bytes.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { type Link, TcpProxy } from "../../support/tcp-proxy.ts";
 import { until } from "../../support/until.ts";
@@ -59,3 +61,51 @@ test("[ETCD-14] topic events use the first connection if a second fails", OPTION
 test("[ETCD-14] topic events use the first connection if a second hangs", OPTIONS, async (t) => {
   assert.equal((await readEvents(t, "hung"))[0], true);
 });
+
+class NarrowProxy extends TcpProxy {
+  readonly #narrowed = new Set<Link>();
+
+  protected override inspect(link: Link): void {
+    if (this.#narrowed.has(link)) return;
+    this.#narrowed.add(link);
+    link.server.on("data", ({ length }: Buffer) => {
+      link.server.pause();
+      void sleep(length / 200).then(() => link.server.resume());
+    });
+  }
+}
+
+test(
+  "[OPT-21] a cleanup that reads for longer than a timeout lets other deadlines pass, and finishes",
+  { ...OPTIONS, timeout: 180_000 },
+  async (t) => {
+    const server = await startEtcd();
+    t.after(() => server.stop());
+    const proxy = await NarrowProxy.start(`etcd://${server.endpoint}`);
+    t.after(() => proxy.close());
+    await using writer = await connect(`etcd://${server.endpoint}`);
+    const once = writer.once("large", { keepMs: 5_000, onUnknown: "rerun" });
+    for (const key of ["a", "b", "c"]) await once.run(key, () => "x".repeat(800_000));
+    await writer.close();
+    await using q = await connect(proxy.url);
+    const held = await q.lock("active").acquire();
+    const records = {
+      kind: "range",
+      key: utf8("o/large/a"),
+      end: utf8("o/large/d"),
+      keysOnly: true,
+    } as const;
+    const count = async (): Promise<number> =>
+      (await q.commitment.keyspace.call(records)).kvs.length;
+    const jobs = q.queue("small", { keepResultMs: 60_000 });
+    jobs.work(count);
+    const { id } = await jobs.add(1, { delayMs: 8_000 });
+    assert.deepEqual(await jobs.result(id, { timeoutMs: 60_000 }), { ok: true, value: 3 });
+    await until(
+      async () => (await count()) === 0,
+      () => "the results are still stored",
+      90_000,
+    );
+    assert.equal(held.signal.aborted, false);
+  },
+);

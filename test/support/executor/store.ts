@@ -4,7 +4,7 @@
  */
 import { after, type Bytes } from "../../../src/base/bytes.ts";
 import type * as port from "../../../src/backends/executor/port.ts";
-import { TERM_MS } from "../../../src/backends/executor/port.ts";
+import { PACED_VALUE_BYTES, TERM_MS } from "../../../src/backends/executor/port.ts";
 import type { KeyValue } from "../../../src/contract/requests.ts";
 
 /** The safeguards of the store. An injected bug turns one off. */
@@ -32,6 +32,8 @@ export interface StoreOptions {
   readonly omitsValue?: (() => boolean) | undefined;
   /** A snapshot takes no further page, and a page no further key, after this many keys. */
   readonly pageKeysMax: number;
+  /** Caps `pacedBytes`, as a slow link would. */
+  readonly pacedBytesMax?: number;
   readonly now: () => number;
   readonly notify: (caller: string, notice: Notice) => void;
 }
@@ -109,7 +111,10 @@ export class Store {
       c.kv && omitsValue?.() ? ({ key: c.key, kv: "omitted" } as const) : c,
     );
     const changes = all.length <= changesMax ? listed : undefined;
-    const pages = this.#pages(changes === undefined ? [...scans, ...rescans] : scans);
+    const pages = this.#pages(
+      changes === undefined ? [...scans, ...rescans] : scans,
+      Math.min(request.pacedBytes ?? 0, this.#options.pacedBytesMax ?? Infinity),
+    );
     const [term, posts] = [this.#term(caller), this.#postsFor(caller)];
     return { revision: this.revision, changes, pages, term, posts };
   }
@@ -266,17 +271,35 @@ export class Store {
     else this.kvs.set(change.key, change.kv);
   }
 
-  #pages(scans: readonly port.Scan[]): port.Page[] {
+  #pages(scans: readonly port.Scan[], pacedBytes: number): port.Page[] {
     const pages: port.Page[] = [];
     let room = this.#options.pageKeysMax;
-    for (const { from, to, limit = Infinity, reverse } of scans) {
+    let pacedRoom = pacedBytes;
+    const pace = (kv: KeyValue, offset: number | undefined): KeyValue => {
+      let value: string = kv.value;
+      if (offset !== undefined) value = value.slice(offset, offset + Math.max(0, pacedRoom));
+      else if (value.length > Math.max(pacedRoom, PACED_VALUE_BYTES)) value = "";
+      pacedRoom -= kv.key.length + value.length;
+      return { ...kv, value: value as Bytes };
+    };
+    for (const { from, to, limit = Infinity, reverse, isPaced, offset } of scans) {
       if (room === 0) break;
       const all = this.#within({ from, to });
       const most = Math.min(limit, room);
-      const kvs = reverse ? all.slice(-most) : all.slice(0, most);
-      const edge = kvs.length < most ? undefined : kvs.at(reverse ? 0 : -1)?.key;
-      if (edge === undefined) pages.push({ from, to, kvs });
-      else pages.push(reverse ? { from: edge, to, kvs } : { from, to: after(edge), kvs });
+      const kvs: KeyValue[] = [];
+      let edge: Bytes | undefined;
+      for (const kv of reverse ? all.reverse() : all) {
+        kvs.push(isPaced ? pace(kv, offset) : kv);
+        if (kvs.length < most && !(isPaced && pacedRoom < -pacedBytes)) continue;
+        edge = kv.key;
+        break;
+      }
+      if (reverse) kvs.reverse();
+      const sizes = isPaced
+        ? kvs.map(({ key }) => this.kvs.get(key)?.value.length ?? 0)
+        : undefined;
+      const cut = edge !== undefined && (reverse ? { from: edge } : { to: after(edge) });
+      pages.push({ from, to, kvs, sizes, ...cut });
       room -= kvs.length;
     }
     return pages;

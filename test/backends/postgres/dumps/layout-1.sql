@@ -1021,15 +1021,16 @@ end $$;
 
 
 --
--- Name: pages(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
+-- Name: pages(jsonb, integer); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
-CREATE FUNCTION quorate.pages(scans jsonb) RETURNS json
+CREATE FUNCTION quorate.pages(scans jsonb, paced_bytes integer) RETURNS json
     LANGUAGE plpgsql STABLE
     AS $$
 declare
   low bytea; high bytea; most bigint; scanning refcursor; k quorate.keys;
   kept json[]; large bytea; pages json[] := '{}'; size bigint := 0;
+  sizes integer[]; room integer := paced_bytes;
 begin
   for i in 0 .. jsonb_array_length(scans) - 1 loop
     exit when size >= 4194304;
@@ -1039,7 +1040,7 @@ begin
     else
       open scanning for select * from keys where key >= low and key < high and key <> '' order by key limit most;
     end if;
-    kept := '{}'; large := null;
+    kept := '{}'; large := null; sizes := case when scans->i->>5 = 'true' then '{}'::integer[] end;
     loop
       fetch scanning into k;
       exit when not found;
@@ -1047,11 +1048,18 @@ begin
         large := k.key;
         exit;
       end if;
+      if sizes is not null then
+        sizes := sizes || length(k.value);
+        if scans->i->>6 is not null then k.value := substr(k.value, (scans->i->>6)::integer + 1, greatest(room, 0));
+        elsif length(k.value) > greatest(room, 512) then k.value := '';
+        end if;
+        room := room - length(k.key) - length(k.value);
+      end if;
       kept := kept || shown(k);
       size := size + 64 + length(k.key) + length(k.value);
-      exit when size >= 4194304 or cardinality(kept) = most;
+      exit when size >= 4194304 or cardinality(kept) = most or sizes is not null and room < -paced_bytes;
     end loop;
-    pages := pages || json_build_array(not found, kept, encode(large, 'escape'));
+    pages := pages || json_build_array(not found, kept, encode(large, 'escape'), sizes);
     close scanning;
   end loop;
   return to_json(pages);
@@ -1560,7 +1568,8 @@ begin
   select * into head, now_ms, expiry from present;
   changes := changes_since((request->'since')::bigint, head,
     case when request ? 'claim' then 262144 else 32768 end);
-  pages := pages(case when changes is null then (request->'scans') || (request->'rescans') else request->'scans' end);
+  pages := pages(case when changes is null then (request->'scans') || (request->'rescans') else request->'scans' end,
+    (request->>'pacedBytes')::integer);
 end $$;
 
 
@@ -2040,13 +2049,13 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798840413861	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798840413909	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798840413909	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383834303431333838362c227061796c6f6164223a2273746f726564227d",3,3,1,0)
-3	3	1798840413909	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798840413909	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3120313030303030302031203020302030203020302030",3,3,1,0)
-3	5	1798840413909	\\x712f656d61696c732f743030303030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030303030306c666c732f","\\\\x31",3,3,1,0)
-3	6	1798840413909	\\x712f656d61696c732f486370	\N	("\\\\x712f656d61696c732f486370","\\\\x32393938303637332031203020302030203020302030203009",3,3,1,0)
+2	1	1798884480164	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798884480194	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798884480194	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383838343438303138302c227061796c6f6164223a2273746f726564227d",3,3,1,0)
+3	3	1798884480194	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798884480194	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3120313030303030302031203020302030203020302030",3,3,1,0)
+3	5	1798884480194	\\x712f656d61696c732f743030303030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030303030306c666c732f","\\\\x31",3,3,1,0)
+3	6	1798884480194	\\x712f656d61696c732f486370	\N	("\\\\x712f656d61696c732f486370","\\\\x32393938313430382031203020302030203020302030203009",3,3,1,0)
 \.
 
 
@@ -2058,11 +2067,11 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383834303431333838362c227061796c6f6164223a2273746f726564227d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383838343438303138302c227061796c6f6164223a2273746f726564227d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f67	\\x3120313030303030302031203020302030203020302030	3	3	1	0
 \\x712f656d61696c732f743030303030303030306c666c732f	\\x31	3	3	1	0
-\\x712f656d61696c732f486370	\\x32393938303637332031203020302030203020302030203009	3	3	1	0
+\\x712f656d61696c732f486370	\\x32393938313430382031203020302030203020302030203009	3	3	1	0
 \.
 
 
@@ -2079,7 +2088,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	eece57af-55fe-4f96-8c6a-9bca8a8a60b2	1798840413776517	1	2027-01-01 21:53:27.96074+00	16800/00000001/7725716959960660668	[]	0	0	0	none		
+1	1	d4502479-12aa-4f27-a3d3-795f1718c399	1798884480118287	1	2027-01-02 10:07:58.101266+00	16800/00000001/7726094080614908184	[]	0	0	0	none		
 \.
 
 
@@ -2088,7 +2097,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"z947vq11e0bq314m8qt2bokb","salt":"9e01a2bdd107691df35ce84efb1f4e21","attempt":1,"until":1798840413966,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1paqaqdi1e5hk17dqlxzxbex41","salt":"2d4fc3067caec478ef764927adf5fff0","attempt":1,"until":1798884480224,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -2105,9 +2114,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-3419655425074524793	1	1798840413831	[]
-3419655425074524793	2	1798840413861	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-7600652508972146269	1	1798840413909	"2"
+6589532969751085401	1	1798884480145	[]
+6589532969751085401	2	1798884480164	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+2081127770542812374	1	1798884480194	"2"
 \.
 
 
@@ -2116,8 +2125,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent, lane, id_mark, key_mark) FROM stdin;
-1	1798840413977	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"z947vq11e0bq314m8qt2bokb","state":{"print":"","claim":"z947vq11e0bq314m8qt2bokb","salt":"9e01a2bdd107691df35ce84efb1f4e21","attempt":1,"until":1798840413966,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f	\N	\N	\N
-3	1798840413984	assignment/queue/steps@5	{"procedure":"assignment/queue/steps@5","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"qw7hwu9599lg16sonia5qu8u9"},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f	\N	\N	\N
+1	1798884480226	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1paqaqdi1e5hk17dqlxzxbex41","state":{"print":"","claim":"1paqaqdi1e5hk17dqlxzxbex41","salt":"2d4fc3067caec478ef764927adf5fff0","attempt":1,"until":1798884480224,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f	\N	\N	\N
+3	1798884480233	assignment/queue/steps@5	{"procedure":"assignment/queue/steps@5","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"16px6mo8btdc12cykr16jhwsu"},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f	\N	\N	\N
 \.
 
 
