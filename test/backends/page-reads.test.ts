@@ -6,8 +6,8 @@ import { ProcedureTx } from "../../src/contract/procedure-tx.ts";
 import { rangeByBytes } from "../../src/mechanisms/kit/procedure.ts";
 
 for (const [valueBytesMax, expected] of [
-  [4_096, { reads: 1, keys: 64 }],
-  [16_384, { reads: 4, keys: 64 }],
+  [131_072, { reads: 1, keys: 64 }],
+  [524_288, { reads: 4, keys: 64 }],
   [Infinity, { reads: 8, keys: 24 }],
 ] as const)
   test(`[OPT-21] a page of values up to ${valueBytesMax} bytes takes ${expected.reads} reads`, () => {

@@ -7,7 +7,7 @@
  * - I2 The check is part of `run`, so it holds on every backend.
  */
 import { fail } from "../../base/errors.ts";
-import type { Procedure, Reserve, Tx } from "../../contract/procedure.ts";
+import { type Procedure, READ_BYTES_MAX, type Reserve, type Tx } from "../../contract/procedure.ts";
 import { describeMismatch, type Schema } from "./schema.ts";
 import { after, type Bytes } from "../../base/bytes.ts";
 import type { KeyValue } from "../../contract/requests.ts";
@@ -88,7 +88,7 @@ function withReserve<A, R>(reserve: Reserve, run: (tx: Tx, args: A) => R): typeo
 /**
  * Reads the start of a range whose values may be large. Stops at `limit` keys, `PAGE_BYTES` or 8 reads.
  * `more` is true if keys may remain. Cost: one read for every three keys, or for more if no value
- * exceeds a small `valueBytesMax`.
+ * exceeds `valueBytesMax`.
  */
 export function rangeByBytes(
   tx: Tx,
@@ -98,7 +98,7 @@ export function rangeByBytes(
   valueBytesMax = Infinity,
 ): { readonly kvs: readonly KeyValue[]; readonly more: boolean } {
   const kvs: KeyValue[] = [];
-  const perRead = Math.max(LARGE_VALUES_PER_READ, Math.floor(PAGE_BYTES / valueBytesMax));
+  const perRead = Math.max(LARGE_VALUES_PER_READ, Math.floor(READ_BYTES_MAX / 2 / valueBytesMax));
   const most = Math.min(limit, READS_PER_PAGE * perRead);
   for (let [from, bytes] = [key, 0]; kvs.length < most && bytes < PAGE_BYTES;) {
     const wanted = Math.min(perRead, most - kvs.length);

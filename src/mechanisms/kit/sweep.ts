@@ -18,7 +18,7 @@ import { STEPS_MAX, stepsLeft } from "../../contract/budget.ts";
 import type { Procedure, Tx } from "../../contract/procedure.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import { parseNumbers } from "./numbers.ts";
-import { byPrefix, deadlineProcedure, PAGE_BYTES, rangeByBytes } from "./procedure.ts";
+import { byPrefix, deadlineProcedure, rangeByBytes } from "./procedure.ts";
 import * as is from "./schema.ts";
 
 const sweepState = is.where(
@@ -36,8 +36,8 @@ const sweepState = is.where(
 type SweepState = is.Read<typeof sweepState>;
 
 const PAGE = 64;
-/** A full page of entries up to this size needs only one read. */
-const SMALL_BYTES = PAGE_BYTES / PAGE;
+/** A full page of entries up to this size is half of what a transaction may read. */
+const SMALL_BYTES = 131_072;
 /** A sweep that is brought forward still waits this long per entry that the last sweep kept. */
 const PAUSE_MS_PER_ENTRY = 1;
 /** A sweep is brought forward only if that divides its delay by more than this. */
