@@ -222,6 +222,7 @@ export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
     },
     skips: tx.skips,
     writeBytesMax: tx.writeBytesMax,
+    conditionsMax: tx.conditionsMax,
     may: (access, key) => tx.may(access, within(key)),
     setDeadline: (atMs, object, target, args, below = "" as Bytes) =>
       tx.setDeadline(atMs, within(object), target, args, within(below)),

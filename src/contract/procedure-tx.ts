@@ -53,6 +53,7 @@ export interface ReadSource {
   readonly skips?: Tx["skips"];
   /** Set if the backend accepts less than `WRITE_BYTES_MAX`. */
   readonly writeBytesMax?: number;
+  readonly conditionsMax?: number;
   /** The name of the caller, if the backend has users. */
   readonly user?: string | undefined;
   /** Absent if every caller may use every key. */
@@ -134,6 +135,10 @@ export class ProcedureTx implements Tx {
 
   get writeBytesMax(): number {
     return this.#source.writeBytesMax ?? WRITE_BYTES_MAX;
+  }
+
+  get conditionsMax(): number | undefined {
+    return this.#source.conditionsMax;
   }
 
   get room(): Tx["room"] {

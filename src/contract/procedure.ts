@@ -85,6 +85,8 @@ export interface Tx {
   readonly skips: Skips;
   /** The size of the keys and values that this backend accepts in one transaction. */
   readonly writeBytesMax: number;
+  /** Set on etcd, where a commit needs one condition for each range and each key that it has read. */
+  readonly conditionsMax?: number | undefined;
   /**
    * The store's room for new data, after the writes so far. It is "scarce" shortly before new data is
    * refused. On PostgreSQL and etcd, it is always "ample".
@@ -139,6 +141,8 @@ export interface Procedure<A, R> {
    * combines calls with the same string into one commit.
    */
   contention(args: A): string;
+  /** Called on etcd if the call's commit keeps conflicting. Returns a narrower `contention` for it. */
+  separate?(): string;
   /**
    * True if the argument is a list of operations from many callers. Such a procedure may read and
    * write up to `BATCH_KEYS_MAX` keys.

@@ -17,6 +17,7 @@
  *   those that wait behind the backlog of another namespace.
  * - I7 A record that must download large values does not block others. An executor postpones it, and
  *   it is fired again. On etcd, it fires in the background.
+ * - I8 On etcd, records whose commit keeps conflicting go on by object, and the poller does not wait.
  *
  * Cost: about two reads per second for each active client.
  */
@@ -29,6 +30,7 @@ import {
   DEADLINE_BYTES_MAX,
   DEADLINE_END,
   DEADLINE_PREFIX,
+  deadlineObject,
   deadlineTime,
   fireDeadline,
   namespacesOf,
@@ -80,6 +82,9 @@ interface Poller {
   readonly signal: AbortSignal;
   readonly failures: DeadlineFailures;
   readonly slow: SlowDeadlines;
+  /** The keys of the records that are still firing after conflicts (I8), by object. */
+  readonly contended: Map<string, Set<string>>;
+  readonly wake: () => void;
   readonly logger: CommitmentLayer["logger"];
 }
 
@@ -119,8 +124,17 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
     closed.abort();
     pause.abort();
   });
-  const slow = new SlowDeadlines(keyspace, idleClock, () => pause.abort());
-  const poller = { slow, keyspace, signal, logger, failures: new DeadlineFailures() };
+  const wake = (): void => void (isPolling && pause.abort());
+  const slow = new SlowDeadlines(keyspace, idleClock, wake);
+  const poller = {
+    slow,
+    wake,
+    contended: new Map(),
+    keyspace,
+    signal,
+    logger,
+    failures: new DeadlineFailures(),
+  };
   let retrying: Promise<void> | undefined;
   let looping: Promise<void> | undefined;
   let isPolling = false;
@@ -222,7 +236,7 @@ async function fireDeadlines(
       if (key === undefined) return;
       const record = must(listed.get(key), "a record was listed");
       listed.delete(key);
-      const result = await fireUnlessSlow(poller, record);
+      const result = await fireUnlessHeldUp(poller, record);
       if (result === "postponed") postponed.add(key);
       else if (result !== "failed" && result !== "slow") lead += result === "fired" ? 1 : -1;
     });
@@ -277,19 +291,41 @@ async function retryFailed(poller: Poller): Promise<void> {
   const { failures } = poller;
   try {
     while (failures.next !== undefined && failures.next.atMs <= idleClock.monotonicMs())
-      if ((await fireUnlessSlow(poller, failures.next)) === "slow") return;
+      if ((await fireUnlessHeldUp(poller, failures.next)) === "slow") return;
   } catch {
     // The next poll continues with the same record.
   }
 }
 
-/** Returns "slow" if it leaves the record to the background. */
+/** "slow" means that the record fires in the background, or is left to a later poll. */
+type Firing = FireResult | "failed" | "slow";
+
+function fireUnlessHeldUp(poller: Poller, record: FireArgs): Promise<Firing> {
+  const [{ contended }, object] = [poller, deadlineObject(record.key)];
+  return new Promise((resolve, reject) => {
+    if (contended.has(object)) return resolve("slow");
+    const firing = fireUnlessSlow(poller, record, () => {
+      const keys = contended.get(object) ?? new Set();
+      contended.set(object, keys.add(record.key));
+      const end = (): void => {
+        keys.delete(record.key);
+        if (keys.size === 0) contended.delete(object);
+      };
+      firing.finally(end).then(poller.wake, () => {});
+      resolve("slow");
+      return `due of ${object}`;
+    });
+    firing.then(resolve, reject);
+  });
+}
+
 async function fireUnlessSlow(
   poller: Poller,
   record: FireArgs,
-): Promise<FireResult | "failed" | "slow"> {
+  separate: () => string,
+): Promise<Firing> {
   try {
-    if (!poller.slow.has(record.key)) return await fireRecord(poller, record);
+    if (!poller.slow.has(record.key)) return await fireRecord(poller, record, { separate });
   } catch (error) {
     if (!isTooSlow(error)) throw error;
   }
@@ -305,16 +341,16 @@ async function fireRecord(
     modRevision,
     ignoresRevisions,
   }: FireArgs & Partial<Pick<ListedDeadline, "ignoresRevisions">>,
-  apart?: Apart,
+  way: Apart | { readonly separate: () => string },
 ): Promise<FireResult | "failed"> {
   const record = { key, modRevision };
   // A note is only a hint. If it cannot be written, the log still names the record.
   const note = (args: { readonly why?: string }): Promise<unknown> =>
     keyspace.run(noteTrouble, { key, ...args }, { signal }).catch(() => {});
   try {
-    const own = { ...fire, ignoresRevisions, transfer: slow.inForeground, ...apart };
+    const own = { ...fire, ignoresRevisions, transfer: slow.inForeground, ...way };
     // In the background each request has a timeout. One for them all would keep the process alive.
-    const timeoutMs = apart && Infinity;
+    const timeoutMs = "transfer" in way ? Infinity : undefined;
     const { result } = await keyspace.run(own, record, { signal, timeoutMs });
     if (result !== "postponed" && failures.delete(key)) await note({});
     return result;

@@ -110,7 +110,7 @@ export class SlowDeadlines {
       if (object.spentMs - spentBefore < SLOW_MS) this.#objects.delete(name);
       this.#onFired();
     };
-    fire({ contention: () => `due ${name}`, transfer: this.#inBackground(object) }).then(
+    fire({ contention: () => `due slow ${name}`, transfer: this.#inBackground(object) }).then(
       () => end(true),
       () => end(false),
     );

@@ -223,6 +223,7 @@ class Attempt implements ReadSource {
   readonly #cache: ReadCache;
   readonly tokenBase: number;
   readonly writeBytesMax = REQUEST_BYTES_MAX;
+  readonly conditionsMax = OPERATIONS_MAX - 1;
 
   constructor(batch: Batch, cache: ReadCache, tokenBase: number) {
     this.#batch = batch;

@@ -52,7 +52,7 @@ import {
   urgentFirst,
 } from "../../contract/shedding.ts";
 import { OPERATIONS_MAX } from "../../contract/validate.ts";
-import type { Clock } from "../../base/ports/clock.ts";
+import { type Clock, sleep } from "../../base/ports/clock.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { awaitReply, type CallState } from "../../contract/await-reply.ts";
@@ -66,7 +66,15 @@ import {
 } from "./batch.ts";
 import { LargeValues } from "./large-values.ts";
 import { LeasedKeys } from "./leased-keys.ts";
-import { applyPut, applyWrites, readName, rangeFor, type ReadResult, type Read } from "./reads.ts";
+import {
+  applyPut,
+  applyWrites,
+  readName,
+  rangeFor,
+  writesWithin,
+  type ReadResult,
+  type Read,
+} from "./reads.ts";
 
 /** A call fails with CONTENTION after this many conflicts. */
 const CONFLICTS_MAX = 64;
@@ -76,6 +84,7 @@ const CONFLICTS_MAX = 64;
  */
 const IMMEDIATE_RETRIES = 2;
 const PAUSES = { minMs: 2, maxMs: 64 };
+const GIVE_WAY_MS = 100;
 const TIMEOUT_MARGIN_MS = 10;
 /** The maximum number of calls in one batch. */
 const CALLS_MAX = 128;
@@ -183,6 +192,8 @@ class Pump {
   readonly #keyspace: Keyspace;
   readonly #options: PumpOptions;
   readonly #queues = new Map<string, Queue>();
+  /** The queues whose first call is a deadline that keeps conflicting, with its reads. */
+  readonly #starving = new Map<Queue, readonly Read[]>();
   readonly #leased = new LeasedKeys();
   readonly #large: LargeValues;
   readonly #limit: BatchLimit;
@@ -442,14 +453,25 @@ class Pump {
         );
       queue.cache = cacheAfterCommit(evaluation, revision, freshFor);
       this.#leased.remember(queue.cache);
-      return this.#complete(queue, jobs, outcomes, revision);
+      this.#complete(queue, jobs, outcomes, revision);
+      return this.#starving.size > 0 ? await this.#giveWay(writes) : undefined;
     }
     queue.cache = { revision: committed.revision, results: new Map(), freshFor };
     this.#cacheResults(queue.cache, reads, rereads, committed);
     // A renewal may have overtaken this slow commit, and the next one would do so again.
     const now = this.#options.clock.monotonicMs();
     queue.bypassFrom = Math.max(queue.bypassFrom ?? 0, now + NO_BYPASS_COMMITS * (now - sentAt));
-    await this.#handleConflict(queue, jobs);
+    await this.#handleConflict(queue, jobs, reads);
+  }
+
+  /** Pauses a queue whose `writes` have made a deadline conflict again, so that the deadline can commit. */
+  async #giveWay(writes: Evaluation["writes"]): Promise<void> {
+    const { clock } = this.#options;
+    const until = clock.monotonicMs() + GIVE_WAY_MS;
+    for (const [queue, reads] of [...this.#starving])
+      if (reads.some((read) => writesWithin(read, writes).length > 0))
+        while (this.#starving.has(queue) && clock.monotonicMs() < until)
+          await sleep(clock, PAUSES.minMs);
   }
 
   /** Handles a commit that the backend rejected or whose outcome is unknown. */
@@ -472,7 +494,7 @@ class Pump {
     this.#fail(queue, lost.length > 0 ? lost : jobs, reason);
   }
 
-  async #handleConflict(queue: Queue, jobs: readonly Job[]): Promise<void> {
+  async #handleConflict(queue: Queue, jobs: readonly Job[], reads: readonly Read[]): Promise<void> {
     for (const job of jobs) {
       job.state.sent = false;
       job.conflicts++;
@@ -484,8 +506,15 @@ class Pump {
         [job],
         this.#contentionError(job, `conflicted with other clients ${CONFLICTS_MAX} times`),
       );
+    for (const job of jobs) {
+      if (job.conflicts !== IMMEDIATE_RETRIES || job.procedure.separate === undefined) continue;
+      this.#remove(queue, [job]);
+      this.#enqueue(`${job.prefix}\n${job.procedure.separate()}`, job);
+    }
     const most = queue.jobs[0]?.conflicts ?? 0;
-    if (most <= IMMEDIATE_RETRIES) queue.backoff = undefined;
+    const isStarving = most > IMMEDIATE_RETRIES && queue.jobs[0]?.procedure.separate !== undefined;
+    if (isStarving) this.#starving.set(queue, reads);
+    if (most <= IMMEDIATE_RETRIES || isStarving) queue.backoff = undefined;
     else await (queue.backoff ??= new Backoff(this.#options, PAUSES)).pause();
   }
 
@@ -516,7 +545,9 @@ class Pump {
 
   #remove(queue: Queue, jobs: readonly Job[]): void {
     const gone = new Set(jobs);
-    if (gone.size > 0) queue.jobs = queue.jobs.filter((job) => !gone.has(job));
+    if (gone.size === 0) return;
+    this.#starving.delete(queue);
+    queue.jobs = queue.jobs.filter((job) => !gone.has(job));
   }
 
   async #now(): Promise<number> {

@@ -75,13 +75,14 @@ export function sweepProcedure(
       const bytesMax = marker && Math.max(largeBytes, SMALL_BYTES);
       const { kvs, more } = rangeByBytes(tx, `${from}\0` as Bytes, end, PAGE, bytesMax);
       let last: KeyValue | undefined;
+      let endless = 0;
       for (const kv of kvs) {
         // Entries with many small values are expensive to parse.
         if (last !== undefined && stepsLeft() < STEPS_MAX / 2) break;
         last = kv;
         const endsInMs = (endsAt(kv) ?? Infinity) - tx.now;
-        if (endsInMs === Infinity) continue;
-        if (endsInMs > 0) [kept, leftMs] = [kept + 1, leftMs + endsInMs];
+        if (endsInMs === Infinity) endless++;
+        else if (endsInMs > 0) [kept, leftMs] = [kept + 1, leftMs + endsInMs];
         else tx.delete(kv.key);
       }
       if (last !== undefined && (more || last !== kvs.at(-1)))
@@ -89,7 +90,7 @@ export function sweepProcedure(
       else if (kept > 0) next(tx.now + leftMs / kept);
       // Keep the marker of large entries until a sweep finds the range empty.
       else if (largeBytes > 0 && kvs.length > 0) next(tx.now + PAUSE_MS);
-      else if (from === prefix || tx.range(`${prefix}\0` as Bytes, end, { limit: 1 }).length === 0)
+      else if (from === prefix || (endless === 0 && isEmptyUpTo(tx, prefix, from)))
         tx.delete(prefix as Bytes);
       else next(tx.now + PAUSE_MS);
     },
@@ -135,6 +136,11 @@ export function putSwept(
   const largeBytes = 2 ** (32 - Math.clz32(value.length - 1));
   if (marker !== undefined) putMarker(tx, prefix, { ...marker, largeBytes });
   else scheduleSweep(tx, sweep, prefix, tx.now, { largeBytes, earliestAt: 0 });
+}
+
+/** A read over the deleted page would fetch as many keys again, which is too many for a commit on etcd. */
+function isEmptyUpTo(tx: Tx, prefix: string, last: string): boolean {
+  return tx.range(`${prefix}\0` as Bytes, `${last}\0` as Bytes, { limit: 1 }).length === 0;
 }
 
 function scheduleSweep(

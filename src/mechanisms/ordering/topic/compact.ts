@@ -69,7 +69,10 @@ interface Window {
 function readWindow(at: Partition, from: number, end: number): Window {
   const latest = new Map<string, number>();
   let [to, bytes, pages] = [Math.min(from, end), 0, 0];
-  const isFull = (): boolean => bytes >= WINDOW_BYTES || pages === PAGES_PER_WINDOW;
+  // Leave conditions for the page that is rewritten, the head, the settings and the deadline.
+  const fitting = Math.floor(((at.tx.conditionsMax ?? Infinity) - 3) / (SEGMENTS_PER_PAGE + 1)) - 1;
+  const pagesMax = Math.min(PAGES_PER_WINDOW, fitting);
+  const isFull = (): boolean => bytes >= WINDOW_BYTES || pages === pagesMax;
   for (; to < end && !isFull(); pages++) {
     const segments = readSegments(at, to, WINDOW_BYTES - bytes, SEGMENTS_PER_PAGE);
     if (segments.length === 0) to = end;

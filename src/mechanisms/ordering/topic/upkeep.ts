@@ -7,7 +7,8 @@
  * - I2 While a partition has work to do, now or when an event expires, that deadline is set.
  * - I3 Upkeep changes neither the position, the time nor the content of an event that it keeps.
  * - I4 Each run merges one page of segments and applies the retention to one, so neither can starve
- *   the other. With the largest events, the pages of a run have 15 MiB.
+ *   the other. With the largest events, the pages of a run have 15 MiB. A commit on etcd has no
+ *   room for both a merge and a compaction, so the merge goes first.
  */
 import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
@@ -67,6 +68,9 @@ export const upkeep = deadlineProcedure(
     const at = { tx, prefix, partition };
     const head = merge(at, { ...stored, dueAt: undefined });
     const retain = settings.retention.keepDeletedMs === undefined ? trim : compact;
+    const hasMerged = stored.small >= SEGMENTS_PER_READ;
+    if (hasMerged && retain === compact && tx.conditionsMax !== undefined)
+      return putHead(at, head, tx.now);
     const done = retain(at, head, settings);
     putHead(at, done.head, head.small >= SEGMENTS_PER_READ ? tx.now : done.nextAt);
   },
