@@ -5,6 +5,7 @@ import type { Procedure } from "../../src/contract/procedure.ts";
 import { queueSteps } from "../../src/mechanisms/assignment/queue/procedures.ts";
 import { scheduleSteps } from "../../src/mechanisms/assignment/schedule/procedures.ts";
 import { PAGE_BYTES } from "../../src/mechanisms/kit/procedure.ts";
+import { inventorySteps } from "../../src/mechanisms/selection/inventory/procedures.ts";
 import { onceSteps } from "../../src/mechanisms/suppression/once/procedures.ts";
 import { ProcedureStore } from "../support/procedure-store.ts";
 
@@ -67,10 +68,10 @@ test("[INPUT-5] a schedule adds its missed large jobs one at a time", () => {
   assert.deepEqual([store.keys(`${prefix}j`).length, store.most], [4, 1]);
 });
 
-test("[INPUT-5] a sweep deletes large results three at a time, and leaves no key", () => {
+test("[INPUT-5] a sweep deletes more results than a transaction may read, and leaves no key", () => {
   const store = new CountingStore();
   store.watched = "o/o/k";
-  for (let i = 0; i < 8; i++) {
+  for (let i = 0; i < 80; i++) {
     const own = { key: `o/o/k${i}`, claim: "c" };
     store.run(onceSteps, [
       { ...own, do: "begin", print: "", claimMs: 1, keepMs: 1, hold: false, salt: "s" },
@@ -78,7 +79,20 @@ test("[INPUT-5] a sweep deletes large results three at a time, and leaves no key
     ]);
   }
   store.tick(1_000);
-  assert.deepEqual([store.keys("o/o/k"), store.most], [[], 3]);
+  assert.deepEqual([store.keys("o/o/k"), store.most], [[], 16]);
   store.tick(60_000);
   assert.deepEqual([...store.kvs.keys()], ["o/"], "only the salt remains");
+});
+
+test("[INPUT-5] the holds of customers with large records expire one at a time", () => {
+  const store = new CountingStore();
+  store.watched = "i/i/c";
+  store.run(inventorySteps, [["i/i/", { do: "stock", units: 3 }]]);
+  for (const id of ["a", "b", "c"]) {
+    const hold = { id, customer: id, line: large, wanted: 1, holdMs: 5, keepMs: 1 };
+    store.run(inventorySteps, [["i/i/", { do: "hold", ...hold }]]);
+  }
+  assert.equal(store.keys("i/i/c").length, 3);
+  store.tick(1_000);
+  assert.deepEqual([store.keys("i/i/c"), store.most], [[], 1]);
 });

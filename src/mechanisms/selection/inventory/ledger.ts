@@ -33,7 +33,7 @@ import {
   type Waiter,
 } from "./layout.ts";
 import * as is from "../../kit/schema.ts";
-import { byPrefix, deadlineProcedure } from "../../kit/procedure.ts";
+import { byPrefix, deadlineProcedure, PAGE_BYTES } from "../../kit/procedure.ts";
 
 /**
  * The maximum number of writes that one pass over expired holds may make. Ending a hold costs
@@ -235,7 +235,7 @@ export class Ledger {
   }
 
   /**
-   * Ends as many overdue holds as `EXPIRY_WRITES` allows, and sets the next deadline.
+   * Ends as many overdue holds as `EXPIRY_WRITES` and `PAGE_BYTES` allow, and sets the next deadline.
    */
   expireSome(): void {
     const first = this.#key("e");
@@ -247,23 +247,21 @@ export class Ledger {
       id: text(key.slice(first.length + DIGITS) as Bytes),
     }));
     const overdue = deadlines.filter(({ atMs }) => atMs <= this.now);
-    let [writes, ended] = [0, 0];
+    let [writes, bytes, ended] = [0, 0, 0];
     const holds = this.openHolds(overdue).filter(({ state }) => state === "held");
     for (const { key, id } of overdue) {
       const hold = holds.find((each) => this.#deadlineKey(each) === key);
       writes += WRITES_PER_HOLD + 2 * (hold?.units.length ?? 0);
-      if (writes > EXPIRY_WRITES) break;
-      if (hold !== undefined && this.#canReadCustomer(hold)) this.end(hold, "expired");
+      if (writes > EXPIRY_WRITES || bytes >= PAGE_BYTES) break;
+      const customer = hold && this.#tx.get(this.#key(`c${hold.customer}`));
+      bytes += customer?.value.length ?? 0;
+      const isReadable = customer === undefined || customerRecord.read(customer) !== undefined;
+      if (hold !== undefined && isReadable) this.end(hold, "expired");
       else this.#setAside(key, id);
       ended++;
     }
     this.#setDeadline(deadlines[ended]?.atMs);
     this.#save();
-  }
-
-  #canReadCustomer({ customer }: StoredHold): boolean {
-    const kv = this.#tx.get(this.#key(`c${customer}`));
-    return kv === undefined || customerRecord.read(kv) !== undefined;
   }
 
   #setAside(deadlineKey: Bytes, id: string): void {
