@@ -96,3 +96,16 @@ test("[INPUT-5] the holds of customers with large records expire one at a time",
   store.tick(1_000);
   assert.deepEqual([store.keys("i/i/c"), store.most], [[], 1]);
 });
+
+test("[INPUT-5] holds expire although each of them brings the sweep forward", () => {
+  const store = new CountingStore();
+  store.run(inventorySteps, [["i/i/", { do: "stock", units: 25 }]]);
+  for (let at = 0; at < 25; at++) {
+    const times = { holdMs: 5 + at, keepMs: Math.ceil(3e10 / 4.1 ** at) };
+    const hold = { id: `${at}`, customer: `${at}`, wanted: 1, ...times };
+    store.run(inventorySteps, [["i/i/", { do: "hold", ...hold }]]);
+  }
+  assert.equal(store.keys("i/i/e").length, 25);
+  store.tick(100);
+  assert.deepEqual(store.keys("i/i/e"), []);
+});

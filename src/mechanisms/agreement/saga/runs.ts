@@ -347,10 +347,12 @@ export class Runs implements JobOwner {
 
   /** See `Effects`. */
   cancelJob(name: string, reason: string): Tries | undefined {
-    const [{ jobs }, ended] = [this, (this.#cancelling = { tries: { count: 0 } })];
+    const ended: { tries?: Tries } = (this.#cancelling = {});
+    const { jobs } = this;
     if (!jobs.isCancelled(name)) cancel(jobs, name, reason);
     this.#cancelling = undefined;
-    return jobs.isCancelled(name) ? undefined : ended.tries;
+    // Skip this read if the job has ended. A full stage is close to the limit of reads.
+    return ended.tries ?? (jobs.isCancelled(name) ? undefined : { count: 0 });
   }
 
   /** Stores a failure that has no job, for a worker's listener. */

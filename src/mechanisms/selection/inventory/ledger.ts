@@ -37,9 +37,10 @@ import { byPrefix, deadlineProcedure, PAGE_BYTES } from "../../kit/procedure.ts"
 
 /**
  * The maximum number of writes that one pass over expired holds may make. Ending a hold costs
- * `WRITES_PER_HOLD`, plus two writes per named unit.
+ * `WRITES_PER_HOLD`, plus two writes per named unit. The remaining writes of the transaction are
+ * left for the sweeps, which each hold can bring forward.
  */
-const EXPIRY_WRITES = 84;
+const EXPIRY_WRITES = 72;
 const WRITES_PER_HOLD = 4;
 const REMOVED_AT_ONCE = 90;
 const UNREADABLE_NAMED_MAX = 16;

@@ -463,3 +463,42 @@ for (const meets of ["deadline", "claim"])
     assertState(store, "compensated");
     assertState(store, "running", "waits for 3");
   });
+
+test("[SAG-25] a late run loses a full stage, while sagas that its worker may not write wait for its locks", () => {
+  class OneAtATime extends SagaStore {
+    override get policy() {
+      return { ...super.policy, perTenant: { concurrency: 1 } };
+    }
+  }
+  const steps = stage("a").map((step) => ({
+    ...step,
+    hasCompensation: undefined,
+    hasCondition: true as const,
+  }));
+  const [store, other] = [new OneAtATime([LOCK, ...steps]), "saga/other/"];
+  store.runTimeoutMs = 50;
+  store.start("late");
+  store.runTimeoutMs = undefined;
+  const late = claim(store);
+  store.start("cancelled");
+  claim(store);
+  store.request("cancelled", CANCEL);
+  store.start("failing");
+  const failing = claim(store);
+  store.report(late, { is: "done", value: { locks: LOCKS } });
+  store.prefix = other;
+  for (const lock of LOCKS) startWithLocks(store, `waits for ${lock.at(0)}`, [lock]);
+  store.prefix = PREFIX;
+  for (const _ of upTo(4)) {
+    claim(store, 10);
+    store.pass(10);
+  }
+  claim(store, 10);
+  store.report(failing, { is: "failed", final: true }, 1);
+  store.start("ready");
+  store.mayWrite = (key) => !key.startsWith(other);
+  store.now += 10;
+  // Only the expiry of the claim fires, so it also meets the timeout of the run.
+  store.fire((key) => !key.includes("/Olate") && !key.includes("/W"));
+  assertState(store, "compensated", "late");
+});

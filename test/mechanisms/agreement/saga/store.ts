@@ -114,7 +114,8 @@ export class SagaStore extends ProcedureStore {
   }
 
   get policy() {
-    const limits = { maxWaiting: 999, perTenant: { concurrency: 8, rate: "999/s" } } as const;
+    const perTenant: { concurrency: number; rate?: "999/s" } = { concurrency: 8, rate: "999/s" };
+    const limits = { maxWaiting: 999, perTenant };
     return { keepMs: KEEP_MS, runTimeoutMs: this.runTimeoutMs, ...(this.hasTenants && limits) };
   }
 
