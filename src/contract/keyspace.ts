@@ -136,6 +136,8 @@ export interface Keyspace {
   sql?(options?: CallOptions): Promise<SqlSupport | undefined>;
   /** True while the backend refuses every write of this client, which then runs no deadlines. */
   isReadOnly?(): boolean;
+  /** True while calls wait in one queue for a slow link. A retry then only loses its place. */
+  hasSlowQueue?(): boolean;
   /** True if a session that holds nothing should end, so that an idle client sends nothing. */
   endsUnusedSessions?(): boolean;
   /**
@@ -163,8 +165,8 @@ export interface Keyspace {
   connectionError?(): QuorateError | undefined;
   /**
    * Returns true if the backend works, so that a slow call is only waiting for other clients. A
-   * backend has this method if one client can delay the calls of another. It takes one round trip,
-   * and does not queue behind writes. Never rejects.
+   * backend has this method if one client can delay the calls of another. It takes at most one
+   * round trip, and does not queue behind writes. Never rejects.
    */
   checkHealth?(): Promise<boolean>;
   /** Reports whether `procedure` depends on no deadline, lease or other client. */

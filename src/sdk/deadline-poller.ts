@@ -238,7 +238,7 @@ async function fireDeadlines(
       listed.delete(key);
       const result = await fireUnlessHeldUp(poller, record);
       if (result === "postponed") postponed.add(key);
-      else if (result !== "failed" && result !== "slow") lead += result === "fired" ? 1 : -1;
+      else if (result !== "failed" && result !== "held up") lead += result === "fired" ? 1 : -1;
     });
     await Promise.allSettled(firing);
     if (lead < before) return { lead: lead - before, nextInMs };
@@ -291,19 +291,19 @@ async function retryFailed(poller: Poller): Promise<void> {
   const { failures } = poller;
   try {
     while (failures.next !== undefined && failures.next.atMs <= idleClock.monotonicMs())
-      if ((await fireUnlessHeldUp(poller, failures.next)) === "slow") return;
+      if ((await fireUnlessHeldUp(poller, failures.next)) === "held up") return;
   } catch {
     // The next poll continues with the same record.
   }
 }
 
-/** "slow" means that the record fires in the background, or is left to a later poll. */
-type Firing = FireResult | "failed" | "slow";
+/** "held up" means that the record fires in the background, or is left to a later poll. */
+type Firing = FireResult | "failed" | "held up";
 
 function fireUnlessHeldUp(poller: Poller, record: FireArgs): Promise<Firing> {
   const [{ contended }, object] = [poller, deadlineObject(record.key)];
   return new Promise((resolve, reject) => {
-    if (contended.has(object)) return resolve("slow");
+    if (contended.has(object)) return resolve("held up");
     const firing = fireUnlessSlow(poller, record, () => {
       const keys = contended.get(object) ?? new Set();
       contended.set(object, keys.add(record.key));
@@ -312,7 +312,7 @@ function fireUnlessHeldUp(poller: Poller, record: FireArgs): Promise<Firing> {
         if (keys.size === 0) contended.delete(object);
       };
       firing.finally(end).then(poller.wake, () => {});
-      resolve("slow");
+      resolve("held up");
       return `due of ${object}`;
     });
     firing.then(resolve, reject);
@@ -330,7 +330,7 @@ async function fireUnlessSlow(
     if (!isTooSlow(error)) throw error;
   }
   poller.slow.start(record.key, (apart) => fireRecord(poller, record, apart));
-  return "slow";
+  return "held up";
 }
 
 /** Fires one record, and logs it if it fails. Throws if the fault lies with the backend. */

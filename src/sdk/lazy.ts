@@ -95,13 +95,13 @@ export function lazyKeyspace(
     epoch: () => opened?.epoch?.() ?? 0,
     lineage: () => opened?.lineage?.(),
     connectionError: () => opened?.connectionError?.(),
+    hasSlowQueue: () => opened?.hasSlowQueue?.() ?? false,
     isReadOnly: () => opened?.isReadOnly?.() ?? false,
     endsUnusedSessions: () => opened?.endsUnusedSessions?.() ?? false,
     checkHealth: async () => (await opened?.checkHealth?.()) ?? false,
     close: async () => {
       isClosed = true;
-      const keyspace = (await opening?.catch(() => undefined)) ?? opened;
-      await keyspace?.close();
+      await ((await opening?.catch(() => undefined)) ?? opened)?.close();
     },
   };
   const join = joinEarly && earlyJoin(lazy, joinEarly, () => isClosed);

@@ -126,6 +126,10 @@ export abstract class CommandClient implements keyspace.Keyspace {
     return false;
   }
 
+  hasSlowQueue(): boolean {
+    return this.runner.hasSlowLink;
+  }
+
   epoch(): number {
     return this.losses.number;
   }

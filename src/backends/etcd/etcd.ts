@@ -39,7 +39,7 @@ import {
   type Method,
 } from "../../wire/etcd/messages.ts";
 import type { Init } from "../../wire/protobuf.ts";
-import { optimistic, type Evaluate } from "../optimistic/pump.ts";
+import { optimistic, type Evaluator } from "../optimistic/pump.ts";
 import { Admission } from "../../contract/admission.ts";
 import { changesState, closedError, connectStep } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
@@ -106,7 +106,7 @@ class Etcd implements Keyspace {
   readonly label: string;
   readonly #options: EtcdOptions;
   readonly #admission: Admission;
-  #evaluate: Evaluate;
+  #evaluate: Evaluator;
   readonly #gate: Gate;
   #isPollingGate = false;
   readonly #watches = new Set<EtcdWatch>();
@@ -132,7 +132,7 @@ class Etcd implements Keyspace {
   }
 
   /** An evaluator caches its reads, so each epoch needs a new evaluator. */
-  #newEvaluator(): Evaluate {
+  #newEvaluator(): Evaluator {
     const { clock, entropy } = this.#options;
     return optimistic(this, {
       clock,
@@ -144,6 +144,7 @@ class Etcd implements Keyspace {
       },
       tokenBase: () => this.#tokenBase,
       usesTransfers: true,
+      isFair: true,
       transact: (...given) => this.#call(...given),
     });
   }
@@ -270,6 +271,10 @@ class Etcd implements Keyspace {
     this.#listeners.add(listener);
     listener(this.#state);
     return () => this.#listeners.delete(listener);
+  }
+
+  checkHealth(): Promise<boolean> {
+    return Promise.resolve(this.#evaluate.isContended());
   }
 
   connectionError(): QuorateError | undefined {

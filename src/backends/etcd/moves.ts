@@ -15,6 +15,7 @@ import * as move from "../../contract/move.ts";
 import type * as contract from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
 import { validateRequest } from "../../contract/validate.ts";
+import { PAUSE_PREFIX } from "../optimistic/fairness.ts";
 import { CLOSED_KEY, MOVE_KEY, parseState } from "./gate.ts";
 import { parseBase, TOKEN_BASE_KEY } from "./token-base.ts";
 
@@ -77,7 +78,7 @@ async function readPage(send: Send, last: Bytes): Promise<MovePage> {
       limit: KEYS_PER_READ,
     });
     for (const kv of read.kvs) {
-      if (isFull || OWN_KEYS.has(kv.key)) continue;
+      if (isFull || OWN_KEYS.has(kv.key) || kv.key.startsWith(PAUSE_PREFIX)) continue;
       const id = kv.lease;
       if (!ttls.has(id)) ttls.set(id, (await send({ kind: "leaseTimeToLive", id })).grantedTtlMs);
       // The lease has expired since the read.

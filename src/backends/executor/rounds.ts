@@ -167,6 +167,7 @@ export class Rounds {
     const bid = this.#options.backend.canUseExecutor && !isBypassing ? this.#role.bid : undefined;
     if (bid !== undefined) {
       this.#observe(await link.sync({ ...this.#request([], []), claim: bid }, false));
+      if (this.#role.isHeld && this.#role.hasSlowLink) this.forgetRefusals();
       isFresh = true;
     }
     for (let input = this.#input(calls); ;) {
@@ -200,7 +201,7 @@ export class Rounds {
       if (misses.length > 0) fetches++;
       // Keep the input fixed between fetches where possible. A later time or a new post may need
       // other keys, so the fetches might never end.
-      if (fetches === 0 || takesLock !== isLocked || this.#missesAllPosts(input, fetches))
+      if (fetches === 0 || takesLock !== isLocked || this.#takesNewPosts(input, fetches))
         input = this.#input(calls);
       [isFresh, isLocked] = [true, takesLock];
     }
@@ -213,9 +214,14 @@ export class Rounds {
     return canPost(this.#bypass.firstForExecutor(calls), this.#role, this.#options);
   }
 
-  /** Reports whether the round would answer none of the waiting posts, and may still take them. */
-  #missesAllPosts({ posted }: Input, fetches: number): boolean {
-    return fetches < FETCHES_MAX && this.hasPosts && !this.#posted.some((each) => posted.has(each));
+  /**
+   * A round takes new posts if it would answer none of the waiting ones. On a slow link it takes any
+   * new post, because running the calls again costs less than another round.
+   */
+  #takesNewPosts({ posted }: Input, fetches: number): boolean {
+    if (fetches >= FETCHES_MAX || !this.hasPosts) return false;
+    const isNew = (each: Posted): boolean => !posted.has(each);
+    return this.#role.hasSlowLink ? this.#posted.some(isNew) : this.#posted.every(isNew);
   }
 
   #input(calls: readonly OwnCall[]): Input {

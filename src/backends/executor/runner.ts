@@ -89,6 +89,10 @@ export class Runner {
     this.#posts = new Posts(options, this.#role, messages);
   }
 
+  get hasSlowLink(): boolean {
+    return this.#role.hasSlowLink;
+  }
+
   /** Implements `Keyspace.run`. */
   async run<A, R>(
     procedure: Procedure<A, R>,

@@ -64,6 +64,7 @@ import {
   type Outcome,
   type ReadCache,
 } from "./batch.ts";
+import { type Contender, Fairness } from "./fairness.ts";
 import { LargeValues } from "./large-values.ts";
 import { LeasedKeys } from "./leased-keys.ts";
 import {
@@ -85,6 +86,12 @@ const CONFLICTS_MAX = 64;
 const IMMEDIATE_RETRIES = 2;
 const PAUSES = { minMs: 2, maxMs: 64 };
 const GIVE_WAY_MS = 100;
+/** A call asks other writers to pause after it has conflicted for this long, or for this share of its timeout. */
+const STARVING = { ms: 500, share: 1 / 8 };
+/** A call pauses for other writers for at most this share of its remaining time. */
+const PAUSE_SHARE = 1 / 4;
+/** A worker's turn with a shorter timeout never pauses, because its claims are short too. */
+const PATIENT_TURN_MS = 2_000;
 const TIMEOUT_MARGIN_MS = 10;
 /** The maximum number of calls in one batch. */
 const CALLS_MAX = 128;
@@ -113,6 +120,8 @@ export interface PumpOptions {
   readonly tokenBase?: (() => number) | undefined;
   /** True if reads run concurrently and are cheap without values, as `Procedure.transfer` needs. */
   readonly usesTransfers?: boolean;
+  /** Enables `fairness.ts`. Its requests would overload a backend that runs one request at a time. */
+  readonly isFair?: boolean;
   /**
    * Sends a commit. `deadline` returns the monotonic time after which it should not take effect. If
    * the backend drops it for that reason, it throws a definite TIMEOUT. Default: `keyspace.call`.
@@ -142,8 +151,11 @@ interface Job extends Call {
   readonly number: number;
   readonly isUrgent: boolean;
   readonly isRenewal: boolean;
+  readonly mayPause: boolean;
   readonly bulk: number;
   conflicts: number;
+  /** The monotonic time of its first conflict. */
+  conflictedAt?: number;
   /** True if the call timed out or was aborted. */
   abandoned: boolean;
 }
@@ -162,7 +174,7 @@ interface Round {
   readonly jobs: readonly Job[];
 }
 
-interface Queue {
+interface Queue extends Contender {
   jobs: Job[];
   pumping: boolean;
   readonly shedding: Shedding;
@@ -181,11 +193,17 @@ interface Queue {
   bypassFrom?: number;
   /** The pauses between the conflicts of the first call. */
   backoff?: Backoff | undefined;
+  /** The queue keeps its pause request until the calls up to this sequence number have ended. */
+  requestedFor?: number;
 }
 
-export function optimistic(keyspace: Keyspace, options: PumpOptions): Evaluate {
+/** `isContended` serves as `Keyspace.checkHealth`. */
+export type Evaluator = Evaluate & { readonly isContended: () => boolean };
+
+export function optimistic(keyspace: Keyspace, options: PumpOptions): Evaluator {
   const pump = new Pump(keyspace, options);
-  return (procedure, args, given) => pump.run(procedure, args, given ?? {});
+  const run: Evaluate = (procedure, args, given) => pump.run(procedure, args, given ?? {});
+  return Object.assign(run, { isContended: () => pump.isContended });
 }
 
 class Pump {
@@ -197,6 +215,7 @@ class Pump {
   readonly #leased = new LeasedKeys();
   readonly #large: LargeValues;
   readonly #limit: BatchLimit;
+  readonly #fairness: Fairness | undefined;
   #lastNow = 0;
   #calls = 0;
 
@@ -204,7 +223,13 @@ class Pump {
     this.#keyspace = keyspace;
     this.#options = options;
     this.#large = new LargeValues(keyspace);
-    this.#limit = new BatchLimit(options.clock);
+    const { clock, entropy, isFair } = options;
+    this.#limit = new BatchLimit(clock);
+    if (isFair) this.#fairness = new Fairness(keyspace, clock, entropy, () => this.#lastNow);
+  }
+
+  get isContended(): boolean {
+    return this.#fairness?.isContended === true;
   }
 
   async run<A, R>(
@@ -236,6 +261,7 @@ class Pump {
           isUrgent: options.isUrgent === true,
           isRenewal: options.isRenewal === true,
           bulk: options.isRenewal === true ? 0 : bulkOf(text),
+          mayPause: mayPause(procedure, args, options),
           conflicts: 0,
           abandoned: false,
         };
@@ -334,6 +360,8 @@ class Pump {
       const seen = outcomes.map((outcome) => ({ ...outcome, overtaken: false }));
       return this.#complete(queue, readers, seen, cache.revision);
     }
+    const pause = this.#fairness?.pauseBefore(queue, writes, (from) => spareMs(queue.jobs, from));
+    if (pause !== undefined) return await pause;
     await this.#commit({ ...round, jobs: batch }, evaluation, cache.revision);
   }
 
@@ -461,7 +489,7 @@ class Pump {
     // A renewal may have overtaken this slow commit, and the next one would do so again.
     const now = this.#options.clock.monotonicMs();
     queue.bypassFrom = Math.max(queue.bypassFrom ?? 0, now + NO_BYPASS_COMMITS * (now - sentAt));
-    await this.#handleConflict(queue, jobs, reads);
+    await this.#handleConflict(queue, jobs, reads, now - sentAt);
   }
 
   /** Pauses a queue whose `writes` have made a deadline conflict again, so that the deadline can commit. */
@@ -494,9 +522,16 @@ class Pump {
     this.#fail(queue, lost.length > 0 ? lost : jobs, reason);
   }
 
-  async #handleConflict(queue: Queue, jobs: readonly Job[], reads: readonly Read[]): Promise<void> {
+  async #handleConflict(
+    queue: Queue,
+    jobs: readonly Job[],
+    reads: readonly Read[],
+    roundTripMs: number,
+  ): Promise<void> {
+    const now = this.#options.clock.monotonicMs();
     for (const job of jobs) {
       job.state.sent = false;
+      job.conflictedAt ??= now;
       job.conflicts++;
     }
     const spent = jobs.filter((job) => job.conflicts >= CONFLICTS_MAX);
@@ -511,7 +546,11 @@ class Pump {
       this.#remove(queue, [job]);
       this.#enqueue(`${job.prefix}\n${job.procedure.separate()}`, job);
     }
-    const most = queue.jobs[0]?.conflicts ?? 0;
+    const { conflicts: most = 0, conflictedAt = now, timeoutMs = Infinity } = queue.jobs[0] ?? {};
+    const needsPause = now - conflictedAt >= Math.min(STARVING.ms, STARVING.share * timeoutMs);
+    this.#fairness?.noteContention();
+    if (needsPause && this.#fairness?.request(queue, reads, roundTripMs, now - conflictedAt))
+      queue.requestedFor = this.#calls;
     const isStarving = most > IMMEDIATE_RETRIES && queue.jobs[0]?.procedure.separate !== undefined;
     if (isStarving) this.#starving.set(queue, reads);
     if (most <= IMMEDIATE_RETRIES || isStarving) queue.backoff = undefined;
@@ -548,6 +587,9 @@ class Pump {
     if (gone.size === 0) return;
     this.#starving.delete(queue);
     queue.jobs = queue.jobs.filter((job) => !gone.has(job));
+    const { request, requestedFor = 0 } = queue;
+    if (request && queue.jobs.every((job) => job.number > requestedFor))
+      this.#fairness?.withdraw(queue);
   }
 
   async #now(): Promise<number> {
@@ -562,6 +604,23 @@ class Pump {
       remedy: "Try again later, or make these calls from fewer processes.",
     });
   }
+}
+
+/**
+ * Reports whether a call can wait for a starving writer. A deadline cannot, because those of all
+ * objects share a queue. An urgent call may finish work whose claim is about to expire.
+ */
+function mayPause<A>(procedure: Procedure<A, unknown>, args: A, options: RunOptions): boolean {
+  const { isUrgent, timeoutMs = 0 } = options;
+  if (!isUrgent) return procedure.separate === undefined;
+  return timeoutMs >= PATIENT_TURN_MS && procedure.isTurn?.(args) === true;
+}
+
+/** Returns how long all `jobs` can pause, counted from the monotonic time `from`. */
+function spareMs(jobs: readonly Job[], from: number): number {
+  const live = jobs.filter((job) => !job.abandoned);
+  if (live.length === 0 || live.some((job) => !job.mayPause)) return 0;
+  return PAUSE_SHARE * live.reduce((least, job) => Math.min(least, job.deadline - from), Infinity);
 }
 
 /** Tests every call, because an urgent call can precede older ones (I2). */

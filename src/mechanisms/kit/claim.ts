@@ -16,6 +16,14 @@ import type { PrimitiveObject } from "./object.ts";
 export const RENEW_SHARE: number = 1 / 3;
 /** The holder may rely on a renewal for this share of `claimMs`. */
 const SAFE_SHARE = 0.9;
+/** The minimum request timeout. On a slow backend, a short `claimMs` would fail every request. */
+const REQUEST_MS_MIN = 1_000;
+
+/** A renewal leaves time for a retry. If a retry would be no faster, it may use the rest of its claim. */
+export function renewalTimeoutMs({ layer }: PrimitiveObject, claimMs: number): number {
+  const share = layer.keyspace.hasSlowQueue?.() === true ? 1 - RENEW_SHARE : RENEW_SHARE;
+  return Math.max(REQUEST_MS_MIN, claimMs * share);
+}
 
 export class Claim {
   readonly #on: PrimitiveObject;

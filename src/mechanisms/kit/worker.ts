@@ -21,7 +21,7 @@ import { isStoreReplaced } from "../../contract/gone.ts";
 import { Attempt, type AttemptContext, type ErrorListener } from "./attempt.ts";
 import { AttemptBatches, type Batching } from "./attempt-batches.ts";
 import { outageGraceMs } from "./attempt-history.ts";
-import { Claim, RENEW_SHARE } from "./claim.ts";
+import { Claim, RENEW_SHARE, renewalTimeoutMs } from "./claim.ts";
 import { waitWarner, warn } from "./warn.ts";
 import { FinalFailures } from "./final-failures.ts";
 import type { PrimitiveObject } from "./object.ts";
@@ -75,8 +75,6 @@ const DRAIN_MS = 25_000;
 /** With this much of `drainMs` left, a stopped worker sends its outcomes even on a full link. */
 const HURRY_MS = 5_000;
 const TIMER_MS_MAX = 0x7fff_ffff;
-/** The minimum request timeout. On a slow backend, a short `claimMs` would fail every request. */
-const REQUEST_MS_MIN = 1_000;
 /** Even with short claims, the pause between failed turns grows to this. */
 const PAUSE_MS_MIN = 500;
 /** The worker starts handlers for at most this long before it checks whether a turn is due. */
@@ -313,7 +311,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const room = limit === 1 && items.length > 0 ? 0 : limit;
     const want =
       sentAt < this.#claimsFrom ? 0 : Math.min(this.#capacity, room, claimsMax, this.#startLimit);
-    const timeoutMs = Math.max(REQUEST_MS_MIN, source.claimMs * RENEW_SHARE);
+    const timeoutMs = renewalTimeoutMs(this.#on, source.claimMs);
     this.#pollAt = this.#renewAt = Infinity;
     this.#wakeUps.turnBegins();
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];

@@ -411,6 +411,7 @@ export const queueTurns: typeof queueSteps = {
   ...queueSteps,
   name: "assignment/queue/turns@2",
   isRenewal: (step) => step.do === "renew" || step.do === "turn",
+  isTurn: (steps) => steps.every((step) => step.do === "turn"),
 };
 
 function isNewerThanListed(jobs: Jobs, { name, listedAt }: NamedJob): boolean {

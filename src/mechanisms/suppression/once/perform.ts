@@ -13,7 +13,7 @@ import { idle } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { attemptMs } from "../../kit/call-time.ts";
-import { Claim, HandlerSignal, RENEW_SHARE } from "../../kit/claim.ts";
+import { Claim, HandlerSignal, RENEW_SHARE, renewalTimeoutMs } from "../../kit/claim.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { waitWarner } from "../../kit/warn.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
@@ -176,7 +176,6 @@ function keepRenewing(
   attempt: Resolvable,
 ): () => void {
   const [{ clock }, { claimMs }] = [on.layer, claimed];
-  const timeoutMs = Math.max(1_000, claimMs * RENEW_SHARE);
   let cancel = (): void => {};
   let isStopped = false;
   let confirmedAt = claimed.sentAt;
@@ -184,6 +183,7 @@ function keepRenewing(
   const renew = async (): Promise<void> => {
     const sentAt = clock.monotonicMs();
     const step = { do: "extend", claimMs, isResolvable: attempt.isResolvable } as const;
+    const timeoutMs = renewalTimeoutMs(on, claimMs);
     const isMine = await send(on, claimed, step, timeoutMs).catch(() => undefined);
     if (isMine === false) return claim.lose("its claim was taken over");
     if (isMine === true) claim.renewed((confirmedAt = sentAt));

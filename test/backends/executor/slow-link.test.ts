@@ -1,0 +1,91 @@
+/** Tests in virtual time what clients do differently if each round trip is long. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Bytes } from "../../../src/base/bytes.ts";
+import { procedure } from "../../../src/contract/procedure.ts";
+import { queue } from "../../../src/mechanisms/assignment/queue/queue.ts";
+import { once } from "../../../src/mechanisms/suppression/once/once.ts";
+import { virtual } from "../../../src/testing/index.ts";
+import { wrapped } from "../../support/wrapped.ts";
+import { Scene, UPDATE } from "./scenes.ts";
+
+test("[EXE-34] refusals from before its election do not make an executor take the commit lock", async () => {
+  const scene = new Scene();
+  scene.latencyMs = 200;
+  const client = scene.addClient();
+  const interfere = (): void => {
+    if (scene.store.holders.length > 0) return;
+    scene.server.withLock(() => scene.store.write("a/1" as Bytes, "v" as Bytes));
+    scene.machine.in(50, interfere);
+  };
+  interfere();
+  for (let left = 5; left > 0 && scene.store.holders.length === 0; left--)
+    await scene.call(client, UPDATE);
+  assert.deepEqual(scene.store.holders, [client.caller]);
+  const { requests } = await scene.call(client, UPDATE);
+  assert.deepEqual(requests, ["commit"]);
+});
+
+for (const [latencyMs, isTaken] of [
+  [200, true],
+  [1, false],
+] as const)
+  test(`[EXE-34] at ${2 * latencyMs} ms, a round ${isTaken ? "takes" : "leaves"} a second post that arrives during its fetch`, async () => {
+    const scene = new Scene();
+    scene.latencyMs = latencyMs;
+    const { runner, requests } = await scene.addExecutor();
+    const message = { sequence: 1, until: scene.now() + 10_000, calls: "[]" };
+    const large = "v".repeat(100_000) as Bytes;
+    scene.store.write("b/1" as Bytes, "c/1" as Bytes);
+    const follow = procedure(
+      "test/follow@1",
+      (tx) => tx.put(tx.get("b/1" as Bytes)?.value ?? ("b/1" as Bytes), large),
+      String,
+    );
+    requests.length = 0;
+    const call = runner.run(follow, null);
+    for (const [at, caller] of ["first", "second"].entries()) {
+      await scene.until(() => requests.length > at, 2_000);
+      scene.store.post({ ...message, caller });
+    }
+    await scene.finish(call);
+    assert.deepEqual(requests.slice(0, 3), ["sync", "sync", "commit"]);
+    assert.equal(scene.store.inquire("second", message).answer !== undefined, isTaken);
+  });
+
+test("[EXE-34] one slow commit does not make a link slow", async () => {
+  const scene = new Scene();
+  const client = await scene.addExecutor();
+  for (const [flushMs, isSlow] of [
+    [1_200, false],
+    [1_200, true],
+    [1, false],
+  ] as const) {
+    scene.server.flushMs = flushMs;
+    await scene.call(client, UPDATE);
+    assert.equal(client.runner.hasSlowLink, isSlow);
+  }
+});
+
+test("[EXE-34] a job and an idempotent call keep their claims if each renewal waits 4 s in a slow queue", async () => {
+  await using world = await virtual();
+  const { clock, q } = world;
+  let delayMs = 0;
+  const lost: boolean[] = [];
+  const on = wrapped(q, (inner) => ({
+    hasSlowQueue: () => true,
+    run: (...all) => clock.sleep(delayMs).then(() => inner.run(...all)),
+  }));
+  await q.queue("long").add(1);
+  const hold = async ({ signal }: { readonly signal: AbortSignal }): Promise<void> => {
+    await clock.sleep(1_000);
+    delayMs = 4_000;
+    await clock.sleep(30_000);
+    delayMs = 0;
+    lost.push(signal.aborted);
+  };
+  queue(on, "long").work(hold);
+  const call = once(on, "long", { keepMs: 60_000, onUnknown: "rerun" }).run("k", hold);
+  await Promise.all([call, clock.advance(40_000)]);
+  assert.deepEqual(lost, [false, false]);
+});

@@ -1,0 +1,180 @@
+/** Tests in virtual time that a busy writer does not starve the optimistic commits of others. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { PAUSE_PREFIX } from "../../src/backends/optimistic/fairness.ts";
+import { optimistic } from "../../src/backends/optimistic/pump.ts";
+import { utf8 } from "../../src/base/bytes.ts";
+import { fail } from "../../src/base/errors.ts";
+import type { Keyspace } from "../../src/contract/keyspace.ts";
+import type { OnCommitment } from "../../src/contract/layer.ts";
+import { procedure } from "../../src/contract/procedure.ts";
+import type { Request } from "../../src/contract/requests.ts";
+import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
+import { type Virtual, virtual } from "../../src/testing/index.ts";
+
+const RUN_MS = 15_000;
+const increment = procedure(
+  "test/counter/increment@1",
+  (tx, key: string) => tx.put(utf8(key), utf8(`${Number(tx.get(utf8(key))?.value ?? 0) + 1}`)),
+  String,
+);
+
+interface Writer {
+  readonly roundTripMs: number;
+  readonly key?: string;
+  readonly timeoutMs?: number;
+  readonly isUrgent?: boolean;
+  /** Changes a request before it is sent, or throws. */
+  readonly send?: (request: Request) => Request;
+}
+
+/** Returns a connection with its own pump, as another process would have. */
+function connectAt(
+  { q, clock: time }: Virtual,
+  { roundTripMs, send = (request) => request }: Writer,
+): OnCommitment {
+  const { keyspace, clock, entropy } = q.commitment;
+  const call: Keyspace["call"] = async (request) => {
+    await time.sleep(roundTripMs / 2);
+    const response = await keyspace.call(send(request) as typeof request);
+    await time.sleep(roundTripMs / 2);
+    return response;
+  };
+  const options = { clock, entropy, now: () => clock.wallMs(), isFair: true };
+  const run = optimistic({ ...keyspace, call }, options);
+  return {
+    commitment: { ...q.commitment, keyspace: { ...keyspace, call, run, batchesCalls: true } },
+  };
+}
+
+/** Increments a counter without a pause. */
+async function write(world: Virtual, writer: Writer) {
+  const [{ key = "a", timeoutMs }, time] = [writer, world.clock];
+  const { keyspace } = connectAt(world, writer).commitment;
+  const seen = { done: 0, failed: 0, longestMs: 0 };
+  for (let at = time.elapsedMs; at < RUN_MS; at = time.elapsedMs) {
+    await keyspace.run(increment, key, { timeoutMs, isUrgent: writer.isUrgent }).then(
+      () => seen.done++,
+      () => seen.failed++,
+    );
+    seen.longestMs = Math.max(seen.longestMs, time.elapsedMs - at);
+  }
+  return seen;
+}
+
+async function race(first: Writer, ...others: Writer[]) {
+  await using world = await virtual();
+  const writing = Promise.all([write(world, first), ...others.map((each) => write(world, each))]);
+  await world.clock.advance(2 * RUN_MS);
+  const [{ keyspace }, key] = [world.q.commitment, utf8(PAUSE_PREFIX)];
+  const left = await keyspace.call({ kind: "range", key, end: utf8(`${key}~`) });
+  const [counter] = (await keyspace.call({ kind: "range", key: utf8("a") })).kvs;
+  const all = await writing;
+  return { all, first: all[0], requests: left.kvs, total: Number(counter?.value) };
+}
+
+const NEAR = { roundTripMs: 10 };
+
+for (const roundTrips of [[40], [200], [10, 20, 20, 40, 40, 80]])
+  test(`[OPT-24] writers at ${roundTrips.join(", ")} ms commit beside one at 10 ms`, async () => {
+    const { all, requests, total } = await race(
+      NEAR,
+      ...roundTrips.map((roundTripMs) => ({ roundTripMs })),
+    );
+    assert.deepEqual(
+      all.filter(({ failed, longestMs }) => failed > 0 || longestMs > 3_000),
+      [],
+    );
+    assert.equal(
+      total,
+      all.reduce((sum, { done }) => sum + done, 0),
+    );
+    assert.deepEqual(requests, []);
+  });
+
+test("[OPT-24] ten busy writers pause together for a distant one", async () => {
+  const { all } = await race(
+    { roundTripMs: 150 },
+    ...Array.from({ length: 10 }, () => ({ roundTripMs: 40 })),
+  );
+  assert.deepEqual(
+    all.filter(({ failed }) => failed > 0),
+    [],
+  );
+});
+
+test("[OPT-24] a writer of other keys never pauses", async () => {
+  const { first } = await race({ ...NEAR, key: "b" }, NEAR, { roundTripMs: 40 });
+  assert.equal(first.longestMs, 2 * NEAR.roundTripMs);
+});
+
+/** Its commits and its withdrawals all fail their conditions. */
+const HOPELESS: Writer = {
+  roundTripMs: 40,
+  send: (request) => {
+    if (request.kind !== "txn" || request.success[0]?.kind === "range") return request;
+    const target = { kind: "mod", value: 1 } as const;
+    return { ...request, compare: [{ key: utf8("absent"), result: "equal", target }] };
+  },
+};
+
+for (const timeoutMs of [500, 10_000])
+  test(`[OPT-24] a writer with a timeout of ${timeoutMs} ms keeps half of its rate beside one that never commits`, async () => {
+    const { first } = await race({ ...NEAR, timeoutMs }, HOPELESS);
+    const share = (first.done * NEAR.roundTripMs) / RUN_MS;
+    assert.ok(
+      share > 0.45 && first.longestMs > 100 && first.longestMs < 1_100,
+      JSON.stringify(first),
+    );
+    assert.equal(first.failed, 0);
+  });
+
+test("[OPT-24] a damaged request pauses nobody", async () => {
+  const send = (request: Request): Request =>
+    request.kind === "put" ? { ...request, value: utf8("[7]") } : request;
+  const { first } = await race(NEAR, { roundTripMs: 40, send });
+  assert.deepEqual([first.failed, first.longestMs], [0, 2 * NEAR.roundTripMs]);
+});
+
+test("[OPT-24] a user who may not read the requests goes on, and stops asking", async () => {
+  let denied = 0;
+  const send = (request: Request): Request => {
+    if (request.kind !== "range") return request;
+    denied++;
+    throw fail("CONFIG", { object: "etcd", what: "permission denied", remedy: "Grant it." });
+  };
+  const { first } = await race({ ...NEAR, send });
+  assert.deepEqual([first.failed, denied], [0, 1]);
+});
+
+for (const [title, near, roundTripMs] of [
+  ["finishes work", { ...NEAR, isUrgent: true }, 40],
+  ["has too little time to help", { ...NEAR, timeoutMs: 200 }, 40],
+  ["could not help within a second", NEAR, 700],
+] as const)
+  test(`[OPT-24] a call that ${title} does not pause`, async () => {
+    const { first } = await race(near, { roundTripMs });
+    assert.equal(first.longestMs, 2 * NEAR.roundTripMs);
+  });
+
+test("[OPT-24] a busy worker lets a distant one claim jobs, and no job runs twice", async () => {
+  await using world = await virtual();
+  await world.q.queue("q").addMany(Array.from({ length: 400 }, (_, payload) => ({ payload })));
+  const [near, far]: [unknown[], unknown[]] = [[], []];
+  queue(connectAt(world, NEAR), "q").work(({ payload }) => void near.push(payload));
+  queue(connectAt(world, { roundTripMs: 60 }), "q").work(({ payload }) => void far.push(payload));
+  await world.clock.advance(RUN_MS);
+  assert.ok(far.length > 1, `the distant worker ran ${far.length} jobs`);
+  assert.equal(new Set([...near, ...far]).size, near.length + far.length);
+});
+
+test("[OPT-24] a request names no key", async () => {
+  const [key, stored] = ["alice@example.com", [] as string[]];
+  const send = (request: Request): Request => {
+    if (request.kind === "put") stored.push(request.key, request.value);
+    return request;
+  };
+  await race({ ...NEAR, key }, { roundTripMs: 40, key, send });
+  assert.ok(stored.length > 0);
+  assert.doesNotMatch(stored.join(), /alice/);
+});
