@@ -178,3 +178,16 @@ test("[OPT-24] a request names no key", async () => {
   assert.ok(stored.length > 0);
   assert.doesNotMatch(stored.join(), /alice/);
 });
+
+test("[OPT-26] calls with short timeouts do not starve a patient call of their connection", async () => {
+  await using world = await virtual();
+  const { keyspace } = connectAt(world, { roundTripMs: 60 }).commitment;
+  const shared = { ...increment, contention: () => "one queue" };
+  let isDone = false;
+  void keyspace.run(shared, "a").then(() => (isDone = true));
+  for (let at = 0; at < 50; at++) {
+    keyspace.run(shared, `${at}`, { timeoutMs: 50 }).catch(() => {});
+    await world.clock.advance(20);
+  }
+  assert.equal(isDone, true);
+});

@@ -222,3 +222,25 @@ test("[OWN-6] connect.lazy tells apart two stores that have one label", async ()
   assert.equal(await b.kv.get("secret"), undefined);
   assert.equal(connect.lazy(backend), a);
 });
+
+for (const fault of ["none", "a rollback", "a lost reply"])
+  test(`[OPT-25] a call that would lose every commit takes effect once (fault: ${fault})`, async () => {
+    const storage = memoryStorage();
+    await using rival = await connect(storageBackend(storage));
+    await using q = await through(storage, async (work) => {
+      await rival.counter("n").add(1_000);
+      if (fault === "a rollback")
+        await storage
+          .transaction((tx) => work(tx).then(() => Promise.reject(new Error())))
+          .catch(() => {});
+      let puts = 0;
+      const result = await storage.transaction((tx) =>
+        work({ ...tx, put: (...row) => (puts++, tx.put(...row)) }),
+      );
+      if (puts > 0 && fault === "a lost reply") throw new Error("connection reset");
+      return result;
+    });
+    const adding = q.counter("n").add(1);
+    await (fault === "a lost reply" ? failsWith(adding, "UNAVAILABLE", "indefinite") : adding);
+    assert.equal((await rival.counter("n").get()) % 1_000, 1);
+  });

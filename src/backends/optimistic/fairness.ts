@@ -10,6 +10,7 @@
  * - I3 A queue with a request pauses only for one that has starved much longer, so none wait for each other.
  * - I4 A request counts for `LIFE_MS`, even if its process dies.
  * - I5 A request names no key, because its readers may lack permission for that key.
+ *   A hash can still confirm a guess.
  *
  * Cost: a process that commits steadily makes five more reads a second. No commit waits for them.
  */

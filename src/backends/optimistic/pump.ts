@@ -86,6 +86,10 @@ const CONFLICTS_MAX = 64;
 const IMMEDIATE_RETRIES = 2;
 const PAUSES = { minMs: 2, maxMs: 64 };
 const GIVE_WAY_MS = 100;
+/** After repeated conflicts, a queue uses `transactAlone` for this long. */
+const ALONE_MS = 10_000;
+/** Such a batch is small, because all other clients wait for it. */
+const ALONE_CALLS_MAX = 32;
 /** A call asks other writers to pause after it has conflicted for this long, or for this share of its timeout. */
 const STARVING = { ms: 500, share: 1 / 8 };
 /** A call pauses for other writers for at most this share of its remaining time. */
@@ -129,7 +133,22 @@ export interface PumpOptions {
   readonly transact?:
     | ((request: TxnRequest, options: CallOptions, deadline: () => number) => Promise<TxnResponse>)
     | undefined;
+  /** Like `transact`, but nobody else writes from the start of `prepare` until its commit. */
+  readonly transactAlone?: (
+    prepare: Prepare,
+    options: CallOptions,
+    deadline: () => number,
+  ) => Promise<TxnResponse>;
 }
+
+/** Reads the backend inside one of its transactions. */
+interface Inside {
+  readonly nowMs: number;
+  readonly read: (request: TxnRequest) => Promise<TxnResponse>;
+}
+
+/** Returns the commit. It may run again after a rollback. */
+export type Prepare = (inside: Inside) => Promise<TxnRequest>;
 
 /** Runs a procedure in this process. It serves as `Keyspace.run`. */
 export type Evaluate = <A, R>(
@@ -156,6 +175,8 @@ interface Job extends Call {
   conflicts: number;
   /** The monotonic time of its first conflict. */
   conflictedAt?: number;
+  /** True if another call of its batch timed out or was aborted, which can cancel the commit. */
+  isSurvivor?: boolean;
   /** True if the call timed out or was aborted. */
   abandoned: boolean;
 }
@@ -172,6 +193,7 @@ interface Cache extends ReadCache {
 interface Round {
   readonly queue: Queue;
   readonly jobs: readonly Job[];
+  readonly inside?: Inside;
 }
 
 interface Queue extends Contender {
@@ -195,6 +217,7 @@ interface Queue extends Contender {
   backoff?: Backoff | undefined;
   /** The queue keeps its pause request until the calls up to this sequence number have ended. */
   requestedFor?: number;
+  aloneUntil?: number;
 }
 
 /** `isContended` serves as `Keyspace.checkHealth`. */
@@ -318,7 +341,9 @@ class Pump {
     const late = queue.shedding.select(queue.jobs, beganAt);
     if (late.length > 0) this.#fail(queue, late, shedFailure(this.#keyspace.label));
     queue.jobs = urgentFirst(queue.jobs, this.#limit);
-    const count = queue.runsSingleCall ? 1 : this.#limit.count(queue.jobs, CALLS_MAX);
+    // Survivors go without later calls. Otherwise new calls with short timeouts could cancel every commit.
+    const survivors = queue.jobs.slice(0, CALLS_MAX).findLastIndex((job) => job.isSurvivor) + 1;
+    const count = queue.runsSingleCall ? 1 : this.#limit.count(queue.jobs, survivors || CALLS_MAX);
     const sizeOf = ({ args }: Job): number => args.length;
     const renewals = new Set(
       queue.hasRenewed ? [] : renewalsBefore(queue.jobs, count, sizeOf, queue.runsSingleCall),
@@ -333,6 +358,8 @@ class Pump {
       queue.cache = undefined;
       this.#fail(queue, jobs, asFailure(error, this.#keyspace.label));
     }
+    if (earliestDeadline(jobs) <= clock.monotonicMs())
+      for (const job of jobs) job.isSurvivor = true;
     // The calls that did not fit into the transaction are still at the front of the queue.
     const ended = jobs.findIndex((job) => job === queue.jobs[0]);
     queue.shedding.noteBatch(ended < 0 ? jobs.length : ended, clock.monotonicMs() - beganAt);
@@ -341,6 +368,9 @@ class Pump {
   /** Evaluates and commits as many calls as fit into one transaction. */
   async #round(round: Round): Promise<void> {
     const { queue, jobs } = round;
+    const { transactAlone } = this.#options;
+    if (transactAlone && this.#options.clock.monotonicMs() < (queue.aloneUntil ?? -Infinity))
+      return await this.#roundAlone({ queue, jobs: jobs.slice(0, ALONE_CALLS_MAX) }, transactAlone);
     const { cache, evaluation } = await this.#fetchAndEvaluate(round);
     const { outcomes, writes } = evaluation;
     const batch = jobs.slice(0, outcomes.length);
@@ -365,6 +395,40 @@ class Pump {
     await this.#commit({ ...round, jobs: batch }, evaluation, cache.revision);
   }
 
+  /** Reads, evaluates and commits in one transaction of the backend, which cannot conflict. */
+  async #roundAlone(
+    { queue, jobs }: Round,
+    transact: NonNullable<PumpOptions["transactAlone"]>,
+  ): Promise<void> {
+    let [outcomes, hasFailed]: [readonly Outcome[], boolean] = [[], false];
+    const prepare: Prepare = async (inside) => {
+      const { evaluation } = await this.#fetchAndEvaluate({ queue, jobs, inside });
+      ({ outcomes } = evaluation);
+      if (!hasFailed) jobs.forEach((job, at) => (job.state.sent = wrote(outcomes[at])));
+      const success = [...evaluation.writes.values()].map(operation);
+      return { kind: "txn", compare: [], success, failure: [] };
+    };
+    const deadline = (): number => earliestDeadline(jobs.filter((_, at) => wrote(outcomes[at])));
+    const { clock } = this.#options;
+    const sentAt = clock.monotonicMs();
+    queue.cache = undefined;
+    try {
+      const { revision } = await transact(prepare, this.#optionsOf(jobs), deadline);
+      this.#complete(queue, jobs.slice(0, outcomes.length), outcomes, revision);
+    } catch (error) {
+      hasFailed = true;
+      const reason = asFailure(error, this.#keyspace.label);
+      const outcome = outcomes.some(wrote) ? reason.outcome : "definite";
+      this.#handleCommitError(queue, jobs, outcomes, { ...reason, outcome });
+      await new Promise<void>((resolve) => clock.soon(resolve));
+    }
+    this.#limit.note(
+      totalBulk(jobs.slice(0, outcomes.length)),
+      clock.monotonicMs() - sentAt,
+      !hasFailed,
+    );
+  }
+
   /**
    * Evaluates the calls, fetches the reads that missed the cache, and repeats until no read misses.
    * Uses possibly stale data only if a commit will validate that data.
@@ -372,12 +436,14 @@ class Pump {
   async #fetchAndEvaluate(
     round: Round,
   ): Promise<{ readonly cache: Cache; readonly evaluation: Evaluation }> {
-    const { queue, jobs } = round;
-    let cache = queue.cache ?? { revision: 0, results: new Map(), freshFor: 0 };
+    const { queue, jobs, inside } = round;
+    // No condition validates the reads inside a transaction, so they use neither cache nor guesses.
+    const empty: Cache = { revision: 0, results: new Map(), freshFor: inside ? this.#calls : 0 };
+    let cache = inside ? empty : (queue.cache ?? empty);
     let isPinned = false;
     for (let rounds = 0; rounds < READ_ROUNDS_MAX; rounds++) {
       const evaluation = evaluate(jobs, cache, {
-        now: await this.#now(),
+        now: await this.#now(inside),
         tokenBase: this.#options.tokenBase?.() ?? 0,
       });
       const { missing, allReads, writes, outcomes } = evaluation;
@@ -404,13 +470,14 @@ class Pump {
    * Fetches `reads` into `cache` at the cache's revision. If the cache has no revision yet, the
    * first reply sets it.
    */
-  async #fetch({ jobs }: Round, cache: Cache, reads: readonly Read[]): Promise<void> {
+  async #fetch({ jobs, inside }: Round, cache: Cache, reads: readonly Read[]): Promise<void> {
     for (let from = 0; from < reads.length; from += OPERATIONS_MAX) {
       const page = reads.slice(from, from + OPERATIONS_MAX).map(withReadAhead);
       const revision = cache.revision === 0 ? undefined : cache.revision;
       const success = page.map((read) => this.#large.shorten(rangeFor(read, revision)));
       const request = { kind: "txn" as const, compare: [], success, failure: [] };
-      const read = await this.#transfer(jobs, request, (...all) => this.#keyspace.call(...all));
+      const read = await (inside?.read(request) ??
+        this.#transfer(jobs, request, (...all) => this.#keyspace.call(...all)));
       if (cache.revision === 0) cache.revision = read.revision;
       this.#cacheResults(cache, page, success, read);
     }
@@ -454,8 +521,7 @@ class Pump {
     };
     jobs.forEach((job, at) => (job.state.sent = wrote(outcomes[at])));
     const writers = jobs.filter((job) => job.state.sent);
-    const deadline = (): number =>
-      Math.min(...writers.map((job) => (job.abandoned ? -Infinity : job.deadline)));
+    const deadline = (): number => earliestDeadline(writers);
     const { transact = (txn, options) => this.#keyspace.call(txn, options) } = this.#options;
     const freshFor = this.#calls;
     const sentAt = this.#options.clock.monotonicMs();
@@ -534,6 +600,7 @@ class Pump {
       job.conflictedAt ??= now;
       job.conflicts++;
     }
+    if (jobs.some((job) => job.conflicts >= IMMEDIATE_RETRIES)) queue.aloneUntil = now + ALONE_MS;
     const spent = jobs.filter((job) => job.conflicts >= CONFLICTS_MAX);
     for (const job of spent)
       this.#fail(
@@ -592,8 +659,8 @@ class Pump {
       this.#fairness?.withdraw(queue);
   }
 
-  async #now(): Promise<number> {
-    this.#lastNow = Math.max(this.#lastNow, await this.#options.now());
+  async #now(inside: Inside | undefined): Promise<number> {
+    this.#lastNow = Math.max(this.#lastNow, inside?.nowMs ?? (await this.#options.now()));
     return this.#lastNow;
   }
 
@@ -626,6 +693,10 @@ function spareMs(jobs: readonly Job[], from: number): number {
 /** Tests every call, because an urgent call can precede older ones (I2). */
 function isFreshFor({ freshFor }: Cache, jobs: readonly Job[]): boolean {
   return jobs.length > 0 && jobs.every((job) => job.number <= freshFor);
+}
+
+function earliestDeadline(jobs: readonly Job[]): number {
+  return Math.min(...jobs.map((job) => (job.abandoned ? -Infinity : job.deadline)));
 }
 
 function wrote(outcome: Outcome | undefined): boolean {

@@ -1,6 +1,7 @@
 /**
  * Implements the Keyspace contract on a `Storage`. Each request is one transaction. Procedures run
- * in this process and commit optimistically, as on etcd.
+ * in this process and commit optimistically, as on etcd. After two conflicts, a procedure runs
+ * inside one transaction, where it cannot conflict.
  *
  * Invariants:
  * - I1 No transaction is retried. An error of the storage is indefinite if the request is a write.
@@ -8,6 +9,7 @@
  * - I3 Every active client ends overdue leases, by the storage's clock.
  * - I4 Heartbeats and polls do not wait behind the calls of their own connection.
  */
+import { utf8 } from "../../base/bytes.ts";
 import { asFailure, failure, QuorateError } from "../../base/errors.ts";
 import { Limiter } from "../../base/limiter.ts";
 import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
@@ -21,10 +23,17 @@ import type {
   WatchRequest,
   WireState,
 } from "../../contract/keyspace.ts";
-import type { Command, Reply, Request, ResponseOf } from "../../contract/requests.ts";
+import type {
+  Command,
+  Reply,
+  Request,
+  ResponseOf,
+  TxnRequest,
+  TxnResponse,
+} from "../../contract/requests.ts";
 import { validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
-import { optimistic, type Evaluate } from "../optimistic/pump.ts";
+import { optimistic, type Evaluate, type Prepare } from "../optimistic/pump.ts";
 import { Feed } from "./feed.ts";
 import type { Storage } from "./port.ts";
 import { execute, expireLease, overdueLeases } from "./requests.ts";
@@ -39,6 +48,13 @@ const CLOSE_MS = 1_000;
  * dropped after a timeout.
  */
 const RUNNING_MAX = 4;
+/** Stands for a commit that is not prepared yet, so that its errors are those of a write. */
+const SOME_WRITE: TxnRequest = {
+  kind: "txn",
+  compare: [],
+  success: [{ kind: "deleteRange", key: utf8("unused") }],
+  failure: [],
+};
 
 interface Ports {
   readonly clock: Clock;
@@ -91,6 +107,8 @@ class StorageKeyspace implements Keyspace {
       now: () => this.#readClock(),
       tokenBase: () => this.#tokenBase,
       transact: (...given) => this.#call(...given),
+      transactAlone: (prepare, options, deadline) =>
+        this.#call(SOME_WRITE, options, deadline, prepare),
     });
   }
 
@@ -109,13 +127,18 @@ class StorageKeyspace implements Keyspace {
     request: R,
     options: CallOptions | undefined,
     deadline = (): number => Infinity,
+    prepare?: Prepare,
   ): Promise<ResponseOf[R["kind"]]> {
     const { clock, entropy } = this.#ports;
     const object = `${request.kind} at ${this.label}`;
     let isAbandoned = false;
     let withdraw: (() => void) | undefined;
     const work = async (rows: Rows): Promise<Reply> => {
-      const response = await execute(rows, request, entropy);
+      const response = await execute(
+        rows,
+        prepare ? await this.#prepare(rows, prepare) : request,
+        entropy,
+      );
       if (!isAbandoned && clock.monotonicMs() < deadline()) return { ok: true, response };
       const what = "was withdrawn before it took effect";
       throw new QuorateError(
@@ -151,6 +174,15 @@ class StorageKeyspace implements Keyspace {
         return this.#connectionError;
       },
     );
+  }
+
+  async #prepare(rows: Rows, prepare: Prepare): Promise<TxnRequest> {
+    const read = (request: TxnRequest): Promise<TxnResponse> =>
+      execute(rows, request, this.#ports.entropy) as Promise<TxnResponse>;
+    const commit = await prepare({ nowMs: rows.nowMs, read });
+    const invalid = validateRequest(commit);
+    if (invalid !== undefined) throw new QuorateError(invalid);
+    return commit;
   }
 
   /** Returns a time that was read after each waiting procedure call began. */
