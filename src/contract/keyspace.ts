@@ -165,8 +165,8 @@ export interface Keyspace {
   connectionError?(): QuorateError | undefined;
   /**
    * Returns true if the backend works, so that a slow call is only waiting for other clients. A
-   * backend has this method if one client can delay the calls of another. It takes at most one
-   * round trip, and does not queue behind writes. Never rejects.
+   * backend has this method if one client can delay the calls of another. It makes at most one
+   * request. Never rejects, but may stay pending until the backend next replies.
    */
   checkHealth?(): Promise<boolean>;
   /** Reports whether `procedure` depends on no deadline, lease or other client. */

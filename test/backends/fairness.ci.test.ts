@@ -191,3 +191,20 @@ test("[OPT-26] calls with short timeouts do not starve a patient call of their c
   }
   assert.equal(isDone, true);
 });
+
+test("[OPT-24] the next withdrawal deletes the request of a process that died", async () => {
+  await using world = await virtual();
+  const { keyspace, clock } = world.q.commitment;
+  const keyAt = (ageMs: number) =>
+    utf8(`${PAUSE_PREFIX}${String(clock.wallMs() - ageMs).padStart(15, "0")}/dead`);
+  const [old, recent, key] = [keyAt(61_000), keyAt(0), utf8(PAUSE_PREFIX)];
+  for (const each of [old, recent])
+    await keyspace.call({ kind: "put", key: each, value: utf8("0 0") });
+  const writing = Promise.all([write(world, NEAR), write(world, { roundTripMs: 40 })]);
+  await Promise.all([writing, world.clock.advance(2 * RUN_MS)]);
+  const { kvs } = await keyspace.call({ kind: "range", key, end: utf8(`${key}~`) });
+  assert.deepEqual(
+    kvs.map((kv) => kv.key),
+    [recent],
+  );
+});

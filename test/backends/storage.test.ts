@@ -2,18 +2,22 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
+import { openStorage } from "../../src/backends/storage/keyspace.ts";
 import { utf8 } from "../../src/base/bytes.ts";
 import type { QuorateError } from "../../src/base/errors.ts";
 import { Fixture, failsWith } from "../../src/conformance/keyspace/fixture.ts";
+import { limit } from "../../src/mechanisms/aggregation/limit/limit.ts";
 import { connect } from "../../src/sdk/index.ts";
 import {
   storageBackend,
   type Storage,
   type StorageTransaction,
 } from "../../src/sdk/own-backend.ts";
+import { virtual } from "../../src/testing/index.ts";
 import { memoryStorage } from "../support/memory-storage.ts";
 import { until } from "../support/until.ts";
 
+const POLICY = { rate: "1000000/h", onOutage: "closed" } as const;
 const through = (storage: Storage, transaction: Storage["transaction"]) =>
   connect(storageBackend({ ...storage, transaction }));
 
@@ -244,3 +248,24 @@ for (const fault of ["none", "a rollback", "a lost reply"])
     await (fault === "a lost reply" ? failsWith(adding, "UNAVAILABLE", "indefinite") : adding);
     assert.equal((await rival.counter("n").get()) % 1_000, 1);
   });
+
+test("[LIM-19] a limit waits for a storage that serves other clients, but not for a silent one", async () => {
+  await using world = await virtual();
+  const [storage, { commitment }] = [memoryStorage({ isSynchronous: true }), world.q];
+  let waitMs = 0;
+  const transaction: Storage["transaction"] = async (work) => {
+    if (waitMs > 0) await world.clock.sleep(waitMs);
+    return await storage.transaction(work);
+  };
+  const keyspace = await openStorage(
+    { ...storage, transaction },
+    { clock: commitment.clock, entropy: commitment.entropy },
+  );
+  const limiter = limit({ commitment: { ...commitment, keyspace } }, "l", POLICY);
+  const decisions: boolean[] = [];
+  for (waitMs of [700, 60_000]) {
+    void limiter.allow("k").then(({ ok }) => decisions.push(ok));
+    await world.clock.advance(3_000);
+  }
+  assert.deepEqual(decisions, [true, false]);
+});

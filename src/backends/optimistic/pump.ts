@@ -84,7 +84,7 @@ const CONFLICTS_MAX = 64;
  * jitter.
  */
 const IMMEDIATE_RETRIES = 2;
-const PAUSES = { minMs: 2, maxMs: 64 };
+const BACKOFF = { minMs: 2, maxMs: 64 };
 const GIVE_WAY_MS = 100;
 /** After repeated conflicts, a queue uses `transactAlone` for this long. */
 const ALONE_MS = 10_000;
@@ -213,7 +213,7 @@ interface Queue extends Contender {
   beganAt?: number | undefined;
   /** Until this time, no renewal bypasses the queue. */
   bypassFrom?: number;
-  /** The pauses between the conflicts of the first call. */
+  /** The delays between the conflicts of the first call. */
   backoff?: Backoff | undefined;
   /** The queue keeps its pause request until the calls up to this sequence number have ended. */
   requestedFor?: number;
@@ -565,7 +565,7 @@ class Pump {
     for (const [queue, reads] of [...this.#starving])
       if (reads.some((read) => writesWithin(read, writes).length > 0))
         while (this.#starving.has(queue) && clock.monotonicMs() < until)
-          await sleep(clock, PAUSES.minMs);
+          await sleep(clock, BACKOFF.minMs);
   }
 
   /** Handles a commit that the backend rejected or whose outcome is unknown. */
@@ -621,7 +621,7 @@ class Pump {
     const isStarving = most > IMMEDIATE_RETRIES && queue.jobs[0]?.procedure.separate !== undefined;
     if (isStarving) this.#starving.set(queue, reads);
     if (most <= IMMEDIATE_RETRIES || isStarving) queue.backoff = undefined;
-    else await (queue.backoff ??= new Backoff(this.#options, PAUSES)).pause();
+    else await (queue.backoff ??= new Backoff(this.#options, BACKOFF)).pause();
   }
 
   /**
@@ -674,8 +674,9 @@ class Pump {
 }
 
 /**
- * Reports whether a call can wait for a starving writer. A deadline cannot, because those of all
- * objects share a queue. An urgent call may finish work whose claim is about to expire.
+ * Reports whether a call can wait for a starving writer. A deadline with `separate` cannot, because
+ * it shares a queue with those of all objects. An urgent call may finish work whose claim is
+ * about to expire.
  */
 function mayPause<A>(procedure: Procedure<A, unknown>, args: A, options: RunOptions): boolean {
   const { isUrgent, timeoutMs = 0 } = options;

@@ -85,6 +85,7 @@ class StorageKeyspace implements Keyspace {
   readonly #inFlight = new Set<Promise<unknown>>();
   #state: WireState = "connected";
   #connectionError: QuorateError | undefined;
+  readonly #healthChecks: ((isHealthy: boolean) => void)[] = [];
   #polling = new AbortController();
   #tokenBase = 0;
   /** The latest time that a transaction has seen on the storage's clock. */
@@ -162,7 +163,13 @@ class StorageKeyspace implements Keyspace {
       (state, done) => {
         const send = (): Promise<void> => {
           state.sent = true;
-          return this.#transact(work).catch(failed).then(done);
+          return this.#transact(work)
+            .catch(failed)
+            .then((reply) => {
+              if (request.kind === "txn")
+                for (const end of this.#healthChecks.splice(0)) end(reply.ok);
+              done(reply);
+            });
         };
         if (request.kind === "leaseKeepAlive") void send();
         else
@@ -258,6 +265,11 @@ class StorageKeyspace implements Keyspace {
     this.#listeners.add(listener);
     listener(this.#state);
     return () => this.#listeners.delete(listener);
+  }
+
+  /** Waits for the next read or commit to end. Another transaction would only lengthen the queue. */
+  checkHealth(): Promise<boolean> {
+    return new Promise((resolve) => this.#healthChecks.push(resolve));
   }
 
   connectionError(): QuorateError | undefined {

@@ -7,7 +7,12 @@ import type { Promises, Sent } from "./swarm-promises.ts";
 type Listed = readonly JobInfo<number>[];
 
 /** Looks at the messages before and after the other views, and compares what has not changed. */
-export async function checkViews(world: World, promises: Promises, slowMs: number): Promise<void> {
+export async function checkViews(
+  world: World,
+  promises: Promises,
+  slowMs: number,
+  isRelayStopping: boolean,
+): Promise<void> {
   const { sent } = promises;
   const before = await promises.look();
   // The choice moves with the log, because a random number would change the program.
@@ -43,9 +48,15 @@ export async function checkViews(world: World, promises: Promises, slowMs: numbe
   const [listed, present] = [before.filter(isOwn), items.find(isOwn)];
   const isSteady = statesOf(listed) === statesOf(after.filter(isOwn));
   const isKnown = isSteady && (world.isExact || listed.length > 0);
+  // A stopping relay releases what it has just claimed, which leaves no trace in the lists.
+  const wasReleased =
+    isRelayStopping &&
+    !world.isExact &&
+    listed[0]?.state === "ready" &&
+    present?.state === "running";
   const isTrue =
     items.every(({ kind, name }) => kind === "outbox" && name === "o") &&
-    (!isKnown || present?.state === listed[0]?.state) &&
+    (!isKnown || wasReleased || present?.state === listed[0]?.state) &&
     (message.tx !== "rollback" || items.length === 0) &&
     items.filter(({ state }) => state === "done").length <= (message.isDelivered ? 1 : 0);
   world.check("find-is-true", isTrue, () => JSON.stringify({ message, items, listed }));

@@ -37,6 +37,7 @@ class Run {
   readonly #box: OutboxHandle<number>;
   readonly #promises: Promises;
   readonly #relays: Relay[] = [];
+  #stopping = 0;
 
   constructor(world: World, program: OutboxProgram) {
     [this.#world, this.#program] = [world, program];
@@ -86,10 +87,16 @@ class Run {
       if (message !== undefined) await this.#change(step.do, message);
     } else {
       const [relay] = this.#relays.splice(step.which % this.#relays.length, 1);
-      if (step.do === "close") void relay?.process.close();
-      else if (step.do === "stop" || relay?.process.kill() === false) relay?.stop.abort();
+      if (relay && (step.do !== "kill" || !relay.process.kill())) this.#stop(relay, step.do);
     }
     await world.advance(2);
+  }
+
+  #stop({ process, stop, done }: Relay, how: Step["do"]): void {
+    if (how === "close") void process.close();
+    else stop.abort();
+    this.#stopping++;
+    void done.then(() => this.#stopping--);
   }
 
   async #publish(count: number, sending: Sending): Promise<readonly Sent[]> {
@@ -221,9 +228,9 @@ class Run {
     for (const step of steps) {
       await this.step(step);
       if (step.do !== "publish" && step.do !== "relay")
-        await checkViews(world, promises, timeoutMs);
+        await checkViews(world, promises, timeoutMs, this.#stopping > 0);
     }
-    for (const { stop } of this.#relays) stop.abort();
+    for (const relay of this.#relays) this.#stop(relay, "stop");
     await this.step({ do: "resume" });
     await this.#relay({});
     const attemptMs = 2 * timeoutMs + retryMs + DELAY_STEP_MS;
@@ -237,7 +244,7 @@ class Run {
     const untold = promises.untold();
     world.check("failure-reaches-listener", untold.length === 0, () => untold.join());
     await this.#checkRate(attemptMs);
-    await checkViews(world, promises, timeoutMs);
+    await checkViews(world, promises, timeoutMs, this.#stopping > 0);
   }
 
   /** Only messages that never succeed are left. New ones must pass them. */
