@@ -13,11 +13,10 @@ import {
   type Storage,
   type StorageTransaction,
 } from "../../src/sdk/own-backend.ts";
-import { virtual } from "../../src/testing/index.ts";
+import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { memoryStorage } from "../support/memory-storage.ts";
 import { until } from "../support/until.ts";
 
-const POLICY = { rate: "1000000/h", onOutage: "closed" } as const;
 const through = (storage: Storage, transaction: Storage["transaction"]) =>
   connect(storageBackend({ ...storage, transaction }));
 
@@ -249,23 +248,55 @@ for (const fault of ["none", "a rollback", "a lost reply"])
     assert.equal((await rival.counter("n").get()) % 1_000, 1);
   });
 
-test("[LIM-19] a limit waits for a storage that serves other clients, but not for a silent one", async () => {
-  await using world = await virtual();
-  const [storage, { commitment }] = [memoryStorage({ isSynchronous: true }), world.q];
-  let waitMs = 0;
+/** Returns a limit of 5 calls for each key, on a storage whose faults the test sets. */
+async function faultyLimit({ q: { commitment }, clock }: Virtual) {
+  const storage = memoryStorage({ isSynchronous: true });
+  const faults: { waitMs: number; commitFailsAfterMs?: number | undefined } = { waitMs: 0 };
   const transaction: Storage["transaction"] = async (work) => {
-    if (waitMs > 0) await world.clock.sleep(waitMs);
-    return await storage.transaction(work);
+    if (faults.waitMs > 0) await clock.sleep(faults.waitMs);
+    const ms = faults.commitFailsAfterMs;
+    if (ms === undefined) return await storage.transaction(work);
+    return await storage
+      .transaction((tx) => work({ ...tx, put: () => Promise.reject(new Error("no disk")) }))
+      .catch((error: Error) => clock.sleep(ms).then(() => Promise.reject(error)));
   };
   const keyspace = await openStorage(
     { ...storage, transaction },
     { clock: commitment.clock, entropy: commitment.entropy },
   );
-  const limiter = limit({ commitment: { ...commitment, keyspace } }, "l", POLICY);
-  const decisions: boolean[] = [];
-  for (waitMs of [700, 60_000]) {
-    void limiter.allow("k").then(({ ok }) => decisions.push(ok));
-    await world.clock.advance(3_000);
-  }
-  assert.deepEqual(decisions, [true, false]);
+  const limiter = limit({ commitment: { ...commitment, keyspace } }, "l", {
+    rate: "5/h",
+    onOutage: "open",
+  });
+  /** Makes two calls and two other reads a second. Counts those admitted within 5 s of the last. */
+  const admittedOf = async (calls: number, key: string): Promise<number> => {
+    let admitted = 0;
+    for (let at = 0; at < calls; at++) {
+      void limiter.allow(key).then(({ ok }) => (admitted += Number(ok)));
+      keyspace.call({ kind: "txn", compare: [], success: [], failure: [] }).catch(() => {});
+      await clock.advance(500);
+    }
+    await clock.advance(5_000);
+    return admitted;
+  };
+  return { faults, admittedOf };
+}
+
+test("[LIM-19] a limit waits for a busy storage, also after a failed commit, but not for a silent one", async () => {
+  await using world = await virtual();
+  const { faults, admittedOf } = await faultyLimit(world);
+  faults.commitFailsAfterMs = 1;
+  await admittedOf(1, "failed");
+  [faults.commitFailsAfterMs, faults.waitMs] = [undefined, 600];
+  assert.equal(await admittedOf(20, "busy"), 5);
+  faults.waitMs = 60_000;
+  assert.equal(await admittedOf(20, "silent"), 20);
 });
+
+for (const ms of [800, 600_000])
+  test(`[LIM-19] a storage that serves reads, but fails each commit after ${ms} ms, has an outage`, async () => {
+    await using world = await virtual();
+    const { faults, admittedOf } = await faultyLimit(world);
+    faults.commitFailsAfterMs = ms;
+    assert.equal(await admittedOf(60, "k"), 60);
+  });

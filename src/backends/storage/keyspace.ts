@@ -48,6 +48,10 @@ const CLOSE_MS = 1_000;
  * dropped after a timeout.
  */
 const RUNNING_MAX = 4;
+/** A health check fails while a commit has had no reply for this long. */
+const HUNG_MS = 3_000;
+/** It also fails for this long after a failed commit, because reads may still work. */
+const UNHEALTHY_MS = 5_000;
 /** Stands for a commit that is not prepared yet, so that its errors are those of a write. */
 const SOME_WRITE: TxnRequest = {
   kind: "txn",
@@ -86,6 +90,9 @@ class StorageKeyspace implements Keyspace {
   #state: WireState = "connected";
   #connectionError: QuorateError | undefined;
   readonly #healthChecks: ((isHealthy: boolean) => void)[] = [];
+  /** The writes in flight, each with the monotonic time at which it was sent. */
+  readonly #commits = new Map<object, number>();
+  #commitFailedAt = -Infinity;
   #polling = new AbortController();
   #tokenBase = 0;
   /** The latest time that a transaction has seen on the storage's clock. */
@@ -163,11 +170,13 @@ class StorageKeyspace implements Keyspace {
       (state, done) => {
         const send = (): Promise<void> => {
           state.sent = true;
+          if (request.kind === "txn" && changesState(request))
+            this.#commits.set(work, clock.monotonicMs());
           return this.#transact(work)
             .catch(failed)
             .then((reply) => {
-              if (request.kind === "txn")
-                for (const end of this.#healthChecks.splice(0)) end(reply.ok);
+              this.#endCommit(work, !reply.ok && reply.failure.outcome !== "definite");
+              if (request.kind === "txn" && reply.ok) this.#noteHealth();
               done(reply);
             });
         };
@@ -177,6 +186,10 @@ class StorageKeyspace implements Keyspace {
       },
       () => {
         isAbandoned = true;
+        this.#endCommit(
+          work,
+          clock.monotonicMs() - (this.#commits.get(work) ?? Infinity) >= HUNG_MS,
+        );
         withdraw?.();
         return this.#connectionError;
       },
@@ -267,9 +280,21 @@ class StorageKeyspace implements Keyspace {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Waits for the next read or commit to end. Another transaction would only lengthen the queue. */
+  /** Waits for the next read or commit to succeed. A new transaction would only add load. */
   checkHealth(): Promise<boolean> {
     return new Promise((resolve) => this.#healthChecks.push(resolve));
+  }
+
+  #noteHealth(): void {
+    const now = this.#ports.clock.monotonicMs();
+    const hangs = [...this.#commits.values()].some((sentAt) => now - sentAt >= HUNG_MS);
+    const isHealthy = !hangs && now - this.#commitFailedAt >= UNHEALTHY_MS;
+    for (const end of this.#healthChecks.splice(0)) end(isHealthy);
+  }
+
+  #endCommit(commit: object, hasFailed: boolean): void {
+    if (this.#commits.delete(commit) && hasFailed)
+      this.#commitFailedAt = this.#ports.clock.monotonicMs();
   }
 
   connectionError(): QuorateError | undefined {
