@@ -96,15 +96,15 @@ const FLOODS: Record<string, Flood> = {
     many((at) => once(on, "o", ONCE).run(`${at}`, () => (noteRun(), VALUE), PATIENT)),
   "claimed jobs": async (on, { q }, noteRun) => {
     await many(() => q.queue("c").add(VALUE));
-    queue(on, "c").work(noteRun, { concurrency: COUNT });
+    queue(on, "c", { claimMs: 10_000 }).work(noteRun, { concurrency: COUNT });
   },
   "results of jobs": async (on, { q }, noteRun) => {
-    const Jobs = define.queue("r", { keepResultMs: 600_000 });
+    const Jobs = define.queue("r", { keepResultMs: 600_000, claimMs: 10_000 });
     await many((at) => q.queue(Jobs).add(1, { id: `${at}` }));
     queue(on, Jobs).work(() => (noteRun(), VALUE), { concurrency: COUNT });
   },
   "inputs of sagas": async (on, { q }, noteRun) => {
-    const Order = define.saga("s");
+    const Order = define.saga("s", { claimMs: 10_000 });
     await many(() => q.saga(Order).start(VALUE));
     saga(on, Order).work(steps(Order).step("a", { run: noteRun }), { concurrency: COUNT });
   },
@@ -117,7 +117,7 @@ function testFloods(title: string, names: readonly string[], connect: typeof pum
     const hold = ({ signal }: { readonly signal: AbortSignal }): Promise<void> =>
       clock.sleep(WORK_MS).then(() => void lost.push(signal.aborted));
     await world.q.queue("long").add(1);
-    queue(on, "long").work(hold);
+    queue(on, "long", { claimMs: 10_000 }).work(hold);
     const calls: unknown[] = [once(on, "o", ONCE).run("long", hold)];
     await clock.advance(3_000);
     let runs = 0;
@@ -183,7 +183,7 @@ async function checkManyWorkers(bytesPerMs: number, latencyMs: number): Promise<
   await using world = await virtual();
   const [{ clock, q }, on, lost] = [world, linked(world, bytesPerMs, latencyMs), [] as boolean[]];
   const queues = Array.from({ length: 12 }, (_, at) =>
-    define.queue(`q${at}`, { keepResultMs: 600_000 }),
+    define.queue(`q${at}`, { keepResultMs: 600_000, claimMs: 10_000 }),
   );
   for (const Jobs of queues) await many((at) => q.queue(Jobs).add(1, { id: `${at}` }), 6);
   const run = async ({ id, signal }: { id: string; signal: AbortSignal }): Promise<string> => {
@@ -207,7 +207,7 @@ test("[PROC-BULK] at 100 KB a second, the large results of many workers cost no 
 test("[PROC-BULK] stopped workers store the outcomes that were waiting for room", async () => {
   await using world = await virtual();
   const [{ clock, q }, on, stop] = [world, linked(world, Infinity, 700), new AbortController()];
-  const Jobs = define.queue("a", { keepResultMs: 600_000 });
+  const Jobs = define.queue("a", { keepResultMs: 600_000, claimMs: 10_000 });
   await many((at) => q.queue(Jobs).add(1, { id: `${at}` }), 48);
   const options = { signal: stop.signal, drainMs: 4_000 };
   const run = (): Promise<string> => clock.sleep(4_000).then(() => VALUE);
@@ -222,7 +222,7 @@ test("[PROC-BULK] stopped workers store the outcomes that were waiting for room"
 test("[PROC-BULK] at 100 KB a second, many workers that stop at once send each large result once", async () => {
   await using world = await virtual();
   const [{ clock, q }, on, stop] = [world, linked(world), new AbortController()];
-  const Jobs = define.queue("a", { keepResultMs: 600_000 });
+  const Jobs = define.queue("a", { keepResultMs: 600_000, claimMs: 10_000 });
   await many((at) => q.queue(Jobs).add(1, { id: `${at}` }), 72);
   const run = (): Promise<string> => clock.sleep(2_000).then(() => VALUE);
   const options = { signal: stop.signal, concurrency: 3 };
@@ -245,7 +245,7 @@ async function checkLargePayloads(world: Virtual, on: OnCommitment): Promise<voi
   };
   const names = Array.from({ length: 24 }, (_, at) => `q${at}`);
   for (const name of names) await many((at) => world.q.queue(name).add(VALUE, { id: `${at}` }), 6);
-  for (const name of names) queue(on, name).work(run, { concurrency: 3 });
+  for (const name of names) queue(on, name, { claimMs: 10_000 }).work(run, { concurrency: 3 });
   await world.clock.advance(3 * WORK_MS);
   assert.deepEqual(seen, { runs: 6 * names.length, lost: 0 });
 }
@@ -310,8 +310,8 @@ async function checkNeighbour(
         ? fault(clock.elapsedMs)
         : inner.run(...all),
   }));
-  const Faulty = define.queue("faulty", { keepResultMs: 600_000 });
-  const Healthy = define.queue("healthy", { keepResultMs: 600_000 });
+  const Faulty = define.queue("faulty", { keepResultMs: 600_000, claimMs: 10_000 });
+  const Healthy = define.queue("healthy", { keepResultMs: 600_000, claimMs: 10_000 });
   for (const id of ["1000", "5000"]) await q.queue(Faulty).add(1, { id });
   await many((at) => q.queue(Healthy).add(1, { id: `${at}` }), 5);
   const run = ({ id }: { id: string }): Promise<string> =>

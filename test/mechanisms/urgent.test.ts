@@ -87,7 +87,7 @@ test("[PROC-URGENT] the workers of a queue and a schedule keep their claims", as
   const handler = ({ signal }: { readonly signal: AbortSignal }): Promise<void> =>
     clock.sleep(120_000).then(() => void lost.push(signal.aborted));
   await queue(on, "jobs").add(1);
-  queue(on, "jobs").work(handler, { signal: stop.signal });
+  queue(on, "jobs", { claimMs: 10_000 }).work(handler, { signal: stop.signal });
   schedule(on, "tick", { everyMs: 1_000 }).work(handler, { signal: stop.signal });
   await clock.advance(2_000);
   overload();
@@ -131,7 +131,8 @@ test("[PROC-URGENT] a caller that already waits for a lock gets its lease", asyn
 
 test("[PROC-URGENT] a saga's worker keeps its claim and stores the step's result", async () => {
   await using world = await virtual();
-  const [{ clock }, { on, overload }, Order] = [world, refusing(world), define.saga("order")];
+  const [{ clock }, { on, overload }] = [world, refusing(world)];
+  const Order = define.saga("order", { claimMs: 10_000 });
   const lost: boolean[] = [];
   saga(on, Order).work(
     steps(Order).step("charge", {

@@ -12,6 +12,11 @@ import type { Cancel } from "../../base/ports/clock.ts";
 import { liveSignal } from "./live-signal.ts";
 import type { PrimitiveObject } from "./object.ts";
 
+/**
+ * The default `claimMs` of workers. It leaves 17 s for a renewal, which is enough to notice a dead
+ * connection and replace it on a slow link.
+ */
+export const WORKER_CLAIM_MS = 30_000;
 /** A claim is renewed after this share of `claimMs`. */
 export const RENEW_SHARE: number = 1 / 3;
 /** The holder may rely on a renewal for this share of `claimMs`. */
@@ -20,9 +25,16 @@ const SAFE_SHARE = 0.9;
 const REQUEST_MS_MIN = 1_000;
 
 /** A renewal leaves time for a retry. If a retry would be no faster, it may use the rest of its claim. */
-export function renewalTimeoutMs({ layer }: PrimitiveObject, claimMs: number): number {
-  const share = layer.keyspace.hasSlowQueue?.() === true ? 1 - RENEW_SHARE : RENEW_SHARE;
-  return Math.max(REQUEST_MS_MIN, claimMs * share);
+export function renewalTimeoutMs(
+  { layer }: PrimitiveObject,
+  claimMs: number,
+  shortClaimMs: number = claimMs,
+): number {
+  const isSlow = layer.keyspace.hasSlowQueue?.() === true;
+  return Math.max(
+    REQUEST_MS_MIN,
+    isSlow ? claimMs * (1 - RENEW_SHARE) : shortClaimMs * RENEW_SHARE,
+  );
 }
 
 export class Claim {

@@ -114,6 +114,8 @@ export interface Prepared<J, D> {
 export interface WorkSource<T extends Task, J, D> {
   /** How long a claim lasts. A turn may change this, but must not shorten an existing claim. */
   readonly claimMs: number;
+  /** On a fast link, a turn times out as if its claim were this short. Default: `claimMs`. */
+  readonly shortClaimMs?: number;
   /** Stores outcomes, renews claims and claims new work. The worker takes one turn at a time. */
   turn(request: TurnRequest<T, D>): Promise<TurnReply<T>>;
   /** The start of this worker's keys in `IdleWorkers`. When one is deleted, it takes a turn. */

@@ -311,7 +311,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const room = limit === 1 && items.length > 0 ? 0 : limit;
     const want =
       sentAt < this.#claimsFrom ? 0 : Math.min(this.#capacity, room, claimsMax, this.#startLimit);
-    const timeoutMs = renewalTimeoutMs(this.#on, source.claimMs);
+    const timeoutMs = renewalTimeoutMs(this.#on, source.claimMs, source.shortClaimMs);
     this.#pollAt = this.#renewAt = Infinity;
     this.#wakeUps.turnBegins();
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];

@@ -50,7 +50,12 @@ test("[SIM-SEED-2] each kind of fault occurs in about half of all plans, and som
     assert.ok(count > 600 && count < 1_200, `${FAULT_KINDS[at]}: ${count} of 2,000`);
   assert.ok(plans.some(({ faults }) => faults.length === 0));
   for (const { faults } of plans)
-    for (const { atMs, forMs } of faults) assert.ok(atMs < 60_000 && forMs >= 0 && forMs <= 30_000);
+    for (const { kind, atMs, forMs } of faults)
+      assert.ok(
+        atMs < 60_000 &&
+          forMs >= 0 &&
+          forMs <= (kind === "partition" || kind === "pause-client" ? 55_000 : 30_000),
+      );
 });
 
 test("[SIM-SMALL-1] minimising keeps only the faults, clients and servers that the failure needs", async () => {

@@ -12,6 +12,7 @@
  */
 import { fail } from "../../base/errors.ts";
 import { prng, type Prng } from "../../base/prng.ts";
+import { WORKER_CLAIM_MS } from "../../mechanisms/kit/claim.ts";
 
 /** Faults of clients and their connections. */
 export const CLIENT_FAULTS = [
@@ -99,8 +100,8 @@ export interface PlanSpace {
 }
 
 /**
- * The maximum duration of each kind of fault, in ms. Half of the faults last under 10 % of the
- * maximum, and the others at least 30 %.
+ * The usual maximum duration of each kind of fault, in ms. Half of the faults last under 10 % of
+ * the maximum, and the others at least 30 %.
  */
 const DURATION_MAX_MS: Readonly<Record<FaultKind, number>> = {
   cut: 0,
@@ -125,6 +126,11 @@ const DURATION_MAX_MS: Readonly<Record<FaultKind, number>> = {
   power: 2_000,
   "jump-clock": 0,
   "drift-clock": 0,
+};
+/** These faults sometimes last this much longer, so that the default claim of a worker expires. */
+const OUTLASTING: { readonly kinds: readonly FaultKind[]; readonly ms: number } = {
+  kinds: ["partition", "pause-client"],
+  ms: WORKER_CLAIM_MS,
 };
 /** On average, a plan has at most one fault per interval of this length. */
 const EVERY_MS = 1_500;
@@ -153,7 +159,11 @@ export function drawPlan(seed: number, space: PlanSpace): Plan {
   const unseating = space.kinds.filter((kind) => faultsMin > 0 && ELECTION_FAULTS.includes(kind));
   const faults = times.map((atMs, number) => {
     const unseats = unseating.length > 0 && number % ELECTION_EVERY === ELECTION_EVERY - 1;
-    return drawFault(seed, number, atMs, unseats ? unseating : kinds);
+    const fault = drawFault(seed, number, atMs, unseats ? unseating : kinds);
+    // In a short run, such a fault would leave little time for anything else.
+    const hasRoom = Math.max(atMs, OUTLASTING.ms) + OUTLASTING.ms <= faultsMs;
+    const outlasts = hasRoom && OUTLASTING.kinds.includes(fault.kind) && random.chance(1, 3);
+    return outlasts ? { ...fault, forMs: fault.forMs + OUTLASTING.ms } : fault;
   });
   const servers = derivePrng(seed, "servers").pick(space.servers);
   return { seed, servers, clients, faultsMs, faults };

@@ -84,7 +84,7 @@ test("[EXE-34] a job and an idempotent call keep their claims if each renewal wa
     delayMs = 0;
     lost.push(signal.aborted);
   };
-  queue(on, "long").work(hold);
+  queue(on, "long", { claimMs: 10_000 }).work(hold);
   const call = once(on, "long", { keepMs: 60_000, onUnknown: "rerun" }).run("k", hold);
   await Promise.all([call, clock.advance(40_000)]);
   assert.deepEqual(lost, [false, false]);

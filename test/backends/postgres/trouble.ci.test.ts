@@ -22,7 +22,7 @@ onPostgres("PostgreSQL in trouble", 12, (test) => {
     const lines: string[] = [];
     const q = await fixture.client(fixture.url, { logger: { warn: (line) => lines.push(line) } });
     let worked = 0;
-    q.queue("emails").work(() => void worked++);
+    q.queue("emails", { claimMs: 10_000 }).work(() => void worked++);
     let adding;
     {
       await using _ = await hold(fixture, `lock table ${fixture.schema}.keys`);

@@ -58,7 +58,7 @@ async function runJobs(
   const warnings: string[] = [];
   Object.assign(world.q.commitment, { logger: { warn: (line: string) => warnings.push(line) } });
   const seen = proxy(t, world, code, refusalMs, refuses);
-  const jobs = world.q.queue("jobs", { keepResultMs: 600_000 });
+  const jobs = world.q.queue("jobs", { keepResultMs: 600_000, claimMs: 10_000 });
   const ids = ["long", ...plans.map((_, at) => `job-${at}`)];
   for (const [at, id] of ids.entries()) await world.clock.runUntil(jobs.add(at - 1, { id }));
   const finished: string[] = [];
@@ -180,7 +180,7 @@ for (const [code, refusalMs] of [
 test("[WRK-3] a steady stream of refused logs does not hold back outcomes", async (t) => {
   await using world = await virtual();
   proxy(t, world, "PERMISSION_DENIED", 20, (request) => request.includes("DROP TABLE"));
-  const jobs = world.q.queue("jobs", { keepResultMs: 600_000 });
+  const jobs = world.q.queue("jobs", { keepResultMs: 600_000, claimMs: 10_000 });
   for (let at = 0; at < 100; at++) await world.clock.runUntil(jobs.add(at, { id: `job-${at}` }));
   let started = 0;
   jobs.work(async ({ log }) => {
@@ -195,7 +195,9 @@ test("[WRK-3] a steady stream of refused logs does not hold back outcomes", asyn
 test("[WRK-3] a refused log fails no job of another queue", async (t) => {
   await using world = await virtual();
   proxy(t, world, "PERMISSION_DENIED", 20, (request) => request.includes("DROP TABLE"));
-  const queues = [0, 1, 2, 3].map((at) => world.q.queue(`jobs-${at}`, { keepResultMs: 600_000 }));
+  const queues = [0, 1, 2, 3].map((at) =>
+    world.q.queue(`jobs-${at}`, { keepResultMs: 600_000, claimMs: 10_000 }),
+  );
   for (const queue of queues) await world.clock.runUntil(queue.add(1, { id: "job" }));
   for (const [at, queue] of queues.entries()) {
     // The first turn is in flight, so the others share a batch.
@@ -214,7 +216,7 @@ test("[WRK-3] a stopped worker stores all outcomes although their logs are refus
   await using world = await virtual();
   const { clock } = world.q.commitment;
   proxy(t, world, "PERMISSION_DENIED", 500, (request) => request.includes("DROP TABLE"));
-  const jobs = world.q.queue("jobs", { keepResultMs: 600_000 });
+  const jobs = world.q.queue("jobs", { keepResultMs: 600_000, claimMs: 10_000 });
   const ids = Array.from({ length: 100 }, (_, at) => `job-${at}`);
   for (const id of ids) await world.clock.runUntil(jobs.add(1, { id }));
   const stop = new AbortController();

@@ -412,7 +412,7 @@ test("[WRK-5] a job that must run alone does not block the jobs that a lost repl
 test("[WRK-3] a result outlasts a passing refusal, and fails only if it alone is forbidden", async () => {
   await using world = await virtual();
   const { on, state } = observed(world.q);
-  const jobs = queue<string>(on, "j", { keepResultMs: HOUR_MS });
+  const jobs = queue<string>(on, "j", { keepResultMs: HOUR_MS, claimMs: 10_000 });
   let deniedUntil = 0;
   state.around = (args, call) =>
     world.clock.elapsedMs < deniedUntil || args.includes('"key":"foreign"')

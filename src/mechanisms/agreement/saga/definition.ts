@@ -48,7 +48,7 @@ export interface SagaOptions<T = never> extends Pick<QueueOptions<T>, "weight" |
    * goes on, and `explain` reports trouble. Default: no limit.
    */
   readonly runTimeoutMs?: number | undefined;
-  /** How long a worker may be unresponsive before others take its steps. Default: 10,000. */
+  /** How long a worker may be unresponsive before others take its steps. Default: 30,000. */
   readonly claimMs?: number | undefined;
   /** If a due step or a `lock` step waits for longer, `explain` reports trouble. Default: 15 minutes. */
   readonly slowMs?: number | undefined;

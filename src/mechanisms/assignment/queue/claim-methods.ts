@@ -16,7 +16,7 @@ const claimMs = durationMs
   .min(CLAIM_MS_MIN)
   .optional()
   .describe(
-    "how long the claim lasts from now; default: the policy's claimMs, or the claim's original one if that is longer",
+    "how long the claim lasts from now; default: the policy's claimMs (10,000 if unset), or the claim's original one if that is longer",
   );
 
 export const claimInput: Readonly<Record<"limit" | "claimMs" | "waitMs", Optional<z.ZodNumber>>> = {

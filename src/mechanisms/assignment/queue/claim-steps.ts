@@ -135,7 +135,7 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
   tx.useReserve("locks");
   const yields = step.policy && jobs.stored.otherThan(step.policy) && hasDefinedLoop(jobs);
   const definition = yields ? undefined : arrive(jobs, step.policy);
-  const { claimMs = jobs.policyFor(step.policy).claimMs } = step;
+  const { claimMs = jobs.policyFor(step.policy).shortClaimMs } = step;
   jobs.isInTurn = true;
   jobs.idle.arrive(waiter);
   const result = claimJobs(jobs, { ...step, worker: undefined });
@@ -196,7 +196,7 @@ export function renew(jobs: Jobs, step: RenewStep): Renewed {
   const { startedAt = now } = triesOf(entry.value);
   if (now - startedAt >= (job.timeoutMs ?? Infinity))
     return record.isOneOfMany ? endOf(jobs, step) : timeOut(jobs, step, job);
-  const { claimMs = Math.max(record.claimMs ?? 0, jobs.policy.claimMs) } = step;
+  const { claimMs = Math.max(record.claimMs ?? 0, jobs.policy.shortClaimMs) } = step;
   // A delayed request must not end the claim before a deadline that its holder has been given.
   const until = claimEnd(job, startedAt, Math.max(record.until, now + claimMs));
   const renewed = { ...record, until, graceMs: outageGraceMs(claimMs) };

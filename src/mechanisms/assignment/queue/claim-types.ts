@@ -8,8 +8,8 @@ import type { JobFacts, RunningJob } from "./running-job.ts";
 
 export interface QueueExtendOptions extends CallOptions {
   /**
-   * How long the claim lasts from now, in ms. At least 100. Default: that of the policy, or the length
-   * with which the claim began if that is longer.
+   * How long the claim lasts from now, in ms. At least 100. Default: that of the policy if it sets
+   * one, otherwise 10,000. A claim that began with a greater length keeps it.
    */
   readonly claimMs?: number | undefined;
   /** The job's progress, as JSON data of up to 64 KiB. Default: the last progress stays. */

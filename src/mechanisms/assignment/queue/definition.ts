@@ -85,7 +85,7 @@ export interface QueueOptions<T> {
   readonly timeoutMs?: number | undefined;
   /**
    * How long a worker may be unresponsive before other workers take its jobs. This does not limit
-   * how long a job may run. Default: 10,000.
+   * how long a job may run. Default: 30,000.
    */
   readonly claimMs?: number | undefined;
   /** If a due job waits for longer, `explain` reports trouble. Default: 15 minutes. */

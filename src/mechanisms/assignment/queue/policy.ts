@@ -1,5 +1,6 @@
 /** The policy of a queue, an outbox or a saga: as it is stored, and as it applies. */
 import type { RetryOptions } from "../../../contract/retry-options.ts";
+import { WORKER_CLAIM_MS } from "../../kit/claim.ts";
 import { parseRate, type Rate } from "../../kit/rate.ts";
 import * as is from "../../kit/schema.ts";
 import type { QueueOptions } from "./definition.ts";
@@ -98,6 +99,11 @@ export interface QueuePolicy {
   readonly tenantRate?: QueuePolicy["rate"];
   readonly tenantMaxWaiting?: number | undefined;
   readonly claimMs: number;
+  /**
+   * `claimMs` with a shorter default. A claim by id must expire before the default `timeoutMs`, or a
+   * crash would count as a failed attempt. A lost turn must be resent before a shutdown ends.
+   */
+  readonly shortClaimMs: number;
   readonly timeoutMs?: number | undefined;
 }
 
@@ -127,7 +133,8 @@ export function applyDefaults(
     tenantConcurrency: policy.perTenant?.concurrency,
     tenantRate: rateOf(policy.perTenant?.rate, over && base.perTenant?.rate),
     tenantMaxWaiting: policy.perTenant?.maxWaiting,
-    claimMs: policy.claimMs ?? 10_000,
+    claimMs: policy.claimMs ?? WORKER_CLAIM_MS,
+    shortClaimMs: policy.claimMs ?? 10_000,
     timeoutMs: policy.timeoutMs ?? (isOutbox || prefix.startsWith("saga/") ? 30_000 : undefined),
   };
 }

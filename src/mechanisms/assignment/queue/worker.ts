@@ -78,6 +78,10 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     this.#rename();
   }
 
+  get shortClaimMs(): number {
+    return this.policy.shortClaimMs;
+  }
+
   get claimMs(): number {
     return this.policy.claimMs;
   }

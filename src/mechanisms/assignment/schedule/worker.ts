@@ -12,6 +12,7 @@ import {
   outageGraceMs,
   processName,
 } from "../../kit/attempt-history.ts";
+import { WORKER_CLAIM_MS } from "../../kit/claim.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { epochOf } from "../../../contract/epoch.ts";
@@ -53,7 +54,6 @@ type Reply = kit.TurnReply<RunTask>;
 type WithoutKey<S> = S extends unknown ? Omit<S, "key"> : never;
 type Step = WithoutKey<ScheduleStep>;
 
-const CLAIM_MS = 30_000;
 /** How often a worker compares its two clocks. This is well below `LATE_MS`. */
 const CLOCK_CHECK_MS = 20_000;
 /** A smaller difference between the two clocks does not count as a step. */
@@ -96,7 +96,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   constructor(
     on: PrimitiveObject,
     plan: Plan,
-    { claimMs = CLAIM_MS, timeoutMs }: Pick<ScheduleOptions, "claimMs" | "timeoutMs">,
+    { claimMs = WORKER_CLAIM_MS, timeoutMs }: Pick<ScheduleOptions, "claimMs" | "timeoutMs">,
     events: kit.WorkerEvents,
   ) {
     [this.#on, this.#declaration, this.#events] = [on, new Declaration(on, plan), events];

@@ -24,6 +24,7 @@ export interface OnceOptions {
   readonly claimMs?: number | undefined;
 }
 
+/** Shorter than a worker's claim, because the retries of callers must outlast it after a crash. */
 export const CLAIM_MS = 10_000;
 
 /** Throws INVALID for a missing or invalid option. */

@@ -36,7 +36,7 @@ export interface OutboxOptions<T> {
   /** The timeout of one attempt. Default: 30,000. */
   readonly timeoutMs?: number | undefined;
   /**
-   * How long a relay may be unresponsive before other relays take its messages. Default: 10,000.
+   * How long a relay may be unresponsive before other relays take its messages. Default: 30,000.
    */
   readonly claimMs?: number | undefined;
   /** If a due message waits for longer, `explain` reports trouble. Default: 15 minutes. */

@@ -21,7 +21,7 @@ const note = (...words: readonly unknown[]): void =>
   void writeSync(journal, `${Date.now()} ${words.join(" ")}\n`);
 
 const q = await connect(url);
-const queue = q.queue<string>("crowd");
+const queue = q.queue<string>("crowd", { claimMs: 10_000 });
 const limit = q.limit("crowd", { rate: "1000000/s", onOutage: "open" });
 let [isStopped, calls] = [false, 0];
 

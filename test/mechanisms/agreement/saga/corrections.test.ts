@@ -7,7 +7,7 @@ import { define, JobError, steps } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { virtualSagas } from "./virtual-sagas.ts";
 
-const Order = define.saga("order", { retry: { attempts: 1 } });
+const Order = define.saga("order", { retry: { attempts: 1 }, claimMs: 10_000 });
 const Typed = define.saga("order", { signals: { go: z.number() } });
 const nothing = { run: (): void => {} };
 const quiet = { onError: (): void => {} };

@@ -14,7 +14,7 @@ import {
 import { virtual } from "../../../../src/testing/index.ts";
 import { isLong } from "../../../support/effort.ts";
 
-const Orders = define.saga("orders", { retry: { attempts: 2 } });
+const Orders = define.saga("orders", { retry: { attempts: 2 }, claimMs: 10_000 });
 const none = steps(Orders);
 const idsOf = (name: string, count: number): string[] =>
   Array.from({ length: count }, (_, at) => `${name}-${at}`);

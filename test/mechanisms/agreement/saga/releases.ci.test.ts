@@ -238,7 +238,8 @@ for (const input of ["gift", "book"])
   test(`[SAG-68] a new worker waits while an old one ${input === "gift" ? "refuses" : "accepts"} the input of a parallel step`, async () => {
     await using world = await virtualSagas();
     const slow = z.string().refine((each) => world.clock.sleep(2_000).then(() => each === "book"));
-    const [old, next] = [world.make("s", { input: slow }), world.make("s")];
+    const old = world.make("s", { input: slow, claimMs: 10_000 });
+    const next = world.make("s", { claimMs: 10_000 });
     const both = { a: { run: () => world.clock.sleep(26_000) }, b: world.logged };
     old.work(old.steps.parallel(both), 1);
     await next.start("1", input);

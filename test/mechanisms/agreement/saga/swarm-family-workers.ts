@@ -110,6 +110,7 @@ export class Workers {
     return define.saga(`s${level}`, {
       retry: { attempts: 2, minMs: 100, maxMs: 1_000 },
       timeoutMs,
+      claimMs: 10_000,
       keepMs: keepMs + Math.max(1_000, this.world.slackMs),
       runTimeoutMs: limitsMs?.[level] || undefined,
       ...optional,

@@ -113,7 +113,7 @@ function checkCalls(view: View, step: StepInfo): void {
       CANCELLED: call.context.action === "run" && info.state !== "done",
       TIMEOUT: hasUsedItsTime(view, call),
       // "If the outage outlasts claimMs, the signals of running handlers abort with LOST."
-      LOST: isDisturbed || world.stallMs > (workers.program.options.claimMs ?? 10_000) / 2,
+      LOST: isDisturbed || world.stallMs > (workers.program.options.claimMs ?? 30_000) / 2,
       // Of `drainMs`: "Then their signals abort".
       SHUTDOWN: call.worker.stop.signal.aborted,
     };

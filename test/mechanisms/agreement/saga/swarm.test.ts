@@ -50,7 +50,7 @@ class Operator {
     [this.#world, this.#workers] = [world, new Workers(world, program)];
     this.#typed = world.q.saga(this.#workers.definition(2));
     this.#saga = world.q.saga("s");
-    ({ claimMs: this.#claimMs = 10_000, keepMs: this.#keepMs = 86_400_000 } = program.options);
+    ({ claimMs: this.#claimMs = 30_000, keepMs: this.#keepMs = 86_400_000 } = program.options);
   }
 
   async act(action: Action): Promise<void> {

@@ -24,7 +24,7 @@ for (const way of ["an edit", "a replacement", "a new job with its id", "a new q
   test(`[HIS-62] a handler that has lost its claim cannot end the payload of ${way}`, async () => {
     await using world = await virtual();
     const [{ clock }, other] = [world, await world.another("p")];
-    const jobs = world.q.queue("j", { keepResultMs: HOUR_MS });
+    const jobs = world.q.queue("j", { keepResultMs: HOUR_MS, claimMs: 10_000 });
     other.q
       .queue("j")
       .work(({ payload }) => other.sleep(60_000).then(() => payload), { concurrency: 2 });

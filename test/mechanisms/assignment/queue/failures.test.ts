@@ -119,7 +119,7 @@ test("[WRK-14] a listener gets the failures of jobs that are retried and done be
 test("[WRK-5] a handler that gives up a lost claim with its library's error loses no attempt", async () => {
   await using world = await virtual();
   const [jobs, other] = [world.q.queue("j"), await world.another("p")];
-  await jobs.setPolicy({ retry: { attempts: 1 }, keepResultMs: 600_000 });
+  await jobs.setPolicy({ retry: { attempts: 1 }, keepResultMs: 600_000, claimMs: 10_000 });
   await jobs.add(1);
   other.q.queue("j").work(async ({ attempt, signal }) => {
     if (attempt > 1) return;
@@ -143,7 +143,7 @@ test("[WRK-1] a handler whose worker claims its job again keeps its progress and
       await other.sleep(12_000);
     }
   };
-  other.q.queue("j").work(handle, { concurrency: 2 });
+  other.q.queue("j", { claimMs: 10_000 }).work(handle, { concurrency: 2 });
   await world.clock.advance(100);
   other.pause(15_000);
   const notesAfter = async (ms: number): Promise<unknown> => {

@@ -177,7 +177,9 @@ plainTest("[QUE-31] a dead worker's claims on jobs with many items expire", asyn
   await jobs.add(payload, { id: "replaced", key: "k" });
   await jobs.add(payload, { id: "second" });
   await jobs.add(payload, { id: "parked", key: "k" });
-  dying.q.queue("jobs").work(() => new Promise<void>(() => {}), { concurrency: 2 });
+  dying.q
+    .queue("jobs", { claimMs: 10_000 })
+    .work(() => new Promise<void>(() => {}), { concurrency: 2 });
   await world.clock.advance(500);
   await jobs.add(payload, { id: "replaced", key: "k", replace: true });
   assert.equal((await jobs.get("second"))?.state, "running");

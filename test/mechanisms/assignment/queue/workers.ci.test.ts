@@ -219,6 +219,7 @@ describe("queue workers", () => {
       fail("TIMEOUT", { object: "test", what: "had no reply", remedy: "" });
     const losing = losingReplies(() => ++calls % 5 >= 2, timeout);
     const Jobs = define.queue<number>("lossy", {
+      claimMs: 10_000,
       keepResultMs: 600_000,
       retry: { attempts: 3, minMs: 1 },
     });

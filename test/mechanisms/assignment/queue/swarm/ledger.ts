@@ -95,7 +95,7 @@ export class Ledger {
 
   /** Guide: a worker that is silent "for longer than `claimMs` can still lose its job". */
   get hasStalled(): boolean {
-    return this.lagMs >= (this.options.claimMs ?? 10_000);
+    return this.lagMs >= (this.options.claimMs ?? 30_000);
   }
 
   create(spec: JobSpec, parent?: Entry): Entry {

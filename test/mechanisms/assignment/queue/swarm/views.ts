@@ -73,7 +73,7 @@ export async function checkViews(
       run.outcome === "done" && run.edits === info?.payload?.edits;
     if (info?.state === "done") check("done-is-true", job.runs.some(isLatest));
     job.wasSeenFailed ||= info?.state === "failed";
-    // Guide: if a worker dies, "its jobs start elsewhere after at most 10 s (`claimMs`)".
+    // Guide: if a worker dies, "its jobs start elsewhere after at most 30 s (`claimMs`)".
     // "A job's timeout starts with its batch." On a real backend, the view is already old.
     const longestMs = ledger.fillMs + (options.timeoutMs ?? Infinity);
     if (info?.state === "running" && !ledger.hadFault && ledger.isExact)
@@ -139,7 +139,7 @@ export async function checkHangs(
   )
     return;
   // Jobs that have killed their process twice begin again after this time.
-  if (jobs.some(({ spec }) => spec.crashes)) await world.advance(3 * (options.claimMs ?? 10_000));
+  if (jobs.some(({ spec }) => spec.crashes)) await world.advance(3 * (options.claimMs ?? 30_000));
   const isServed = async (): Promise<boolean> => {
     if (!workers.hasSlotBesideHang()) return true;
     const { ready, delayed } = await world.wait("explain", queue.explain());

@@ -97,7 +97,7 @@ export class Workers {
     const { spec, n, namedBy, runs } = run.job;
     worker.runs.push(run);
     // Guide: after a pause, "another worker may now have the job".
-    if (process.pausedUntil + (ledger.options.claimMs ?? 10_000) >= run.startedAt) ledger.end(run);
+    if (process.pausedUntil + (ledger.options.claimMs ?? 30_000) >= run.startedAt) ledger.end(run);
     signal.addEventListener("abort", () => {
       const { code } = signal.reason as { code: string };
       const hasCause = {
