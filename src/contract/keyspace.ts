@@ -138,6 +138,8 @@ export interface Keyspace {
   isReadOnly?(): boolean;
   /** True while calls wait in one queue for a slow link. A retry then only loses its place. */
   hasSlowQueue?(): boolean;
+  /** How long a closing connection waits to end its session, in ms. Default: 1,000. */
+  closeTimeoutMs?(): number | undefined;
   /** True if a session that holds nothing should end, so that an idle client sends nothing. */
   endsUnusedSessions?(): boolean;
   /**

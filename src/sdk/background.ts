@@ -77,6 +77,7 @@ export async function withBackgroundWork(
     epoch: () => keyspace.epoch?.() ?? 0,
     lineage: () => keyspace.lineage?.(),
     connectionError: () => keyspace.connectionError?.(),
+    closeTimeoutMs: () => keyspace.closeTimeoutMs?.(),
     hasSlowQueue: () => keyspace.hasSlowQueue?.() ?? false,
     isReadOnly: () => keyspace.isReadOnly?.() ?? false,
     endsUnusedSessions: () => keyspace.endsUnusedSessions?.() ?? false,

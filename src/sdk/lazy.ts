@@ -92,13 +92,7 @@ export function lazyKeyspace(
       opened?.watch(request, options) ??
       deferWatch(get().then((keyspace) => keyspace.watch(request, options))),
     observe: (listener) => observeEach(opened, onOpen, listener),
-    epoch: () => opened?.epoch?.() ?? 0,
-    lineage: () => opened?.lineage?.(),
-    connectionError: () => opened?.connectionError?.(),
-    hasSlowQueue: () => opened?.hasSlowQueue?.() ?? false,
-    isReadOnly: () => opened?.isReadOnly?.() ?? false,
-    endsUnusedSessions: () => opened?.endsUnusedSessions?.() ?? false,
-    checkHealth: async () => (await opened?.checkHealth?.()) ?? false,
+    ...statusOf(() => opened),
     close: async () => {
       isClosed = true;
       await ((await opening?.catch(() => undefined)) ?? opened)?.close();
@@ -107,6 +101,20 @@ export function lazyKeyspace(
   const join = joinEarly && earlyJoin(lazy, joinEarly, () => isClosed);
   const early = join && deferSql(whenOpen, join);
   return lazy;
+}
+
+/** Returns the methods that report on the backend without opening it. */
+function statusOf(opened: () => Keyspace | undefined): Partial<Keyspace> {
+  return {
+    epoch: () => opened()?.epoch?.() ?? 0,
+    lineage: () => opened()?.lineage?.(),
+    connectionError: () => opened()?.connectionError?.(),
+    closeTimeoutMs: () => opened()?.closeTimeoutMs?.(),
+    hasSlowQueue: () => opened()?.hasSlowQueue?.() ?? false,
+    isReadOnly: () => opened()?.isReadOnly?.() ?? false,
+    endsUnusedSessions: () => opened()?.endsUnusedSessions?.() ?? false,
+    checkHealth: async () => (await opened()?.checkHealth?.()) ?? false,
+  };
 }
 
 type Use<O, T> = (keyspace: Keyspace, options: O | undefined) => Promise<T>;

@@ -36,6 +36,8 @@ import { serveDirectory } from "./serve-directory.ts";
  * data.
  */
 const ATTACH_MS = 15_000;
+/** If the serving process exits too, the last request must wait until another has loaded the data. */
+const CLOSE_MS = 5_000;
 
 /**
  * Attaches to the process that serves `directory`. If that fails, throws `inUse` with the reason
@@ -103,6 +105,7 @@ function wrapRemote(remote: Keyspace, takeover: Takeover): Keyspace {
     epoch: () => remote.epoch?.() ?? 0,
     lineage: () => remote.lineage?.(),
     connectionError: () => remote.connectionError?.(),
+    closeTimeoutMs: () => CLOSE_MS,
     close: () => (closed ??= close()),
   };
 }

@@ -9,6 +9,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
+import { setTimeout as delay } from "node:timers/promises";
 import { text, utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import { lockDirectory } from "../../../src/host/directory-lock.ts";
@@ -256,6 +257,15 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     assert.deepEqual(await Promise.all(ended), Array(4).fill("SIGTERM"));
     const q = await attach();
     for (const name of names) assert.ok((await q.lock(`own/${name}`).tryAcquire()).ok, name);
+  });
+
+  test("[ATT-6] a connection that closes during a slow takeover releases its locks", async () => {
+    const serving = await spawnServing();
+    const q = await attach({ sessionTtlMs: 60_000 });
+    await q.lock("own").acquire();
+    serving.kill("SIGSTOP");
+    await Promise.all([q.close(), delay(1_200).then(() => serving.kill("SIGKILL"))]);
+    assert.ok((await (await attach()).lock("own").tryAcquire()).ok);
   });
 
   test("[ATT-9] if a corrupt log prevents taking over the directory, a waiting call's error names the corruption", async () => {

@@ -191,9 +191,10 @@ class Heartbeat implements OwnedSession {
       }),
     );
     if (!held) return;
+    const timeoutMs = this.#keyspace.closeTimeoutMs?.() ?? 1_000;
     // Errors are ignored, because the lease expires even if the revocation never arrives.
     await this.#keyspace
-      .call({ kind: "leaseRevoke", id: this.lease }, { timeoutMs: 1_000 })
+      .call({ kind: "leaseRevoke", id: this.lease }, { timeoutMs })
       .catch(() => {});
   }
 
