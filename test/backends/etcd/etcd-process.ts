@@ -3,7 +3,8 @@
  * program is either the real etcd or `quorate etcd`, which takes the same flags.
  */
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePorts } from "../../support/free-ports.ts";
@@ -62,7 +63,7 @@ export async function startEtcd(
     },
     stop: async () => {
       await running.kill();
-      rmSync(directory, { recursive: true, force: true });
+      await rm(directory, { recursive: true, force: true });
     },
   };
 }

@@ -1,15 +1,8 @@
 /** Runs a PostgreSQL server for tests, on a free port and with a temporary data directory. */
 import { execFile, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import {
-  chownSync,
-  existsSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-} from "node:fs";
+import { chownSync, existsSync, mkdtempSync, readdirSync, readFileSync, renameSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
@@ -71,7 +64,7 @@ async function template(): Promise<string> {
     renameSync(made, path);
   } catch {
     // Another process created the template first.
-    rmSync(made, { recursive: true });
+    await rm(made, { recursive: true });
   }
   return path;
 }
@@ -146,7 +139,8 @@ export async function startPostgres({
     },
     stop: async () => {
       await crash();
-      rmSync(directory, { recursive: true, force: true });
+      // This can take seconds, which must not block the tests that run beside this one.
+      await rm(directory, { recursive: true, force: true });
     },
   };
 }

@@ -1,10 +1,12 @@
 /** A store is restarted, restored or replaced while its clients keep running. */
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import { cpSync, mkdtempSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { execFile } from "node:child_process";
+import { mkdtempSync, readdirSync } from "node:fs";
+import { cp, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test, type TestContext } from "node:test";
+import { promisify } from "node:util";
 import pg from "pg";
 import { twoPhase } from "../../../src/mechanisms/agreement/two-phase/two-phase.ts";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
@@ -20,6 +22,8 @@ import { gate, MemoryParticipant, overdue } from "../agreement/two-phase/partici
 import { PROFILES } from "../profiles.ts";
 import { eventually, inTime } from "./scenario.ts";
 
+// The tests share one event loop, so none may block it with a synchronous copy or deletion.
+const run = promisify(execFile);
 const LONG_SESSION = { sessionTtlMs: 600_000 };
 
 interface Backup {
@@ -30,7 +34,7 @@ interface Backup {
 
 function directoryOf(scene: Scene): string {
   const directory = mkdtempSync(join(tmpdir(), "quorate-restore-"));
-  return scene.atEnd(directory, () => rmSync(directory, { recursive: true, force: true }));
+  return scene.atEnd(directory, () => rm(directory, { recursive: true, force: true }));
 }
 
 /** A holder and a topic's worker go through a restore. New events arrive before they return. */
@@ -127,10 +131,10 @@ describe("a store that changes under its clients", { concurrency: true, timeout:
       const { url, data } = server;
       await assertNoticed(scene, {
         url,
-        save: () => server.restart(() => execFileSync("cp", ["-a", data, `${data}.copy`])),
+        save: () => server.restart(() => run("cp", ["-a", data, `${data}.copy`])),
         restore: () =>
-          server.restart(
-            () => (rmSync(data, { recursive: true }), renameSync(`${data}.copy`, data)),
+          server.restart(() =>
+            rm(data, { recursive: true }).then(() => rename(`${data}.copy`, data)),
           ),
       });
     },
@@ -144,8 +148,7 @@ describe("a store that changes under its clients", { concurrency: true, timeout:
       const etcd = scene.atEnd(await startEtcd(undefined, parent), (each) => each.stop());
       const url = `etcd://${etcd.endpoint}`;
       const env = { ...process.env, ETCDCTL_API: "3", ETCDCTL_ENDPOINTS: etcd.endpoint };
-      const etcdctl = (...args: string[]) =>
-        execFileSync("etcdctl", args, { cwd: backup, env, stdio: "ignore" });
+      const etcdctl = (...args: string[]) => run("etcdctl", args, { cwd: backup, env });
       const doctor = async () => (await quorate("doctor", "--url", url)).code;
       await assertNoticed(scene, {
         url,
@@ -153,15 +156,15 @@ describe("a store that changes under its clients", { concurrency: true, timeout:
           const q = await scene.client(url);
           for (let at = 0; at < 20; at++) await q.kv.put("a", String(at));
           assert.equal(await doctor(), undefined);
-          etcdctl("snapshot", "save", "file");
+          await etcdctl("snapshot", "save", "file");
           await q.close();
         },
         restore: async () => {
           await etcd.kill();
-          etcdctl("snapshot", "restore", "file", "--data-dir", "restored");
+          await etcdctl("snapshot", "restore", "file", "--data-dir", "restored");
           const data = join(parent, readdirSync(parent)[0] ?? "");
-          rmSync(data, { recursive: true });
-          cpSync(join(backup, "restored"), data, { recursive: true });
+          await rm(data, { recursive: true });
+          await cp(join(backup, "restored"), data, { recursive: true });
           await etcd.restart();
           assert.equal(await doctor(), 1);
           assert.equal((await quorate("raise-tokens", "--url", url)).code, undefined);
@@ -249,7 +252,7 @@ describe("a store that changes under its clients", { concurrency: true, timeout:
       const [q, listen] = [await scene.client(server.url, LONG_SESSION), new URL(server.url).host];
       const kept = await q.lock("kept").acquire();
       await server.close();
-      execFileSync("cp", ["-a", dataDir, copy]);
+      await run("cp", ["-a", dataDir, copy]);
       server = await startServer({ listen, dataDir });
       await q.kv.get("a", { timeoutMs: 60_000 });
       kept.assertHeld();
