@@ -177,6 +177,8 @@ export interface Keyspace {
   close(): Promise<void>;
 }
 
+/** A symbol, so that the options of a public method cannot set it. */
+export const HEARTBEAT: unique symbol = Symbol("heartbeat");
 export interface RunOptions extends CallOptions {
   /** A prefix for every key that the procedure uses. */
   readonly prefix?: Bytes | undefined;
@@ -187,6 +189,11 @@ export interface RunOptions extends CallOptions {
   readonly isUrgent?: boolean | undefined;
   /** Marks an urgent call that renews a claim. It passes large calls, and must limit its own bytes. */
   readonly isRenewal?: boolean | undefined;
+  /**
+   * Renews the caller's claims if that is due, and returns whether it has tried. Never rejects.
+   * The etcd backend calls it while the call conflicts or pauses, and then evaluates the call again.
+   */
+  readonly [HEARTBEAT]?: (() => Promise<boolean>) | undefined;
 }
 export interface ProcedureResult<R> {
   readonly result: R;

@@ -143,8 +143,6 @@ export interface Procedure<A, R> {
   contention(args: A): string;
   /** Called on etcd if the call's commit keeps conflicting. Returns a narrower `contention` for it. */
   separate?(): string;
-  /** True for a worker's turn, whose timeout leaves time before its claims expire. On etcd it may pause. */
-  isTurn?(args: A): boolean;
   /**
    * True if the argument is a list of operations from many callers. Such a procedure may read and
    * write up to `BATCH_KEYS_MAX` keys.

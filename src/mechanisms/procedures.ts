@@ -108,6 +108,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   shards.remove,
   queue.queueSteps,
   queue.queueTurns,
+  queue.heartbeats,
   queue.ripen,
   queue.expire,
   queue.settle,

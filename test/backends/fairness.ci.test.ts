@@ -5,12 +5,13 @@ import { PAUSE_PREFIX } from "../../src/backends/optimistic/fairness.ts";
 import { optimistic } from "../../src/backends/optimistic/pump.ts";
 import { utf8 } from "../../src/base/bytes.ts";
 import { fail } from "../../src/base/errors.ts";
-import type { Keyspace } from "../../src/contract/keyspace.ts";
+import { HEARTBEAT, type Keyspace } from "../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 import { procedure } from "../../src/contract/procedure.ts";
 import type { Request } from "../../src/contract/requests.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
+import { leaveWaiting } from "../support/shorthands.ts";
 
 const RUN_MS = 15_000;
 const increment = procedure(
@@ -166,6 +167,94 @@ test("[OPT-24] a busy worker lets a distant one claim jobs, and no job runs twic
   await world.clock.advance(RUN_MS);
   assert.ok(far.length > 1, `the distant worker ran ${far.length} jobs`);
   assert.equal(new Set([...near, ...far]).size, near.length + far.length);
+});
+
+/** Starts a distant worker with long jobs, and then lets `compete` drain the queue from nearby. */
+async function workBeside(
+  claimMs: number | undefined,
+  far: Writer,
+  compete: (near: ReturnType<typeof queue>, onJob: (job: { id: string }) => Promise<void>) => void,
+) {
+  await using world = await virtual();
+  const [{ clock }, started, seen] = [world, new Set<string>(), { repeats: 0, aborts: 0, far: 0 }];
+  const jobs = Array.from({ length: 900 }, (_, payload) => ({ payload }));
+  await world.q.queue("q", { claimMs }).addMany(jobs);
+  const run = async ({ id, signal }: { id: string; signal?: AbortSignal }, ms: number) => {
+    if (started.has(id)) seen.repeats++;
+    started.add(id);
+    await clock.sleep(ms);
+    if (signal?.aborted) seen.aborts++;
+  };
+  const distant = queue(connectAt(world, far), "q", { claimMs });
+  distant.work((job) => (seen.far++, run(job, 2_000)), { concurrency: 1 });
+  await clock.advance(1_500);
+  compete(queue(connectAt(world, NEAR), "q", { claimMs }), (job) =>
+    run(job, (started.size * 7) % 30),
+  );
+  await clock.advance(RUN_MS);
+  assert.ok(started.size > 100 && started.size < jobs.length, "the queue stays busy");
+  assert.deepEqual([seen.repeats, seen.aborts], [0, 0]);
+  return seen.far;
+}
+
+for (const [claimMs, roundTripMs] of [
+  [1_000, 40],
+  [3_000, 100],
+] as const)
+  test(`[OPT-27] a worker at ${roundTripMs} ms keeps claims of ${claimMs} ms beside a busy one, and gets more jobs`, async () => {
+    const count = await workBeside(claimMs, { roundTripMs }, (near, onJob) =>
+      near.work(onJob, { concurrency: 2 }),
+    );
+    assert.ok(count > 1);
+  });
+
+for (const [title, workMs, expected] of [
+  ["keeps the claim of a running job", 60_000, 0],
+  ["lets another one take a job whose result it cannot store", 1_000, 1],
+] as const)
+  test(`[OPT-27] a worker whose turns always conflict ${title}`, async () => {
+    await using world = await virtual();
+    let [isLosing, repeats] = [false, 0];
+    // Only a heartbeat has a single condition.
+    const send = (request: Request): Request =>
+      isLosing && request.kind === "txn" && request.compare.length > 1
+        ? (HOPELESS.send?.(request) ?? request)
+        : request;
+    const [near, far] = [world.q, connectAt(world, { roundTripMs: 60, send })];
+    await queue(near, "q", { claimMs: 3_000 }).add(1);
+    queue(far, "q", { claimMs: 3_000 }).work(() => {
+      isLosing = true;
+      queue(near, "q", { claimMs: 3_000 }).work(() => void repeats++);
+      return world.clock.sleep(workMs);
+    });
+    await world.clock.advance(10_000);
+    assert.deepEqual([isLosing, repeats], [true, 0]);
+    await world.clock.advance(10_000);
+    assert.equal(repeats, expected);
+    isLosing = false;
+  });
+
+test("[OPT-27] a call sends no heartbeat after a single conflict", async () => {
+  await using world = await virtual();
+  const { keyspace } = connectAt(world, NEAR).commitment;
+  let count = 0;
+  const options = { isUrgent: true, [HEARTBEAT]: () => Promise.resolve(++count > 0) };
+  await world.clock.runUntil(keyspace.run(increment, "a", options));
+  await world.q.commitment.keyspace.call({ kind: "put", key: utf8("a"), value: utf8("7") });
+  await world.clock.runUntil(keyspace.run(increment, "a", options));
+  assert.equal(count, 0);
+});
+
+test("[OPT-24] calls of claim pause, although calls of complete pass them", async () => {
+  const count = await workBeside(undefined, { roundTripMs: 100 }, (near, onJob) => {
+    const loop = async (): Promise<void> => {
+      for (;;)
+        for (const job of (await near.claim({ waitMs: 0 })).jobs)
+          await onJob(job).then(() => near.complete(job.claimId));
+    };
+    for (let at = 0; at < 4; at++) leaveWaiting(loop());
+  });
+  assert.ok(count > 1);
 });
 
 test("[OPT-24] a request names no key", async () => {

@@ -11,6 +11,7 @@
  * - I4 A request counts for `LIFE_MS`, even if its process dies.
  * - I5 A request names no key, because its readers may lack permission for that key.
  *   A hash can still confirm a guess.
+ * - I6 A call that cannot pause passes the paused ones. A worker's turn sends heartbeats while it waits.
  *
  * Cost: a process that commits steadily makes five more reads a second. No commit waits for them.
  */
@@ -18,7 +19,8 @@ import type { Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { type Clock, sleep } from "../../base/ports/clock.ts";
 import { type Entropy, randomId } from "../../base/ports/entropy.ts";
-import type { Keyspace } from "../../contract/keyspace.ts";
+import { HEARTBEAT, type Keyspace, type RunOptions } from "../../contract/keyspace.ts";
+import type { Procedure } from "../../contract/procedure.ts";
 import type { Write } from "../../contract/procedure-tx.ts";
 import type { Request, ResponseOf } from "../../contract/requests.ts";
 import type { Read } from "./reads.ts";
@@ -26,6 +28,10 @@ import type { Read } from "./reads.ts";
 /** The key of a request continues with its keyspace time and a random id. */
 export const PAUSE_PREFIX = "quorate/pause/";
 const PAUSE_MS = 1_000;
+/** A call pauses for at most this share of its remaining time. */
+const PAUSE_SHARE = 1 / 4;
+/** A turn can risk more, because its worker repeats it after a timeout. */
+const TURN_PAUSE_SHARE = 3 / 4;
 const LIFE_MS = 2_000;
 const POLL_MS = 200;
 const PAUSED_POLL_MS = 10;
@@ -49,8 +55,19 @@ interface Seen {
   readonly expiresAt: number;
 }
 
+/** A call in a queue. */
+export interface Waiter {
+  /** The monotonic time at which the call times out. */
+  readonly deadline: number;
+  readonly mayPause: boolean;
+  readonly heartbeat: RunOptions[typeof HEARTBEAT];
+  /** True if the call timed out or was aborted. */
+  abandoned: boolean;
+}
+
 /** The state of one queue. Times are monotonic, except `since`. */
 export interface Contender {
+  readonly jobs: readonly Waiter[];
   request?: (Pick<Seen, "since" | "expiresAt"> & { readonly withdraw: () => void }) | undefined;
   /** The start of its first pause in this second. Later ones share its spare time. */
   pausedAt?: number;
@@ -113,37 +130,40 @@ export class Fairness {
 
   /**
    * Call it before each commit. Returns a pause if `writes` would starve another queue.
-   * `spareMs` returns how long the queue's calls can wait, counted from the monotonic time `from`.
+   * The pause ends early if the queue has a call that cannot pause.
    */
   pauseBefore(
     queue: Contender,
+    batch: readonly Waiter[],
     writes: ReadonlyMap<Bytes, Write>,
-    spareMs: (from: number) => number,
   ): Promise<void> | undefined {
     const now = this.#clock.monotonicMs();
     // A process that commits rarely starves nobody.
     if (now - this.#polledAt > LIFE_MS) this.#polledAt = now;
     else if (now - this.#polledAt >= POLL_MS) void this.#poll();
     const leftMs = PAUSE_MS - (this.#now() % (2 * PAUSE_MS));
-    if (this.#seen.size === 0 || leftMs <= 0) return undefined;
+    if (this.#seen.size === 0 || leftMs <= 0 || !batch.some((job) => job.mayPause))
+      return undefined;
     const { pausedAt = -Infinity } = queue;
     const from = now - pausedAt < PAUSE_MS ? pausedAt : now;
     const before = (queue.request?.since ?? Infinity) - PAUSE_MS;
     const written = new Set([...writes.keys()].flatMap((key) => prefixHashes(`${key}\0`)));
     const isUseful = (): boolean => {
-      const until = Math.min(now + leftMs, from + spareMs(from));
+      const until = Math.min(now + leftMs, from + spareMs(queue, from));
       return this.#clock.monotonicMs() < until && this.#starves(written, until - now, before);
     };
     if (!isUseful()) return undefined;
     queue.pausedAt = from;
-    return this.#pause(isUseful);
+    return this.#pause(queue, isUseful);
   }
 
-  async #pause(isUseful: () => boolean): Promise<void> {
-    do {
+  async #pause(queue: Contender, isUseful: () => boolean): Promise<void> {
+    while (queue.jobs.every((job) => job.mayPause || job.abandoned)) {
       void this.#poll().then((hasReply) => hasReply && this.noteContention());
       await sleep(this.#clock, PAUSED_POLL_MS);
-    } while (isUseful());
+      await sendHeartbeats(queue);
+      if (!isUseful()) return;
+    }
   }
 
   #hasRequest({ request }: Contender): boolean {
@@ -193,6 +213,30 @@ export class Fairness {
     const atMs = Math.max(0, Math.round(this.#now() + offsetMs));
     return `${PAUSE_PREFIX}${String(atMs).padStart(15, "0")}/` as Bytes;
   }
+}
+
+/**
+ * Reports whether a call can wait for a starving writer. A deadline with `separate` cannot, because
+ * it shares a queue with those of all objects. An urgent call may finish work whose claim is
+ * about to expire, unless heartbeats renew that claim.
+ */
+export function mayPause<A>(procedure: Procedure<A, unknown>, options: RunOptions): boolean {
+  return options.isUrgent ? options[HEARTBEAT] !== undefined : procedure.separate === undefined;
+}
+
+/** Call it only between two commits of the queue. Returns true if it has sent any. */
+export async function sendHeartbeats({ jobs }: Contender): Promise<boolean> {
+  const sent = jobs.flatMap((job) => (job.abandoned ? [] : (job.heartbeat?.() ?? [])));
+  return (await Promise.all(sent)).includes(true);
+}
+
+/** Returns how long the queue can pause, counted from the monotonic time `from`. */
+function spareMs({ jobs }: Contender, from: number): number {
+  const paused = jobs.filter((job) => job.mayPause && !job.abandoned);
+  const spareOf = ({ heartbeat, deadline }: Waiter): number =>
+    (heartbeat ? TURN_PAUSE_SHARE : PAUSE_SHARE) * (deadline - from);
+  if (paused.length === 0) return 0;
+  return paused.reduce((least, job) => Math.min(least, spareOf(job)), Infinity);
 }
 
 /** Returns a short FNV-1a hash of each prefix of `key`. A collision only causes a needless pause. */

@@ -11,7 +11,8 @@
  *   retried, and its calls fail as indefinite.
  * - I2 A call's result or error reflects the state at a single point after the call began. Its
  *   reads were either fetched after the call began or validated by a commit.
- * - I3 Calls with the same contention key complete in order, except that urgent calls pass a backlog.
+ * - I3 Calls with the same contention key complete in order, except that urgent calls pass a backlog
+ *   or a pause.
  * - I4 A commit is not sent, or sent again, after one of its writing calls has timed out or was
  *   aborted. This needs a backend that provides `transact`.
  *
@@ -27,6 +28,7 @@ import { asFailure, failure, QuorateError, type Failure } from "../../base/error
 import { encodeResult } from "../../contract/commit-revision.ts";
 import { encodeArgs, decodeData } from "../../contract/json-data.ts";
 import {
+  HEARTBEAT,
   TIMEOUT_MS,
   type CallOptions,
   type Keyspace,
@@ -64,7 +66,7 @@ import {
   type Outcome,
   type ReadCache,
 } from "./batch.ts";
-import { type Contender, Fairness } from "./fairness.ts";
+import { type Contender, Fairness, mayPause, sendHeartbeats, type Waiter } from "./fairness.ts";
 import { LargeValues } from "./large-values.ts";
 import { LeasedKeys } from "./leased-keys.ts";
 import {
@@ -86,16 +88,12 @@ const CONFLICTS_MAX = 64;
 const IMMEDIATE_RETRIES = 2;
 const BACKOFF = { minMs: 2, maxMs: 64 };
 const GIVE_WAY_MS = 100;
-/** After repeated conflicts, a queue uses `transactAlone` for this long. */
-const ALONE_MS = 10_000;
-/** Such a batch is small, because all other clients wait for it. */
+/** After repeated conflicts, a queue uses `transactAlone` or heartbeats for this long. */
+const LOSING_MS = 10_000;
+/** A batch of `transactAlone` is small, because all other clients wait for it. */
 const ALONE_CALLS_MAX = 32;
 /** A call asks other writers to pause after it has conflicted for this long, or for this share of its timeout. */
 const STARVING = { ms: 500, share: 1 / 8 };
-/** A call pauses for other writers for at most this share of its remaining time. */
-const PAUSE_SHARE = 1 / 4;
-/** A worker's turn with a shorter timeout never pauses, because its claims are short too. */
-const PATIENT_TURN_MS = 2_000;
 const TIMEOUT_MARGIN_MS = 10;
 /** The maximum number of calls in one batch. */
 const CALLS_MAX = 128;
@@ -160,25 +158,20 @@ export type Evaluate = <A, R>(
 /** After a conflict, renewals wait in their queue for the time of this many such commits. */
 const NO_BYPASS_COMMITS = 10;
 
-interface Job extends Call {
+interface Job extends Call, Waiter {
   readonly state: CallState;
   readonly done: (reply: Reply) => void;
   readonly timeoutMs: number;
-  /** The monotonic time at which the call times out. */
-  readonly deadline: number;
   /** The call's sequence number, assigned in order of arrival. */
   readonly number: number;
   readonly isUrgent: boolean;
   readonly isRenewal: boolean;
-  readonly mayPause: boolean;
   readonly bulk: number;
   conflicts: number;
   /** The monotonic time of its first conflict. */
   conflictedAt?: number;
   /** True if another call of its batch timed out or was aborted, which can cancel the commit. */
   isSurvivor?: boolean;
-  /** True if the call timed out or was aborted. */
-  abandoned: boolean;
 }
 
 interface Cache extends ReadCache {
@@ -217,7 +210,9 @@ interface Queue extends Contender {
   backoff?: Backoff | undefined;
   /** The queue keeps its pause request until the calls up to this sequence number have ended. */
   requestedFor?: number;
-  aloneUntil?: number;
+  losingUntil?: number;
+  /** True if the last attempt ended in a pause. The calls that cannot pause then go alone. */
+  hasPaused?: boolean;
 }
 
 /** `isContended` serves as `Keyspace.checkHealth`. */
@@ -284,7 +279,8 @@ class Pump {
           isUrgent: options.isUrgent === true,
           isRenewal: options.isRenewal === true,
           bulk: options.isRenewal === true ? 0 : bulkOf(text),
-          mayPause: mayPause(procedure, args, options),
+          mayPause: mayPause(procedure, options),
+          heartbeat: options[HEARTBEAT],
           conflicts: 0,
           abandoned: false,
         };
@@ -343,7 +339,11 @@ class Pump {
     queue.jobs = urgentFirst(queue.jobs, this.#limit);
     // Survivors go without later calls. Otherwise new calls with short timeouts could cancel every commit.
     const survivors = queue.jobs.slice(0, CALLS_MAX).findLastIndex((job) => job.isSurvivor) + 1;
-    const count = queue.runsSingleCall ? 1 : this.#limit.count(queue.jobs, survivors || CALLS_MAX);
+    const passing = queue.hasPaused ? queue.jobs.filter((job) => !job.mayPause).length : 0;
+    if (passing > 0) queue.jobs = toFront(queue.jobs, (job) => !job.mayPause);
+    queue.hasPaused = false;
+    const most = Math.min(passing, CALLS_MAX) || survivors || CALLS_MAX;
+    const count = queue.runsSingleCall ? 1 : this.#limit.count(queue.jobs, most);
     const sizeOf = ({ args }: Job): number => args.length;
     const renewals = new Set(
       queue.hasRenewed ? [] : renewalsBefore(queue.jobs, count, sizeOf, queue.runsSingleCall),
@@ -369,7 +369,7 @@ class Pump {
   async #round(round: Round): Promise<void> {
     const { queue, jobs } = round;
     const { transactAlone } = this.#options;
-    if (transactAlone && this.#options.clock.monotonicMs() < (queue.aloneUntil ?? -Infinity))
+    if (transactAlone && this.#options.clock.monotonicMs() < (queue.losingUntil ?? -Infinity))
       return await this.#roundAlone({ queue, jobs: jobs.slice(0, ALONE_CALLS_MAX) }, transactAlone);
     const { cache, evaluation } = await this.#fetchAndEvaluate(round);
     const { outcomes, writes } = evaluation;
@@ -390,7 +390,8 @@ class Pump {
       const seen = outcomes.map((outcome) => ({ ...outcome, overtaken: false }));
       return this.#complete(queue, readers, seen, cache.revision);
     }
-    const pause = this.#fairness?.pauseBefore(queue, writes, (from) => spareMs(queue.jobs, from));
+    const pause = this.#fairness?.pauseBefore(queue, batch, writes);
+    queue.hasPaused = pause !== undefined;
     if (pause !== undefined) return await pause;
     await this.#commit({ ...round, jobs: batch }, evaluation, cache.revision);
   }
@@ -548,6 +549,7 @@ class Pump {
       queue.cache = cacheAfterCommit(evaluation, revision, freshFor);
       this.#leased.remember(queue.cache);
       this.#complete(queue, jobs, outcomes, revision);
+      if (this.#needsHeartbeats(queue)) await sendHeartbeats(queue);
       return this.#starving.size > 0 ? await this.#giveWay(writes) : undefined;
     }
     queue.cache = { revision: committed.revision, results: new Map(), freshFor };
@@ -556,6 +558,20 @@ class Pump {
     const now = this.#options.clock.monotonicMs();
     queue.bypassFrom = Math.max(queue.bypassFrom ?? 0, now + NO_BYPASS_COMMITS * (now - sentAt));
     await this.#handleConflict(queue, jobs, reads, now - sentAt);
+    if (!this.#needsHeartbeats(queue) || !(await sendHeartbeats(queue))) return;
+    // A heartbeat changes a key that its call reads. Without new reads, it would cause the next conflict.
+    if (jobs.every((job) => job.abandoned)) return;
+    queue.cache = { revision: 0, results: new Map(), freshFor: this.#calls };
+    await this.#fetch(
+      round,
+      queue.cache,
+      [...used.values()].map(({ read }) => read),
+    );
+  }
+
+  /** A single conflict often comes from a stale cache. Its retry is faster than a heartbeat. */
+  #needsHeartbeats({ losingUntil = -Infinity }: Queue): boolean {
+    return this.#fairness !== undefined && this.#options.clock.monotonicMs() < losingUntil;
   }
 
   /** Pauses a queue whose `writes` have made a deadline conflict again, so that the deadline can commit. */
@@ -600,7 +616,7 @@ class Pump {
       job.conflictedAt ??= now;
       job.conflicts++;
     }
-    if (jobs.some((job) => job.conflicts >= IMMEDIATE_RETRIES)) queue.aloneUntil = now + ALONE_MS;
+    if (jobs.some((job) => job.conflicts >= IMMEDIATE_RETRIES)) queue.losingUntil = now + LOSING_MS;
     const spent = jobs.filter((job) => job.conflicts >= CONFLICTS_MAX);
     for (const job of spent)
       this.#fail(
@@ -671,24 +687,6 @@ class Pump {
       remedy: "Try again later, or make these calls from fewer processes.",
     });
   }
-}
-
-/**
- * Reports whether a call can wait for a starving writer. A deadline with `separate` cannot, because
- * it shares a queue with those of all objects. An urgent call may finish work whose claim is
- * about to expire.
- */
-function mayPause<A>(procedure: Procedure<A, unknown>, args: A, options: RunOptions): boolean {
-  const { isUrgent, timeoutMs = 0 } = options;
-  if (!isUrgent) return procedure.separate === undefined;
-  return timeoutMs >= PATIENT_TURN_MS && procedure.isTurn?.(args) === true;
-}
-
-/** Returns how long all `jobs` can pause, counted from the monotonic time `from`. */
-function spareMs(jobs: readonly Job[], from: number): number {
-  const live = jobs.filter((job) => !job.abandoned);
-  if (live.length === 0 || live.some((job) => !job.mayPause)) return 0;
-  return PAUSE_SHARE * live.reduce((least, job) => Math.min(least, job.deadline - from), Infinity);
 }
 
 /** Tests every call, because an urgent call can precede older ones (I2). */

@@ -74,8 +74,7 @@ export function batchProcedure<S, R>(
     folding,
     keysOf,
     isRenewal,
-    isTurn,
-  }: Pick<BatchProcedure<S, R>, "folding" | "keysOf" | "isRenewal" | "isTurn"> = {},
+  }: Pick<BatchProcedure<S, R>, "folding" | "keysOf" | "isRenewal"> = {},
 ): BatchProcedure<S, R> {
   const read = (step: unknown): S => readArguments(name, schema, step);
   const batch: BatchProcedure<S, R> = {
@@ -84,7 +83,6 @@ export function batchProcedure<S, R>(
     folding,
     keysOf,
     isRenewal,
-    ...(isTurn && { isTurn }),
     contention: () => name,
     run: (tx, given) => {
       const steps = readArguments(name, ANY_STEPS, given);

@@ -9,7 +9,12 @@ import { fail, QuorateError } from "../../base/errors.ts";
 import { queryAfter } from "../../base/url-query.ts";
 import { formatValue, invalidValue, requireCallOptions } from "../../contract/call-options.ts";
 import { unmetRequirements, type Requirement } from "../../contract/guarantee.ts";
-import type { CallOptions, ProcedureResult, RunOptions } from "../../contract/keyspace.ts";
+import {
+  HEARTBEAT,
+  type CallOptions,
+  type ProcedureResult,
+  type RunOptions,
+} from "../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "../../contract/requests.ts";
@@ -262,8 +267,12 @@ export async function waitForStaged(
   return { ...call, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
 }
 
-export function asUrgent({ signal, timeoutMs }: CallOptions = {}): RunOptions {
-  return { signal, timeoutMs, isUrgent: true };
+export function asUrgent({
+  signal,
+  timeoutMs,
+  [HEARTBEAT]: heartbeat,
+}: RunOptions = {}): RunOptions {
+  return { signal, timeoutMs, isUrgent: true, [HEARTBEAT]: heartbeat };
 }
 
 type Named = Pick<PrimitiveObject, "object">;

@@ -66,6 +66,8 @@ export interface TurnRequest<T, D> {
   readonly leaves: boolean;
   /** The timeout of each request, in ms. */
   readonly timeoutMs: number;
+  /** A source that has `renew` passes this as the `HEARTBEAT` of its turn. */
+  readonly heartbeat: () => Promise<boolean>;
 }
 
 export type TurnReply<T> =
@@ -118,6 +120,8 @@ export interface WorkSource<T extends Task, J, D> {
   readonly shortClaimMs?: number;
   /** Stores outcomes, renews claims and claims new work. The worker takes one turn at a time. */
   turn(request: TurnRequest<T, D>): Promise<TurnReply<T>>;
+  /** Renews the claims while a turn waits for other writers. Returns false if they have ended. */
+  renew?(timeoutMs: number): Promise<boolean>;
   /** The start of this worker's keys in `IdleWorkers`. When one is deleted, it takes a turn. */
   readonly idleKey?: Bytes | undefined;
   /** Each function watches the backend until `signal` aborts. It is restarted if it throws. */

@@ -77,6 +77,10 @@ const HURRY_MS = 5_000;
 const TIMER_MS_MAX = 0x7fff_ffff;
 /** Even with short claims, the pause between failed turns grows to this. */
 const PAUSE_MS_MIN = 500;
+/** The timeout after a turn has lost against other writers. It leaves time for them to pause. */
+const CONTENDED_TURN_MS = 3_000;
+/** Heartbeats end if outcomes cannot be stored for this long. Their tasks must not block others for ever. */
+const STARVED_MS = 10_000;
 /** The worker starts handlers for at most this long before it checks whether a turn is due. */
 const SLICE_MS = 50;
 /** A worker claims only as many tasks as it can start within this time. */
@@ -145,6 +149,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   /** From this monotonic time on, outcomes do not wait for room. */
   #hurriesAt = Infinity;
   #hasWorked = false;
+  /** True if the latest turn has waited for other writers, and has not succeeded. */
+  #isContended = false;
+  /** Since when outcomes have waited for other writers, by the monotonic clock. */
+  #starvedAt: number | undefined;
   #wake = (): void => {};
 
   constructor(
@@ -306,7 +314,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const progress = items.map((item) => item.progress).filter((each) => each !== undefined);
     const reports = sent.map(({ task, outcome }) => ({ task, outcome: outcome as Outcome<D> }));
     const held = (): T[] => [...this.#attempts.values()].flatMap((a) => (a.isHeld ? a.task : []));
-    const sentAt = this.#clock.monotonicMs();
+    let sentAt = this.#clock.monotonicMs();
     // The smallest turn carries only its item, so that nothing else can cause its refusal.
     const room = limit === 1 && items.length > 0 ? 0 : limit;
     const want =
@@ -327,9 +335,13 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       bulkMax,
       busyMs,
       leaves,
-      timeoutMs,
+      timeoutMs: Math.max(timeoutMs, this.#isContended ? CONTENDED_TURN_MS : 0),
+      // The turn is sent again after this, so its claims begin no earlier.
+      heartbeat: () => this.#heartbeat((sentAt = this.#clock.monotonicMs()), timeoutMs),
     };
+    this.#isContended = false;
     const reply = await source.turn(request);
+    [this.#isContended, this.#starvedAt] = [false, undefined];
     this.#hasWorked = true;
     if (reply.is === "lost") return this.#loseAll();
     this.#pending.stored(reply.tasks);
@@ -350,6 +362,22 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     };
     if (claim?.isHeld() && this.#batches?.startIfDue(this.#waiting, claim, now, supply))
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
+  }
+
+  async #heartbeat(now: number, timeoutMs: number): Promise<boolean> {
+    const [{ source }, claim] = [this.#context, this.#claim];
+    this.#isContended = true;
+    if (this.#pending.size > 0 && now - (this.#starvedAt ??= now) > STARVED_MS) return false;
+    if (now < this.#renewalDueAt || claim?.isHeld() !== true) return false;
+    const { claimMs } = source;
+    // The turn meets the same error or loss, and handles it.
+    const isRenewed = await source.renew?.(timeoutMs).catch(() => false);
+    // After a timeout, the next turn may have renewed the claim meanwhile.
+    if (isRenewed && now >= this.#renewalDueAt) {
+      claim.renewed(now, claimMs);
+      this.#renewalDueAt = now + claimMs * RENEW_SHARE;
+    }
+    return true;
   }
 
   #busyMs(sent: readonly Attempt<T, J, D>[], now: number): number | undefined {

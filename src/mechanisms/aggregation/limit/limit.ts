@@ -77,7 +77,7 @@ export interface LimitHandle {
   /**
    * Admits the call if the rate allows it now. If the backend has been silent for `timeoutMs`
    * (default 1 s), the `onOutage` policy applies. Time that the call spends in this process, or
-   * waits for another process, does not count. It can add up to 10 s.
+   * waits for another client of a database, does not count. It can add up to 10 s.
    *
    * Cost: 1 round trip and flush, shared by all callers in this process. A refusal needs no flush.
    */

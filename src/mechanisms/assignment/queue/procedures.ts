@@ -84,7 +84,13 @@ import { prefixEnd } from "../../kit/name.ts";
 import { keepNotice, keepNoticeThroughRetry } from "./notices.ts";
 import { ACTIONS, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
-import { expireArgs, expireWorker } from "./worker-records.ts";
+import {
+  expireArgs,
+  expireWorker,
+  type Heartbeat,
+  heartbeatSchema,
+  renewWorker,
+} from "./worker-records.ts";
 import {
   type DefinedPolicy,
   type JobPart,
@@ -411,8 +417,15 @@ export const queueTurns: typeof queueSteps = {
   ...queueSteps,
   name: "assignment/queue/turns@2",
   isRenewal: (step) => step.do === "renew" || step.do === "turn",
-  isTurn: (steps) => steps.every((step) => step.do === "turn"),
 };
+
+/** Renews the claims of a worker. It touches only that worker's record, so other workers cause no conflict. */
+export const heartbeats: BatchProcedure<Heartbeat, boolean> = batchProcedure(
+  "assignment/queue/heartbeats@1",
+  heartbeatSchema,
+  (tx, step) => renewWorker(jobsOf(tx, step.prefix), step),
+  { isRenewal: () => true },
+);
 
 function isNewerThanListed(jobs: Jobs, { name, listedAt }: NamedJob): boolean {
   if (listedAt === undefined) return false;

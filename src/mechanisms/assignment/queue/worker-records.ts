@@ -1,5 +1,5 @@
 /** Stores the workers of a queue, and ends the claims of one that has stopped reporting. */
-import { OUTAGE_MS } from "../../kit/attempt-history.ts";
+import { OUTAGE_MS, outageGraceMs } from "../../kit/attempt-history.ts";
 import * as is from "../../kit/schema.ts";
 import { keys, ranges, triesOf, workerId, workerOf, type WorkerRecord } from "./layout.ts";
 import type { ExpireArgs, Jobs } from "./jobs.ts";
@@ -68,6 +68,22 @@ export function storeWorker(
     definition: record.definition,
   });
   jobs.putJson(keys.worker(worker), { ...record, dueAt: record.until });
+}
+
+export const heartbeatSchema = is.shape({
+  prefix: is.prefix,
+  worker: workerId,
+  claimMs: is.durationMs,
+});
+export type Heartbeat = is.Read<typeof heartbeatSchema>;
+
+/** Renews all claims of a worker. Returns false if they have ended. */
+export function renewWorker(jobs: Jobs, { worker, claimMs }: Heartbeat): boolean {
+  const record = workerOf(jobs.get(keys.worker(worker)));
+  if (record === undefined) return false;
+  const until = Math.max(record.until, Math.ceil(jobs.tx.now + claimMs));
+  storeWorker(jobs, worker, { ...record, until, graceMs: outageGraceMs(claimMs) }, record.dueAt);
+  return true;
 }
 
 export function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | undefined): void {

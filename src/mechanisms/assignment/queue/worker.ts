@@ -13,7 +13,7 @@ import { type Bytes, text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { epochOf } from "../../../contract/epoch.ts";
-import type { CallOptions } from "../../../contract/keyspace.ts";
+import { type CallOptions, HEARTBEAT } from "../../../contract/keyspace.ts";
 import { bulkOf } from "../../../contract/send-window.ts";
 import { hasLostTooMany, processName } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
@@ -25,7 +25,7 @@ import { ClaimRoom } from "./claim-room.ts";
 import type { ClaimedJob } from "./claiming.ts";
 import type { QueueDefinition, QueueOptions } from "./definition.ts";
 import { formatJobId, keys, maxAttemptsOf, partText, ranges } from "./layout.ts";
-import { queueTurns } from "./procedures.ts";
+import { heartbeats, queueTurns } from "./procedures.ts";
 import { type JobData, type JobTask, prepareRun, type RunningJob } from "./running-job.ts";
 import { Replacements } from "./replacements.ts";
 import type { Report } from "./reports.ts";
@@ -163,6 +163,11 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     return { is: "ok", tasks, failures, idleSince, isPaused, mustDrain, awaitsRoom, pollInMs };
   }
 
+  renew(timeoutMs: number): Promise<boolean> {
+    const step = { prefix: this.#on.prefix, worker: this.#name, claimMs: this.claimMs };
+    return this.#on.unordered.urgent.step(heartbeats, step, { timeoutMs });
+  }
+
   async #send(request: Request, isFull: boolean, payloadMax?: number): Promise<TurnResult> {
     const [on, worker, { bulkMax, busyMs, leaves, timeoutMs }] = [this.#on, this.#name, request];
     const progress = isFull ? [] : (request.progress as readonly Report[]);
@@ -185,7 +190,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const notices = { told: request.told, wantsFailures: request.wantsFailures && !isFull };
     const [turn, reports] = [++this.#turn, [...progress, ...outcomes]];
     const whole = { do: "turn", ...step, ...notices, turn, reports, payloadMax } as const;
-    const reply = await this.call(whole, { timeoutMs }).catch((error: unknown) => {
+    const options = { timeoutMs, [HEARTBEAT]: request.heartbeat };
+    const reply = await this.call(whole, options).catch((error: unknown) => {
       this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
       // The backend registers a worker only in turn 1.
       if (turn === 1 && !this.#isReplyLost) this.#turn = 0;
