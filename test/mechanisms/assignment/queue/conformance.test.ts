@@ -15,6 +15,7 @@ import {
 } from "./job-cases.ts";
 import { schemaCases } from "./schema-cases.ts";
 import { tenantCases } from "./tenant-cases.ts";
+import { heartbeatCases } from "./heartbeat-cases.ts";
 import { historyCases } from "./history-cases.ts";
 import { waitCases } from "./wait-cases.ts";
 
@@ -38,6 +39,7 @@ for (const variant of variants) {
     (test) => {
       suites.forEach((suite) => suite(withQueues(test)));
       waitCases(test);
+      heartbeatCases(test);
       schemaCases(withWorkers(test));
       historyCases(withWorkers(test));
     },
