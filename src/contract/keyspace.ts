@@ -138,6 +138,8 @@ export interface Keyspace {
   isReadOnly?(): boolean;
   /** True while calls wait in one queue for a slow link. A retry then only loses its place. */
   hasSlowQueue?(): boolean;
+  /** How many keys a commit should touch. Defined while a larger commit would delay renewals. */
+  keysMax?(): number | undefined;
   /** How long a closing connection waits to end its session, in ms. Default: 1,000. */
   closeTimeoutMs?(): number | undefined;
   /** True if a session that holds nothing should end, so that an idle client sends nothing. */
@@ -189,11 +191,17 @@ export interface RunOptions extends CallOptions {
   readonly isUrgent?: boolean | undefined;
   /** Marks an urgent call that renews a claim. It passes large calls, and must limit its own bytes. */
   readonly isRenewal?: boolean | undefined;
+  /** The etcd backend sends it while the call conflicts or pauses, and then evaluates the call again. */
+  readonly [HEARTBEAT]?: CallHeartbeat | undefined;
+}
+interface CallHeartbeat {
   /**
    * Renews the caller's claims if that is due, and returns whether it has tried. Never rejects.
-   * The etcd backend calls it while the call conflicts or pauses, and then evaluates the call again.
+   * `mayHaveCommitted` is false between two commits of the call.
    */
-  readonly [HEARTBEAT]?: (() => Promise<boolean>) | undefined;
+  readonly send: (mayHaveCommitted: boolean) => Promise<boolean>;
+  /** True if the call may pause for other writers, although it is urgent. */
+  readonly mayPause: boolean;
 }
 export interface ProcedureResult<R> {
   readonly result: R;

@@ -78,6 +78,7 @@ export async function withBackgroundWork(
     lineage: () => keyspace.lineage?.(),
     connectionError: () => keyspace.connectionError?.(),
     closeTimeoutMs: () => keyspace.closeTimeoutMs?.(),
+    keysMax: () => keyspace.keysMax?.(),
     hasSlowQueue: () => keyspace.hasSlowQueue?.() ?? false,
     isReadOnly: () => keyspace.isReadOnly?.() ?? false,
     endsUnusedSessions: () => keyspace.endsUnusedSessions?.() ?? false,

@@ -110,6 +110,7 @@ function statusOf(opened: () => Keyspace | undefined): Partial<Keyspace> {
     lineage: () => opened()?.lineage?.(),
     connectionError: () => opened()?.connectionError?.(),
     closeTimeoutMs: () => opened()?.closeTimeoutMs?.(),
+    keysMax: () => opened()?.keysMax?.(),
     hasSlowQueue: () => opened()?.hasSlowQueue?.() ?? false,
     isReadOnly: () => opened()?.isReadOnly?.() ?? false,
     endsUnusedSessions: () => opened()?.endsUnusedSessions?.() ?? false,

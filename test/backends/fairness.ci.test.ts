@@ -14,6 +14,7 @@ import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { leaveWaiting } from "../support/shorthands.ts";
 
 const RUN_MS = 15_000;
+const HEARTBEAT_READS = 4;
 const increment = procedure(
   "test/counter/increment@1",
   (tx, key: string) => tx.put(utf8(key), utf8(`${Number(tx.get(utf8(key))?.value ?? 0) + 1}`)),
@@ -234,11 +235,141 @@ for (const [title, workMs, expected] of [
     isLosing = false;
   });
 
+/** Returns a connection on which only heartbeats commit while `isLosing` returns true. */
+function losing(world: Virtual, isLosing: () => boolean, hasGateway: boolean): OnCommitment {
+  const send = (request: Request): Request =>
+    isLosing() && request.kind === "txn" && request.compare.length > HEARTBEAT_READS
+      ? (HOPELESS.send?.(request) ?? request)
+      : request;
+  const { commitment } = connectAt(world, { roundTripMs: 60, send });
+  if (!hasGateway) return { commitment };
+  const keyspace: Keyspace = {
+    ...commitment.keyspace,
+    guarantee: { ...commitment.keyspace.guarantee, time: "clients" },
+    batchesCalls: undefined,
+    run: (procedure, args, { prefix, timeoutMs } = {}) =>
+      commitment.keyspace.run(procedure, args, { prefix, timeoutMs }),
+  };
+  return { commitment: { ...commitment, keyspace } };
+}
+
+for (const [title, hasGateway, timeoutMs] of [
+  ["[OPT-28] a complete that keeps conflicting keeps its claim", false, undefined],
+  ["[OPT-28] a heartbeat extends no claim beyond the job's timeoutMs", false, 3_000],
+  ["[OPT-29] a complete that keeps conflicting behind a gateway keeps its claim", true, undefined],
+] as const)
+  test(title, async () => {
+    await using world = await virtual();
+    const [{ clock }, options] = [
+      world,
+      { claimMs: 2_000, timeoutMs, retry: { maxMs: 1, minMs: 1 } },
+    ];
+    let [isLosing, repeats] = [false, 0];
+    const far = queue(
+      losing(world, () => isLosing, hasGateway),
+      "q",
+      options,
+    );
+    await queue(world.q, "q", options).add(1);
+    const [job] = (await clock.runUntil(far.claim())).jobs;
+    queue(world.q, "q", options).work(() => void repeats++);
+    isLosing = true;
+    const completing = far.complete(job?.claimId ?? "");
+    await clock.advance(5_000);
+    isLosing = false;
+    assert.equal(repeats, timeoutMs === undefined ? 0 : 1);
+    assert.equal((await clock.runUntil(completing)).ok, timeoutMs === undefined);
+  });
+
+test("[OPT-29] a worker whose turns always conflict behind a gateway keeps its claim", async () => {
+  await using world = await virtual();
+  let [isLosing, repeats] = [false, 0];
+  const signals: AbortSignal[] = [];
+  await queue(world.q, "q").add(1);
+  queue(
+    losing(world, () => isLosing, true),
+    "q",
+  ).work(({ signal }) => {
+    isLosing = true;
+    signals.push(signal);
+    queue(world.q, "q").work(() => void repeats++);
+    return world.clock.sleep(50_000);
+  });
+  await world.clock.advance(45_000);
+  isLosing = false;
+  assert.deepEqual([signals.map(({ aborted }) => aborted), repeats], [[false], 0]);
+});
+
+test("[OPT-28] a complete passes calls of claim that keep conflicting", async () => {
+  await using world = await virtual();
+  let isLosing = false;
+  const readsPolicy = (request: Request): boolean =>
+    request.kind === "txn" && request.compare.some(({ key }) => key.endsWith("q/P"));
+  const send = (request: Request): Request =>
+    isLosing && readsPolicy(request) ? (HOPELESS.send?.(request) ?? request) : request;
+  const far = queue(connectAt(world, { roundTripMs: 150, send }), "q");
+  await world.q.queue("q").addMany([{ payload: 1 }, { payload: 2 }]);
+  const [job] = (await world.clock.runUntil(far.claim())).jobs;
+  isLosing = true;
+  leaveWaiting(far.claim());
+  await world.clock.advance(1_000);
+  const completing = far.complete(job?.claimId ?? "", { timeoutMs: 4_000 });
+  assert.equal((await world.clock.runUntil(completing)).ok, true);
+});
+
+test("[OPT-27] a worker at 450 ms stores its result within 15 s beside a busy one", async () => {
+  await using world = await virtual();
+  const [{ clock }, options] = [world, { keepResultMs: 600_000 }];
+  await world.q.queue("q", options).add(0, { id: "far" });
+  queue(connectAt(world, { roundTripMs: 450 }), "q", options).work(() => clock.sleep(3_000));
+  await clock.advance(4_000);
+  await world.q
+    .queue("q", options)
+    .addMany(Array.from({ length: 900 }, (_, payload) => ({ payload })));
+  queue(connectAt(world, NEAR), "q", options).work(() => {}, { concurrency: 1 });
+  await clock.advance(17_000);
+  const result = world.q.queue("q", options).result("far", { waitMs: 0 });
+  assert.equal((await clock.runUntil(result)).ok, true);
+});
+
+test("[OPT-28] heartbeats do not keep a cancelled job running", async () => {
+  await using world = await virtual();
+  const far = queue(
+    losing(world, () => true, true),
+    "q",
+  );
+  const near = world.q.queue("q");
+  await near.add(1, { id: "a" });
+  const claiming = queue(connectAt(world, NEAR), "q").claim({ claimMs: 2_000 });
+  const [job] = (await world.clock.runUntil(claiming)).jobs;
+  await near.cancel("a");
+  leaveWaiting(far.release(job?.claimId ?? ""));
+  await world.clock.advance(4_000);
+  assert.doesNotMatch(JSON.stringify([await near.get("a")]), /"running"/);
+});
+
+test("[OPT-28] an extension does not wait for a turn that keeps conflicting", async () => {
+  await using world = await virtual();
+  const send = (request: Request): Request =>
+    request.kind === "txn" && request.compare.some(({ key }) => key.includes("q/r/"))
+      ? (HOPELESS.send?.(request) ?? request)
+      : request;
+  const [{ clock }, far] = [world, queue(connectAt(world, { roundTripMs: 100, send }), "q")];
+  await world.q.queue("q").addMany([{ payload: 1 }, { payload: 2 }]);
+  const [job] = (await clock.runUntil(queue(connectAt(world, NEAR), "q").claim())).jobs;
+  far.work(() => {});
+  await clock.advance(1_000);
+  assert.equal((await clock.runUntil(far.extend(job?.claimId ?? "", { timeoutMs: 600 }))).ok, true);
+});
+
 test("[OPT-27] a call sends no heartbeat after a single conflict", async () => {
   await using world = await virtual();
   const { keyspace } = connectAt(world, NEAR).commitment;
   let count = 0;
-  const options = { isUrgent: true, [HEARTBEAT]: () => Promise.resolve(++count > 0) };
+  const options = {
+    isUrgent: true,
+    [HEARTBEAT]: { send: () => Promise.resolve(++count > 0), mayPause: true },
+  };
   await world.clock.runUntil(keyspace.run(increment, "a", options));
   await world.q.commitment.keyspace.call({ kind: "put", key: utf8("a"), value: utf8("7") });
   await world.clock.runUntil(keyspace.run(increment, "a", options));

@@ -76,6 +76,8 @@ export interface EvaluationContext {
   /** Keyspace time, in ms since 1970. */
   readonly now: number;
   readonly tokenBase: number;
+  /** Once the batch touches this many keys, it ends before the next call that touches another. */
+  readonly keysMax?: number | undefined;
 }
 
 /** Evaluates `calls` in order. */
@@ -89,9 +91,11 @@ export function evaluate(
   const allReads = new Map<string, Read>();
   const outcomes: Outcome[] = [];
   const attempts: Attempt[] = [];
+  const keys = new Set<Bytes>();
   for (const call of calls) {
     const attempt = new Attempt(batch, cache, context.tokenBase);
     const outcome = attempt.run(call, context.now);
+    if (context.keysMax !== undefined && !addKeys(keys, attempt, context.keysMax)) break;
     for (const { read } of attempt.used.values()) addRead(allReads, read);
     // This call needs a separate commit, so end the batch before it. The batch then does not have
     // to fetch this call's uncached reads.
@@ -124,6 +128,14 @@ export function evaluate(
     writes: batch.writes,
     used: batch.used,
   };
+}
+
+/** Adds the keys that `attempt` touches. Returns false if `keys` was full and has grown. */
+function addKeys(keys: Set<Bytes>, { used, missing, writes }: Attempt, most: number): boolean {
+  const before = keys.size;
+  for (const { read } of used.values()) keys.add(read.key);
+  for (const { key } of [...missing, ...writes.values()]) keys.add(key);
+  return before < most || keys.size === before;
 }
 
 function addRead(reads: Map<string, Read>, read: Read): void {

@@ -5,10 +5,10 @@
  *
  * Invariants:
  * - I1 Requests affect only timing. Every commit still validates its reads, and errors are ignored.
- * - I2 Queues pause only in the even seconds of keyspace time. So they pause together, and for at
- *   most half of the time.
+ * - I2 Queues pause only in every other slot of keyspace time. So they pause together, and for about
+ *   half of the time at most. A slot is one second, or two for a distant writer.
  * - I3 A queue with a request pauses only for one that has starved much longer, so none wait for each other.
- * - I4 A request counts for `LIFE_MS`, even if its process dies.
+ * - I4 A request counts for two slots, even if its process dies.
  * - I5 A request names no key, because its readers may lack permission for that key.
  *   A hash can still confirm a guess.
  * - I6 A call that cannot pause passes the paused ones. A worker's turn sends heartbeats while it waits.
@@ -28,11 +28,13 @@ import type { Read } from "./reads.ts";
 /** The key of a request continues with its keyspace time and a random id. */
 export const PAUSE_PREFIX = "quorate/pause/";
 const PAUSE_MS = 1_000;
+/** A commit can take four round trips, so a writer that needs this much gets longer slots. */
+const DISTANT = { needsMs: 500, slotMs: 2_000 };
 /** A call pauses for at most this share of its remaining time. */
 const PAUSE_SHARE = 1 / 4;
 /** A turn can risk more, because its worker repeats it after a timeout. */
 const TURN_PAUSE_SHARE = 3 / 4;
-const LIFE_MS = 2_000;
+const STEADY_MS = 2_000;
 const POLL_MS = 200;
 const PAUSED_POLL_MS = 10;
 /** A request is ignored if its time differs by more than this from the time of its reader. */
@@ -44,7 +46,7 @@ const CONTENDED_MS = 300;
 const DENIED_MS = 60_000;
 const LISTED_MAX = 64;
 const HASH_MASK = 0xff_ffff;
-const OPTIONS = { isUrgent: true, timeoutMs: LIFE_MS };
+const OPTIONS = { isUrgent: true, timeoutMs: 2 * PAUSE_MS };
 
 interface Seen {
   readonly hashes: readonly number[];
@@ -69,7 +71,7 @@ export interface Waiter {
 export interface Contender {
   readonly jobs: readonly Waiter[];
   request?: (Pick<Seen, "since" | "expiresAt"> & { readonly withdraw: () => void }) | undefined;
-  /** The start of its first pause in this second. Later ones share its spare time. */
+  /** The start of its first pause in this slot. Later ones share its spare time. */
   pausedAt?: number;
 }
 
@@ -110,7 +112,11 @@ export class Fairness {
     ] as const;
     const withdraw = (): void =>
       void stored.then(() => this.#call({ kind: "txn", compare: [], success, failure: [] }));
-    queue.request = { expiresAt: this.#clock.monotonicMs() + LIFE_MS, since, withdraw };
+    queue.request = {
+      expiresAt: this.#clock.monotonicMs() + 2 * slotMsFor(needsMs),
+      since,
+      withdraw,
+    };
     return true;
   }
 
@@ -139,13 +145,15 @@ export class Fairness {
   ): Promise<void> | undefined {
     const now = this.#clock.monotonicMs();
     // A process that commits rarely starves nobody.
-    if (now - this.#polledAt > LIFE_MS) this.#polledAt = now;
+    if (now - this.#polledAt > STEADY_MS) this.#polledAt = now;
     else if (now - this.#polledAt >= POLL_MS) void this.#poll();
-    const leftMs = PAUSE_MS - (this.#now() % (2 * PAUSE_MS));
-    if (this.#seen.size === 0 || leftMs <= 0 || !batch.some((job) => job.mayPause))
-      return undefined;
+    if (this.#seen.size === 0 || !batch.some((job) => job.mayPause)) return undefined;
+    const live = [...this.#seen.values()].filter(({ expiresAt }) => now < expiresAt);
+    const slotMs = slotMsFor(Math.max(...live.map(({ needsMs }) => needsMs)));
+    const leftMs = slotMs - (this.#now() % (2 * slotMs));
+    if (leftMs <= 0) return undefined;
     const { pausedAt = -Infinity } = queue;
-    const from = now - pausedAt < PAUSE_MS ? pausedAt : now;
+    const from = now - pausedAt < slotMs ? pausedAt : now;
     const before = (queue.request?.since ?? Infinity) - PAUSE_MS;
     const written = new Set([...writes.keys()].flatMap((key) => prefixHashes(`${key}\0`)));
     const isUseful = (): boolean => {
@@ -193,10 +201,10 @@ export class Fairness {
   }
 
   async #download(key: Bytes): Promise<Seen> {
-    const expiresAt = this.#clock.monotonicMs() + LIFE_MS;
+    const seenAt = this.#clock.monotonicMs();
     const [kv] = (await this.#call({ kind: "range", key }))?.kvs ?? [];
     const [needsMs = 0, since = 0, ...hashes] = kv?.value.split(" ").map(Number) ?? [];
-    return { needsMs, since, hashes, expiresAt };
+    return { needsMs, since, hashes, expiresAt: seenAt + 2 * slotMsFor(needsMs) };
   }
 
   async #call<R extends Request>(request: R): Promise<ResponseOf[R["kind"]] | undefined> {
@@ -221,13 +229,19 @@ export class Fairness {
  * about to expire, unless heartbeats renew that claim.
  */
 export function mayPause<A>(procedure: Procedure<A, unknown>, options: RunOptions): boolean {
-  return options.isUrgent ? options[HEARTBEAT] !== undefined : procedure.separate === undefined;
+  return options.isUrgent
+    ? options[HEARTBEAT]?.mayPause === true
+    : procedure.separate === undefined;
 }
 
 /** Call it only between two commits of the queue. Returns true if it has sent any. */
 export async function sendHeartbeats({ jobs }: Contender): Promise<boolean> {
-  const sent = jobs.flatMap((job) => (job.abandoned ? [] : (job.heartbeat?.() ?? [])));
+  const sent = jobs.flatMap((job) => (job.abandoned ? [] : (job.heartbeat?.send(false) ?? [])));
   return (await Promise.all(sent)).includes(true);
+}
+
+function slotMsFor(needsMs: number): number {
+  return needsMs >= DISTANT.needsMs ? DISTANT.slotMs : PAUSE_MS;
 }
 
 /** Returns how long the queue can pause, counted from the monotonic time `from`. */

@@ -11,8 +11,8 @@
  *   retried, and its calls fail as indefinite.
  * - I2 A call's result or error reflects the state at a single point after the call began. Its
  *   reads were either fetched after the call began or validated by a commit.
- * - I3 Calls with the same contention key complete in order, except that urgent calls pass a backlog
- *   or a pause.
+ * - I3 Calls with the same contention key complete in order, except that urgent calls pass a backlog,
+ *   a pause or calls that keep conflicting.
  * - I4 A commit is not sent, or sent again, after one of its writing calls has timed out or was
  *   aborted. This needs a backend that provides `transact`.
  *
@@ -168,7 +168,7 @@ interface Job extends Call, Waiter {
   readonly isRenewal: boolean;
   readonly bulk: number;
   conflicts: number;
-  /** The monotonic time of its first conflict. */
+  /** The monotonic time at which its first losing commit was sent. */
   conflictedAt?: number;
   /** True if another call of its batch timed out or was aborted, which can cancel the commit. */
   isSurvivor?: boolean;
@@ -339,8 +339,10 @@ class Pump {
     queue.jobs = urgentFirst(queue.jobs, this.#limit);
     // Survivors go without later calls. Otherwise new calls with short timeouts could cancel every commit.
     const survivors = queue.jobs.slice(0, CALLS_MAX).findLastIndex((job) => job.isSurvivor) + 1;
-    const passing = queue.hasPaused ? queue.jobs.filter((job) => !job.mayPause).length : 0;
-    if (passing > 0) queue.jobs = toFront(queue.jobs, (job) => !job.mayPause);
+    const passes = (job: Job): boolean => (queue.hasPaused ? !job.mayPause : job.isUrgent);
+    const mayPass = queue.hasPaused || hasStarvedHolder(queue, beganAt);
+    const passing = mayPass ? queue.jobs.filter(passes).length : 0;
+    if (passing > 0) queue.jobs = toFront(queue.jobs, passes);
     queue.hasPaused = false;
     const most = Math.min(passing, CALLS_MAX) || survivors || CALLS_MAX;
     const count = queue.runsSingleCall ? 1 : this.#limit.count(queue.jobs, most);
@@ -369,6 +371,9 @@ class Pump {
   async #round(round: Round): Promise<void> {
     const { queue, jobs } = round;
     const { transactAlone } = this.#options;
+    // On a slow backend, this saves reading each key again for the commit.
+    if (transactAlone && this.#keyspace.keysMax?.() !== undefined)
+      return await this.#roundAlone(round, transactAlone);
     if (transactAlone && this.#options.clock.monotonicMs() < (queue.losingUntil ?? -Infinity))
       return await this.#roundAlone({ queue, jobs: jobs.slice(0, ALONE_CALLS_MAX) }, transactAlone);
     const { cache, evaluation } = await this.#fetchAndEvaluate(round);
@@ -442,10 +447,12 @@ class Pump {
     const empty: Cache = { revision: 0, results: new Map(), freshFor: inside ? this.#calls : 0 };
     let cache = inside ? empty : (queue.cache ?? empty);
     let isPinned = false;
+    const keysMax = this.#keyspace.keysMax?.();
     for (let rounds = 0; rounds < READ_ROUNDS_MAX; rounds++) {
       const evaluation = evaluate(jobs, cache, {
         now: await this.#now(inside),
         tokenBase: this.#options.tokenBase?.() ?? 0,
+        keysMax,
       });
       const { missing, allReads, writes, outcomes } = evaluation;
       const isFresh = isFreshFor(cache, jobs.slice(0, outcomes.length));
@@ -613,7 +620,7 @@ class Pump {
     const now = this.#options.clock.monotonicMs();
     for (const job of jobs) {
       job.state.sent = false;
-      job.conflictedAt ??= now;
+      job.conflictedAt ??= now - roundTripMs;
       job.conflicts++;
     }
     if (jobs.some((job) => job.conflicts >= IMMEDIATE_RETRIES)) queue.losingUntil = now + LOSING_MS;
@@ -630,7 +637,8 @@ class Pump {
       this.#enqueue(`${job.prefix}\n${job.procedure.separate()}`, job);
     }
     const { conflicts: most = 0, conflictedAt = now, timeoutMs = Infinity } = queue.jobs[0] ?? {};
-    const needsPause = now - conflictedAt >= Math.min(STARVING.ms, STARVING.share * timeoutMs);
+    const needsPause =
+      most > 1 && now - conflictedAt >= Math.min(STARVING.ms, STARVING.share * timeoutMs);
     this.#fairness?.noteContention();
     if (needsPause && this.#fairness?.request(queue, reads, roundTripMs, now - conflictedAt))
       queue.requestedFor = this.#calls;
@@ -687,6 +695,14 @@ class Pump {
       remedy: "Try again later, or make these calls from fewer processes.",
     });
   }
+}
+
+/** A call on a claim must not wait for requests for new work, which lose more often. */
+function hasStarvedHolder({ jobs }: Queue, now: number): boolean {
+  return (
+    jobs.some(({ conflictedAt = now }) => now - conflictedAt >= STARVING.ms) &&
+    jobs.some(({ heartbeat }) => heartbeat?.mayPause === false)
+  );
 }
 
 /** Tests every call, because an urgent call can precede older ones (I2). */

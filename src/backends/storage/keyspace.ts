@@ -35,6 +35,7 @@ import { validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { optimistic, type Evaluate, type Prepare } from "../optimistic/pump.ts";
 import { Feed } from "./feed.ts";
+import { Pace } from "./pace.ts";
 import type { Storage } from "./port.ts";
 import { execute, expireLease, overdueLeases } from "./requests.ts";
 import { Rows } from "./rows.ts";
@@ -82,6 +83,7 @@ class StorageKeyspace implements Keyspace {
   readonly batchesCalls = true;
   readonly #storage: Storage;
   readonly #ports: Ports;
+  readonly #pace: Pace;
   readonly #feed: Feed;
   readonly #evaluate: Evaluate;
   readonly #limiter: Limiter;
@@ -109,7 +111,8 @@ class StorageKeyspace implements Keyspace {
     this.#storage = storage;
     this.#ports = ports;
     this.#limiter = new Limiter(RUNNING_MAX, ports.clock);
-    this.#feed = new Feed(ports.clock, (work) => this.#transact(work));
+    this.#pace = new Pace(ports.clock);
+    this.#feed = new Feed(ports.clock, this.#pace, (work) => this.#transact(work));
     this.#evaluate = optimistic(this, {
       ...ports,
       now: () => this.#readClock(),
@@ -217,10 +220,10 @@ class StorageKeyspace implements Keyspace {
     if (this.#state === "closed") throw closedError(this.label);
     let running: Promise<T> | undefined;
     let hasChanged = false;
-    const runs = this.#runs;
+    const [runs, sentAt] = [this.#runs, this.#ports.clock.monotonicMs()];
     try {
       running = this.#storage.transaction(async (tx) => {
-        const rows = await Rows.open(tx, this.label);
+        const rows = await Rows.open(this.#pace.measure(tx), this.label);
         const before = rows.revision;
         const result = await work(rows);
         await rows.finish();
@@ -242,6 +245,7 @@ class StorageKeyspace implements Keyspace {
       this.#setState("suspended");
       throw this.#connectionError;
     } finally {
+      this.#pace.noteEnd(sentAt);
       if (running !== undefined) this.#inFlight.delete(running);
     }
   }
@@ -262,7 +266,7 @@ class StorageKeyspace implements Keyspace {
     await this.#expireLeases();
     void (async () => {
       while (!signal.aborted && this.#state !== "closed") {
-        await sleep(idle(this.#ports.clock), EXPIRY_POLL_MS, signal);
+        await sleep(idle(this.#ports.clock), EXPIRY_POLL_MS + this.#pace.pollPauseMs, signal);
         if (!signal.aborted) await this.#expireLeases();
       }
     })();
@@ -295,6 +299,14 @@ class StorageKeyspace implements Keyspace {
   #endCommit(commit: object, hasFailed: boolean): void {
     if (this.#commits.delete(commit) && hasFailed)
       this.#commitFailedAt = this.#ports.clock.monotonicMs();
+  }
+
+  keysMax(): number | undefined {
+    return this.#pace.keysMax;
+  }
+
+  hasSlowQueue(): boolean {
+    return this.#pace.hasQueue;
   }
 
   connectionError(): QuorateError | undefined {

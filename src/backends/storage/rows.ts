@@ -58,6 +58,8 @@ const fixed = (number: bigint | number): string =>
 export class Rows {
   readonly #tx: StorageTransaction;
   readonly #changes: WatchEvent[] = [];
+  /** The current version of the keys that this transaction has seen. Each saves a statement. */
+  readonly #known = new Map<Bytes, KeyValue | undefined>();
   #head: Head;
 
   private constructor(tx: StorageTransaction, head: Head) {
@@ -111,7 +113,12 @@ export class Rows {
     const undone = newer.flat().filter(({ kv }) => covers(range, kv.key));
     const upper = end === undefined ? "l" : `k${hex(end)}`;
     const count = range.end === undefined ? 1 : limit + undone.length;
-    const kvs = await read<KeyValue>(this.#tx, `k${hex(range.key)}`, upper, count);
+    const isKnown = range.end === undefined && this.#known.has(range.key);
+    const kvs = isKnown
+      ? [this.#known.get(range.key) ?? []].flat()
+      : await read<KeyValue>(this.#tx, `k${hex(range.key)}`, upper, count);
+    if (range.end === undefined) this.#known.set(range.key, kvs[0]);
+    else for (const kv of kvs) this.#known.set(kv.key, kv);
     if (undone.length === 0) return kvs;
     const byKey = new Map(kvs.map((kv) => [kv.key, kv]));
     for (const { kv, prevKv } of undone.reverse())
@@ -152,6 +159,7 @@ export class Rows {
   async #record(change: WatchEvent): Promise<void> {
     this.#changes.push(change);
     const [{ key, lease }, before] = [change.kv, change.prevKv?.lease ?? 0n];
+    this.#known.set(key, change.kind === "put" ? change.kv : undefined);
     if (before === lease) return;
     if (before !== 0n) await this.#tx.delete(`m${fixed(before)}${hex(key)}`);
     if (lease !== 0n) await this.#tx.put(`m${fixed(lease)}${hex(key)}`, encode(key));

@@ -16,7 +16,7 @@
  */
 import { must } from "../../base/assert.ts";
 import { asFailure, QuorateError, type Failure } from "../../base/errors.ts";
-import type { Keyspace, RunOptions } from "../../contract/keyspace.ts";
+import { HEARTBEAT, type Keyspace, type RunOptions } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { BATCH_KEYS_MAX, type Procedure, type Tx } from "../../contract/procedure.ts";
 import { bulkOf } from "../../contract/send-window.ts";
@@ -32,6 +32,7 @@ const STEPS_MAX = 128;
 const STEADY_BATCHES = 8;
 /** During a backlog, the calls on hot keys move to the end of the queue at this interval. */
 const TURN_MS = 250;
+const HEARTBEAT_MS = 500;
 /** A key is hot above this share of a batch. Postponing rarer keys would only add latency. */
 const HOT_SHARE = 1 / 16;
 /** Each step is checked separately, so that an invalid one does not fail the others. */
@@ -151,11 +152,22 @@ class StepBatcher<S, R> extends Batcher<S, R> {
       const call = this.#batcherOf(options).enqueue(step, options);
       // Folded steps share most of their bytes.
       if (folding === undefined && !call.isRenewal) call.bulk = bulkOf(step);
+      this.#sendHeartbeats(call, options);
       return call.result;
     }
     return keyspace
       .run(this.#procedure, [step], { ...options, prefix })
       .then(({ result }) => unwrapStep(result[0]));
+  }
+
+  /** A gateway to etcd cannot call back when a commit conflicts, so a timer stands in for it. */
+  #sendHeartbeats(call: Call<S, R>, { [HEARTBEAT]: heartbeat }: RunOptions): void {
+    const { keyspace, clock } = this.layer;
+    // Of all backends, only etcd uses the clocks of its clients.
+    if (heartbeat === undefined || keyspace.guarantee.time !== "clients") return;
+    const send = (): void => void (call.isSettled || heartbeat.send(true).then(wait));
+    const wait = (): void => void clock.after(HEARTBEAT_MS, send, { idle: true });
+    wait();
   }
 
   #batcherOf(options: RunOptions): StepBatcher<S, R> {

@@ -24,6 +24,27 @@ const SAFE_SHARE = 0.9;
 /** The minimum request timeout. On a slow backend, a short `claimMs` would fail every request. */
 const REQUEST_MS_MIN = 1_000;
 
+/** A new connection and a repeated request take about this many round trips. Short ones do not matter. */
+const RECONNECT = { roundTrips: 10, fromMs: 100 };
+const RENEW_SHARE_MIN = 1 / 10;
+
+/** Returns the extra time that a renewal needs if its connection dies, where a request takes `requestMs`. */
+export function reconnectMs(requestMs: number): number {
+  return requestMs < RECONNECT.fromMs ? 0 : Math.ceil(RECONNECT.roundTrips * requestMs);
+}
+
+/**
+ * Returns the time from one request to the next renewal. On a slow link, it leaves room to reconnect.
+ * It also leaves a gap after the reply, in which an idle process can exit.
+ */
+export function renewalDelayMs(ttlMs: number, requestMs: number): number {
+  const [usualMs, leastMs] = [
+    ttlMs * RENEW_SHARE,
+    Math.max(ttlMs * RENEW_SHARE_MIN, 1.5 * requestMs),
+  ];
+  return Math.min(usualMs, Math.max(leastMs, usualMs - reconnectMs(requestMs)));
+}
+
 /** A renewal leaves time for a retry. If a retry would be no faster, it may use the rest of its claim. */
 export function renewalTimeoutMs(
   { layer }: PrimitiveObject,

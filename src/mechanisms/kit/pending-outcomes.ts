@@ -52,6 +52,7 @@ interface Refusal {
 
 /** One turn claims at most this many tasks, and carries at most this many outcomes. */
 const TURN_MAX = 128;
+const KEYS_PER_ITEM = 3;
 /** Each successful turn raises a lowered limit by this factor. */
 const GROWTH = 1.02;
 const DEFER_MS = 1_000;
@@ -78,6 +79,7 @@ export function turnWindows(clock: Clock, connection: Keyspace): TurnWindows {
 
 export class PendingOutcomes<A extends Reporter> {
   readonly #clock: Clock;
+  readonly #connection: Keyspace;
   readonly #ended = new Set<A>();
   #fresh = new Map<A, Bulky>();
   readonly #batchLimit: BatchLimit;
@@ -108,6 +110,7 @@ export class PendingOutcomes<A extends Reporter> {
   constructor(clock: Clock, connection: Keyspace) {
     this.#window = turnWindows(clock, connection).outcomes;
     this.#clock = clock;
+    this.#connection = connection;
     this.#batchLimit = new BatchLimit(clock);
   }
 
@@ -131,9 +134,11 @@ export class PendingOutcomes<A extends Reporter> {
 
   /** An estimate of how many items fit into one request. */
   get limit(): number {
+    // A limit of 1 would blame a failed turn on its item.
+    const most = Math.max(2, Math.ceil((this.#connection.keysMax?.() ?? Infinity) / KEYS_PER_ITEM));
     return this.#turnIs !== "usual" || this.#suspect !== undefined
       ? 1
-      : Math.min(Math.floor(this.#limit), this.#searchLimit);
+      : Math.min(Math.floor(this.#limit), this.#searchLimit, most);
   }
 
   get bulkMax(): number {

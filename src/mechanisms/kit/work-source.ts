@@ -67,7 +67,7 @@ export interface TurnRequest<T, D> {
   /** The timeout of each request, in ms. */
   readonly timeoutMs: number;
   /** A source that has `renew` passes this as the `HEARTBEAT` of its turn. */
-  readonly heartbeat: () => Promise<boolean>;
+  readonly heartbeat: (mayHaveCommitted: boolean) => Promise<boolean>;
 }
 
 export type TurnReply<T> =

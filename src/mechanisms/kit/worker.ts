@@ -316,10 +316,13 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const held = (): T[] => [...this.#attempts.values()].flatMap((a) => (a.isHeld ? a.task : []));
     let sentAt = this.#clock.monotonicMs();
     // The smallest turn carries only its item, so that nothing else can cause its refusal.
-    const room = limit === 1 && items.length > 0 ? 0 : limit;
+    // After a lost race, outcomes go alone too, because claims need more round trips.
+    const isStarved = this.#isContended && sent.length > 0;
+    const room = isStarved || (limit === 1 && items.length > 0) ? 0 : limit;
     const want =
       sentAt < this.#claimsFrom ? 0 : Math.min(this.#capacity, room, claimsMax, this.#startLimit);
     const timeoutMs = renewalTimeoutMs(this.#on, source.claimMs, source.shortClaimMs);
+    const starvedMs = isStarved ? Math.min(source.claimMs * RENEW_SHARE, STARVED_MS) : 0;
     this.#pollAt = this.#renewAt = Infinity;
     this.#wakeUps.turnBegins();
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
@@ -335,9 +338,13 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       bulkMax,
       busyMs,
       leaves,
-      timeoutMs: Math.max(timeoutMs, this.#isContended ? CONTENDED_TURN_MS : 0),
-      // The turn is sent again after this, so its claims begin no earlier.
-      heartbeat: () => this.#heartbeat((sentAt = this.#clock.monotonicMs()), timeoutMs),
+      timeoutMs: Math.max(timeoutMs, this.#isContended ? CONTENDED_TURN_MS : 0, starvedMs),
+      heartbeat: (mayHaveCommitted: boolean) => {
+        const now = this.#clock.monotonicMs();
+        // The turn is sent again after this, so its claims begin no earlier.
+        if (!mayHaveCommitted) sentAt = now;
+        return this.#heartbeat(now, timeoutMs);
+      },
     };
     this.#isContended = false;
     const reply = await source.turn(request);

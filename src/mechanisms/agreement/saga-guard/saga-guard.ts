@@ -35,7 +35,7 @@ export interface SagaGuardOptions {
    * compensation does nothing.
    */
   readonly keepMs: number;
-  /** Without `tx`: how long a compensation waits for an unresponsive step. Default: 10,000. */
+  /** Without `tx`: how long a compensation waits for an unresponsive step. If it is not set, slow replies can double it. Default: 10,000. */
   readonly claimMs?: number | undefined;
 }
 

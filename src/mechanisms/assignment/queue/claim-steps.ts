@@ -30,7 +30,14 @@ import {
 import { type ClaimedJob, claimJobs } from "./claiming.ts";
 import { applyLateReport, applyReport, type Report, storeNotes } from "./reports.ts";
 import { goIdle, IDLE_MS, IDLE_TURN_MS, type Turn } from "./turn.ts";
-import { arrive, countWorker, removeWorker, storeWorker } from "./worker-records.ts";
+import {
+  arrive,
+  countWorker,
+  type Heartbeat,
+  removeWorker,
+  renewWorker,
+  storeWorker,
+} from "./worker-records.ts";
 import { policySchema } from "./policy.ts";
 
 interface ClaimStep extends Pick<Turn, "by" | "want" | "policy"> {
@@ -204,6 +211,17 @@ export function renew(jobs: Jobs, step: RenewStep): Renewed {
   if (step.value !== undefined || step.lines !== undefined)
     storeNotes(jobs, job, { ...step, is: "progress", claim: entry.modRevision }, true);
   return { is: "renewed", until };
+}
+
+/** Like `renewWorker`, but keeps I2 and I4 for a claim by id. */
+export function applyHeartbeat(jobs: Jobs, step: Heartbeat): boolean {
+  const [name, { token = 0 }, { now }] = [jobOfHolder(step.worker), step, jobs.tx];
+  if (name === undefined) return renewWorker(jobs, step);
+  const [entry, job] = [entryOf(jobs, { job: name, token }), jobs.job(name)];
+  // `isCancelled` would conflict with the cancellation of any other job.
+  if (entry === undefined || job === undefined || jobs.get(keys.cancelled(name))) return false;
+  const claimMs = claimEnd(job, triesOf(entry.value).startedAt ?? now, now + step.claimMs) - now;
+  return claimMs > 0 && renewWorker(jobs, { ...step, claimMs });
 }
 
 /** If `worker` is a claim by id that has reached its job's `timeoutMs`, fails that attempt. */

@@ -11,7 +11,7 @@ import { QuorateError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
-import { type CallOptions, TIMEOUT_MS } from "../../../contract/keyspace.ts";
+import { type CallOptions, HEARTBEAT, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import { isDuration } from "../../../contract/retry-options.ts";
 import { processName } from "../../kit/attempt-history.ts";
 import { exceedsLimit } from "../../kit/batch.ts";
@@ -54,8 +54,8 @@ import {
 } from "./claim-steps.ts";
 import { keepsResult } from "./claiming.ts";
 import type { QueueDefinition } from "./definition.ts";
-import { CALLER_SIGN, formatJobNumber, keys, LOG_LINES_MAX } from "./layout.ts";
-import { queueSteps, queueTurns } from "./procedures.ts";
+import { CALLER_SIGN, formatJobNumber, holderOf, keys, LOG_LINES_MAX } from "./layout.ts";
+import { heartbeats, queueSteps, queueTurns } from "./procedures.ts";
 import { factsOf, progressOf } from "./running-job.ts";
 import { CLAIM_MS_MIN, policyOf } from "./policy.ts";
 import { type Define, PolicyCalls } from "./policy-calls.ts";
@@ -69,6 +69,11 @@ const STAGED_MAX = 1_000;
 const STAGED_MS_MAX = 500;
 /** A waiting call asks for no jobs in the last tenth of its `timeoutMs`, up to this long. */
 const REPLY_MS_MAX = 250;
+/**
+ * A call that has lost against other writers for `afterMs` extends its claim to `claimMs` from then.
+ * It does not know the claim's deadline, so it cannot wait until that is near.
+ */
+const CONTENDED = { afterMs: 200, everyMs: 5_000, claimMs: 10_000 };
 /** A claim id is the name of the job and the token. */
 const CLAIM_ID = /^([a-k][0-9a-z]{1,11})-(\d{1,16})$/;
 
@@ -313,8 +318,24 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
   }
 
   #send<R>(step: CallerStep, options?: CallOptions): Promise<R> {
-    const on = step.do === "claim" ? this.#on : this.#on.urgent;
-    return on.step(queueTurns, { ...step, prefix: this.#on.prefix }, options) as Promise<R>;
+    const whole = { ...step, prefix: this.#on.prefix };
+    if (step.do === "claim") return this.#on.step(queueTurns, whole, options) as Promise<R>;
+    // A pause would count towards the job's `timeoutMs`.
+    const call = { ...options, [HEARTBEAT]: { send: this.#heartbeatOf(step), mayPause: false } };
+    return this.#on.urgent.step(queueTurns, whole, call) as Promise<R>;
+  }
+
+  #heartbeatOf({ job, token }: ClaimRef): () => Promise<boolean> {
+    const [{ prefix, layer, urgent }, { afterMs, everyMs, claimMs }] = [this.#on, CONTENDED];
+    let dueAt = layer.clock.monotonicMs() + afterMs;
+    return async () => {
+      if (layer.clock.monotonicMs() < dueAt) return false;
+      dueAt = layer.clock.monotonicMs() + everyMs;
+      const step = { prefix, worker: holderOf(job), token, claimMs };
+      // The call itself meets the same error or loss, and reports it.
+      await urgent.step(heartbeats, step, { timeoutMs: everyMs }).catch(() => {});
+      return true;
+    };
   }
 }
 

@@ -8,6 +8,7 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { type FlowSize, flowSizeSchema } from "./backlog.ts";
 import {
+  applyHeartbeat,
   callerStepFields,
   claim,
   renew,
@@ -84,13 +85,7 @@ import { prefixEnd } from "../../kit/name.ts";
 import { keepNotice, keepNoticeThroughRetry } from "./notices.ts";
 import { ACTIONS, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
-import {
-  expireArgs,
-  expireWorker,
-  type Heartbeat,
-  heartbeatSchema,
-  renewWorker,
-} from "./worker-records.ts";
+import { expireArgs, expireWorker, type Heartbeat, heartbeatSchema } from "./worker-records.ts";
 import {
   type DefinedPolicy,
   type JobPart,
@@ -416,14 +411,19 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
 export const queueTurns: typeof queueSteps = {
   ...queueSteps,
   name: "assignment/queue/turns@2",
+  // An extension rarely conflicts, so it does not share a commit with steps that often do.
+  contention: (steps) =>
+    Array.isArray(steps) && steps.every((step?: QueueStep) => step?.do === "renew")
+      ? "assignment/queue/extensions"
+      : queueSteps.contention(steps),
   isRenewal: (step) => step.do === "renew" || step.do === "turn",
 };
 
-/** Renews the claims of a worker. It touches only that worker's record, so other workers cause no conflict. */
+/** Renews the claims of a worker. It touches no shared key, so other workers cause no conflict. */
 export const heartbeats: BatchProcedure<Heartbeat, boolean> = batchProcedure(
   "assignment/queue/heartbeats@1",
   heartbeatSchema,
-  (tx, step) => renewWorker(jobsOf(tx, step.prefix), step),
+  (tx, step) => applyHeartbeat(jobsOf(tx, step.prefix), step),
   { isRenewal: () => true },
 );
 

@@ -74,6 +74,8 @@ export const heartbeatSchema = is.shape({
   prefix: is.prefix,
   worker: workerId,
   claimMs: is.durationMs,
+  /** Set if the worker is a claim by id. */
+  token: is.optional(is.count),
 });
 export type Heartbeat = is.Read<typeof heartbeatSchema>;
 

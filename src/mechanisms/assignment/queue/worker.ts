@@ -190,7 +190,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const notices = { told: request.told, wantsFailures: request.wantsFailures && !isFull };
     const [turn, reports] = [++this.#turn, [...progress, ...outcomes]];
     const whole = { do: "turn", ...step, ...notices, turn, reports, payloadMax } as const;
-    const options = { timeoutMs, [HEARTBEAT]: request.heartbeat };
+    const options = { timeoutMs, [HEARTBEAT]: { send: request.heartbeat, mayPause: true } };
     const reply = await this.call(whole, options).catch((error: unknown) => {
       this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
       // The backend registers a worker only in turn 1.

@@ -25,11 +25,11 @@ import type { Session } from "../../../contract/layer.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import { type Cancel, type Clock, idle, sleep } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
+import { RENEW_SHARE, renewalDelayMs } from "../../kit/claim.ts";
 import { liveSignal } from "../../kit/live-signal.ts";
 import { isTransient } from "../../kit/transient.ts";
 
-/** Fractions of the TTL: the interval between renewals, and the safety margin for clock drift. */
-const RENEW_SHARE = 1 / 3;
+/** The safety margin for clock drift, as a fraction of the TTL. */
 const MARGIN_SHARE = 1 / 10;
 /**
  * The limits of the first and of every pause after a failed renewal, as fractions of the TTL. They
@@ -55,7 +55,8 @@ export interface OwnedSession extends Session {
 }
 
 /**
- * Obtains a lease and keeps renewing it. Cost: one flush to open, then three round trips per TTL.
+ * Obtains a lease and keeps renewing it. Cost: one flush to open, then three round trips per TTL,
+ * or up to ten on a slow link.
  */
 export async function openSession(
   keyspace: Keyspace,
@@ -93,6 +94,8 @@ class Heartbeat implements OwnedSession {
   #hasEnded = false;
   /** When the newest confirmed request was sent. */
   #confirmedAt: number;
+  /** The durations of the last two requests. A single slow one does not show a slow link. */
+  #requestMs: readonly [number, number];
   #holds = 0;
   #cancelRenew: Cancel = () => {};
   #cancelExpiryTimer: Cancel = () => {};
@@ -121,6 +124,7 @@ class Heartbeat implements OwnedSession {
     this.lease = lease;
     this.ttlMs = ttlMs;
     this.#confirmedAt = sentAt;
+    this.#requestMs = [clock.monotonicMs() - sentAt, Infinity];
     this.#scheduleRenewal(this.#msUntilRenewal());
     this.#startExpiryTimer();
     // After a process pause, other timers may fire before the expiry timer. So check the deadline
@@ -200,7 +204,8 @@ class Heartbeat implements OwnedSession {
 
   /** Counts from the last request, as the deadline does. A slow reply then costs no retry time. */
   #msUntilRenewal(): number {
-    return Math.max(0, this.ttlMs * RENEW_SHARE - (this.#clock.monotonicMs() - this.#confirmedAt));
+    const delayMs = renewalDelayMs(this.ttlMs, Math.min(...this.#requestMs));
+    return Math.max(0, delayMs - (this.#clock.monotonicMs() - this.#confirmedAt));
   }
 
   #scheduleRenewal(delayMs: number): void {
@@ -250,6 +255,7 @@ class Heartbeat implements OwnedSession {
       if (!this.#renewals.delete(renewal) || this.#check()) return;
       if (renewed.ttlMs <= 0) return this.markExpired();
       this.#confirmedAt = Math.max(this.#confirmedAt, sentAt);
+      this.#requestMs = [this.#clock.monotonicMs() - sentAt, this.#requestMs[0]];
       this.#backoff.reset();
       this.#endOverlap();
     } catch (error) {

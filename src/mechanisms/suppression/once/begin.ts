@@ -38,7 +38,7 @@ export type Answered =
   | OnceRefusal;
 
 /** The request for a claim, with the time limits of its call. */
-export interface Wanted {
+export interface Wanted extends Pick<Claimed, "mayGrow"> {
   readonly name: string;
   readonly step: OnceStep & { readonly do: "begin"; readonly key: Bytes };
   readonly wait: Wait;
@@ -52,11 +52,12 @@ const STALE_MAX = 3;
 /** Starts the time limits of a call. Throws INVALID for an invalid key or payload. */
 export function newClaim(
   on: PrimitiveObject,
-  { keepMs, onUnknown, inFlight = "attach", claimMs = CLAIM_MS }: OnceOptions,
+  { keepMs, onUnknown, inFlight = "attach", claimMs: givenMs }: OnceOptions,
   name: string,
   { payload, waitMs = Infinity, signal, timeoutMs }: BeginOptions,
 ): Wanted {
   const { clock, sha256, entropy } = on.layer;
+  const claimMs = givenMs ?? CLAIM_MS;
   const [key, print] = [recordKey(on, name), fingerprint(payload, sha256)];
   const [hold, claim] = [onUnknown === "hold", randomId(entropy)];
   const beganAt = clock.monotonicMs();
@@ -77,7 +78,8 @@ export function newClaim(
     },
   };
   const salt = on.layer.keyspace.sql === undefined ? claim : undefined;
-  return { name, step: { do: "begin", key, claim, print, claimMs, keepMs, hold, salt }, wait };
+  const step = { do: "begin", key, claim, print, claimMs, keepMs, hold, salt } as const;
+  return { name, step, wait, mayGrow: givenMs === undefined };
 }
 
 /**
@@ -86,7 +88,7 @@ export function newClaim(
  */
 export async function claimKey(
   on: PrimitiveObject,
-  { name, step, wait }: Wanted,
+  { name, step, wait, mayGrow }: Wanted,
   isHeld = false,
 ): Promise<Claimed | Answered> {
   const [{ clock, sha256 }, { key, claim, claimMs }] = [on.layer, step];
@@ -106,7 +108,7 @@ export async function claimKey(
       case "yours": {
         const { attempt, until } = reply;
         const effectKey = effectKeyOf(key, reply, sha256);
-        return { key, claim, claimMs, sentAt, attempt, effectKey, until };
+        return { key, claim, claimMs, mayGrow, sentAt, attempt, effectKey, until };
       }
       case "locked":
         if (!(await waitForTransaction(on, key, wait))) return refuseInFlight(name);

@@ -13,7 +13,14 @@ import { idle } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { attemptMs } from "../../kit/call-time.ts";
-import { Claim, HandlerSignal, RENEW_SHARE, renewalTimeoutMs } from "../../kit/claim.ts";
+import {
+  Claim,
+  HandlerSignal,
+  reconnectMs,
+  RENEW_SHARE,
+  renewalDelayMs,
+  renewalTimeoutMs,
+} from "../../kit/claim.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { waitWarner } from "../../kit/warn.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
@@ -60,6 +67,8 @@ export interface Claimed {
   readonly key: Bytes;
   readonly claim: string;
   readonly claimMs: number;
+  /** True if `claimMs` is the default, which grows on a slow link. */
+  readonly mayGrow: boolean;
   /** The monotonic time at which the request for the claim was sent, in ms. */
   readonly sentAt: number;
   readonly attempt: number;
@@ -91,6 +100,8 @@ export type Step = OnceStep extends infer S
 const TOO_LARGE = "result is too large";
 /** The longest pause after a failed renewal, as a share of `claimMs`. */
 const RETRY_SHARE = 1 / 15;
+/** With each renewal, an earlier slow reply counts this much less. */
+const SLOW_DECAY = 3 / 4;
 
 /**
  * `signal` is an own property, so that a spread copies it. All attempts share its getter. In V8, a
@@ -180,23 +191,28 @@ function keepRenewing(
   let isStopped = false;
   let confirmedAt = claimed.sentAt;
   let backoff: Backoff | undefined;
+  const ageMs = clock.monotonicMs() - claimed.sentAt;
+  let slowestMs = ageMs;
   const renew = async (): Promise<void> => {
     const sentAt = clock.monotonicMs();
-    const step = { do: "extend", claimMs, isResolvable: attempt.isResolvable } as const;
-    const timeoutMs = renewalTimeoutMs(on, claimMs);
+    // More frequent renewals would add load to a backend that is already slow.
+    const forMs = claimMs + (claimed.mayGrow ? Math.min(claimMs, reconnectMs(slowestMs)) : 0);
+    const step = { do: "extend", claimMs: forMs, isResolvable: attempt.isResolvable } as const;
+    const timeoutMs = renewalTimeoutMs(on, forMs, claimMs);
     const isMine = await send(on, claimed, step, timeoutMs).catch(() => undefined);
     if (isMine === false) return claim.lose("its claim was taken over");
-    if (isMine === true) claim.renewed((confirmedAt = sentAt));
+    if (isMine === true) claim.renewed((confirmedAt = sentAt), forMs);
+    slowestMs = Math.max(slowestMs * SLOW_DECAY, clock.monotonicMs() - sentAt);
     // At the usual interval, two failed renewals would cost the claim.
-    if (isMine === true || clock.monotonicMs() > confirmedAt + claimMs) backoff = undefined;
+    if (isMine === true || clock.monotonicMs() > confirmedAt + forMs) backoff = undefined;
     else backoff ??= new Backoff(on.layer, { maxMs: claimMs * RETRY_SHARE });
     if (!isStopped) renewAfter(sentAt, backoff?.nextMs());
   };
   const renewAfter = (sentAt: number, ms = claimMs * RENEW_SHARE): void => {
     cancel = clock.after(sentAt + ms - clock.monotonicMs(), () => void renew());
   };
-  const ageMs = clock.monotonicMs() - claimed.sentAt;
-  if (ageMs < claimMs * RENEW_SHARE) renewAfter(claimed.sentAt);
+  if (ageMs < claimMs * RENEW_SHARE)
+    renewAfter(claimed.sentAt, renewalDelayMs(claimMs, claimed.mayGrow ? ageMs : 0));
   else
     cancel = clock.after(0, () => {
       // The claim's reply was slow, so a renewal is already due. If the work has ended, delay the

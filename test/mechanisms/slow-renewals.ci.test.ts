@@ -1,0 +1,151 @@
+/** Tests in virtual time that the default leases outlast a dead connection or a slow storage. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { openStorage } from "../../src/backends/storage/keyspace.ts";
+import type { Storage } from "../../src/backends/storage/port.ts";
+import type { OnCommitment } from "../../src/contract/layer.ts";
+import { counter } from "../../src/mechanisms/aggregation/counter/counter.ts";
+import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
+import { openSession } from "../../src/mechanisms/membership/session/session.ts";
+import { once } from "../../src/mechanisms/suppression/once/once.ts";
+import { JobError } from "../../src/sdk/index.ts";
+import { type Virtual, virtual } from "../../src/testing/index.ts";
+import { memoryStorage } from "../support/memory-storage.ts";
+import { leaveWaiting } from "../support/shorthands.ts";
+import { wrapped } from "../support/wrapped.ts";
+
+const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
+const WORK_MS = 90_000;
+
+/** Returns a connection that is silent for `silentMs`, from its request number `diesAt` on. */
+function dying({ q, clock }: Virtual, roundTripMs: number, diesAt: number, silentMs: number) {
+  let [count, silentUntil] = [0, 0];
+  const send = async (): Promise<void> => {
+    if (++count === diesAt) silentUntil = clock.elapsedMs + silentMs;
+    await clock.sleep(Math.max(roundTripMs, silentUntil - clock.elapsedMs));
+  };
+  return wrapped(q, (inner) => ({
+    run: (...all) => send().then(() => inner.run(...all)),
+    call: (...all) => send().then(() => inner.call(...all)),
+  }));
+}
+
+async function holdSession({ commitment }: OnCommitment): Promise<AbortSignal> {
+  const { keyspace, clock, entropy } = commitment;
+  return (await openSession(keyspace, clock, { ttlMs: 10_000, entropy })).signal;
+}
+
+function holdKey(on: OnCommitment, { clock }: Virtual, key = "k", claimMs?: number) {
+  return new Promise<AbortSignal>((resolve) => {
+    const keys = once(on, "o", { ...ONCE, claimMs });
+    leaveWaiting(keys.run(key, ({ signal }) => (resolve(signal), clock.sleep(WORK_MS))));
+  });
+}
+
+for (const [title, hold] of [
+  ["[SES-1] a session", holdSession],
+  ["[ONC-21] a claim of once", holdKey],
+] as const)
+  for (const diesAt of [2, 5])
+    test(`${title} at 400 ms outlasts a reconnect at request ${diesAt}`, async () => {
+      await using world = await virtual();
+      const signal = await world.clock.runUntil(hold(dying(world, 400, diesAt, 7_000), world));
+      await world.clock.advance(40_000);
+      assert.equal(signal.aborted, false);
+    });
+
+for (const [roundTripMs, claimMs, lastsMs] of [
+  [50, undefined, 10_000],
+  [2_000, 10_000, 10_000],
+  [2_000, undefined, 20_000],
+] as const)
+  test(`[ONC-21] at ${roundTripMs} ms and with claimMs ${claimMs}, a renewal lasts ${lastsMs} ms`, async () => {
+    await using world = await virtual();
+    const [{ q, clock }, on] = [world, dying(world, roundTripMs, 3, WORK_MS)];
+    const signal = await clock.runUntil(holdKey(on, world, "k", claimMs));
+    const taking = q.once("o", ONCE).run("k", () => assert.equal(signal.aborted, true));
+    assert.equal((await clock.runUntil(taking)).ok, true);
+    const renewedAt = clock.elapsedMs - lastsMs - roundTripMs;
+    assert.ok(renewedAt > 2_900 && renewedAt < 3_500, `${renewedAt}`);
+  });
+
+test("a job that delays its retry after in-flight outlasts the claim of a dead process", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, other] = [world, await world.another("other")];
+  await clock.runUntil(holdKey(other.q, world));
+  other.kill();
+  const jobs = q.queue("q", { retry: { attempts: 2 }, keepResultMs: 600_000 });
+  jobs.work(
+    async () => {
+      const result = await q.once("o", { ...ONCE, inFlight: "reject" }).run("k", () => 1);
+      if (!result.ok) throw new JobError(result.why, { retry: { delayMs: 20_000 } });
+    },
+    { onError: () => {} },
+  );
+  await jobs.add(1, { id: "a" });
+  assert.equal((await clock.runUntil(jobs.result("a"))).ok, true);
+});
+
+/** Returns a function that connects to a storage whose statements take 20 ms. */
+function slowStorage(world: Virtual, losesReply = (): boolean => false) {
+  const [{ clock }, { commitment }] = [world, world.q];
+  const storage = memoryStorage({ isSynchronous: true });
+  const transaction: Storage["transaction"] = (work) =>
+    storage
+      .transaction((tx) =>
+        work({
+          nowMs: commitment.clock.wallMs(),
+          range: (...all) => clock.sleep(20).then(() => tx.range(...all)),
+          put: (...all) => clock.sleep(20).then(() => tx.put(...all)),
+          delete: (key) => clock.sleep(20).then(() => tx.delete(key)),
+        }),
+      )
+      .then((result) => (losesReply() ? new Promise<never>(() => {}) : result));
+  return async (): Promise<OnCommitment> => {
+    const keyspace = await clock.runUntil(openStorage({ ...storage, transaction }, commitment));
+    return { commitment: { ...commitment, keyspace } };
+  };
+}
+
+test("[OWN-7] a burst on a slow storage costs no lease, and each accepted job runs once", async () => {
+  await using world = await virtual();
+  const [{ clock }, open] = [world, slowStorage(world)];
+  const [signals, added, ran]: [AbortSignal[], unknown[], unknown[]] = [[], [], []];
+  for (const key of ["a", "b", "c"]) {
+    const on = await open();
+    signals.push(
+      ...(await clock.runUntil(Promise.all([holdSession(on), holdKey(on, world, key)]))),
+    );
+    queue(on, "q").work(({ payload }) => void ran.push(payload), { concurrency: 50 });
+  }
+  const producer = queue(await open(), "q");
+  for (let at = 0; at < 100; at++) leaveWaiting(producer.add(at).then(() => added.push(at)));
+  await clock.advance(40_000);
+  assert.deepEqual(
+    signals.filter(({ aborted }) => aborted),
+    [],
+  );
+  assert.ok(added.length > 5);
+  assert.deepEqual(
+    added.filter((each) => !ran.includes(each)),
+    [],
+  );
+  assert.equal(new Set(ran).size, ran.length);
+});
+
+test("[OWN-7] a renewal without a reply is repeated in time", async () => {
+  await using world = await virtual();
+  let toLose = 0;
+  const on = await slowStorage(world, () => toLose-- > 0)();
+  const signal = await world.clock.runUntil(holdKey(on, world, "k", 10_000));
+  toLose = 1;
+  await world.clock.advance(20_000);
+  assert.deepEqual([toLose < 0, signal.aborted], [true, false]);
+});
+
+test("[OWN-7] calls on one key share their commits", async () => {
+  await using world = await virtual();
+  const count = counter(await slowStorage(world)(), "n");
+  await world.clock.runUntil(Promise.all(Array.from({ length: 500 }, () => count.add(1))));
+  assert.ok(world.clock.elapsedMs < 2_000);
+});
