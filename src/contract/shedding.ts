@@ -60,12 +60,16 @@ export class Shedding {
 /**
  * Moves the urgent calls of a backlog to its front, in their order. They stay behind the oldest other
  * call, so that busy workers cannot starve new calls. If the bytes need several batches, renewals
- * also pass all calls but the first.
+ * also pass all calls but the first. If `hasSmallBatches`, even a few calls are a backlog.
  */
-export function urgentFirst<C extends Timed>(waiting: C[], limit: BatchLimit): C[] {
+export function urgentFirst<C extends Timed>(
+  waiting: C[],
+  limit: BatchLimit,
+  hasSmallBatches = false,
+): C[] {
   const oldest = waiting.find((call) => call.isUrgent !== true);
   const calls =
-    waiting.length <= IN_ORDER_MAX
+    waiting.length <= IN_ORDER_MAX && !hasSmallBatches
       ? waiting
       : toFront(waiting, (call) => call.isUrgent === true || call === oldest);
   if (totalBulk(calls) <= limit.bytes) return calls;

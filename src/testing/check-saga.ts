@@ -111,7 +111,10 @@ export async function checkSaga<
     if (!result.ok && result.reason !== "compensated")
       throw failed(`the run does not end, although the faults have stopped: ${result.why}`);
     // Otherwise the check would pass without reaching the later steps.
-    if (!result.ok && faults.length === 0) throw failed(`the run fails by itself: ${result.why}`);
+    if (!result.ok && faults.length === 0)
+      throw failed(
+        `the run fails by itself: ${result.why}. Give an input that succeeds without faults`,
+      );
     const broken = `the run is ${result.ok ? "done" : "compensated"}, and the invariant does not hold`;
     let holds: unknown;
     try {

@@ -12,6 +12,7 @@ import type { Request } from "../../src/contract/requests.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { leaveWaiting } from "../support/shorthands.ts";
+import { lostReply, wrapped } from "../support/wrapped.ts";
 
 const RUN_MS = 15_000;
 const HEARTBEAT_READS = 4;
@@ -332,6 +333,60 @@ test("[OPT-27] a worker at 450 ms stores its result within 15 s beside a busy on
   assert.equal((await clock.runUntil(result)).ok, true);
 });
 
+test("[OPT-27] a worker whose turns time out before their first commit keeps its claim", async () => {
+  await using world = await virtual();
+  const [{ clock }, { keyspace, ...ports }] = [world, world.q.commitment];
+  let isStalled = false;
+  const call: Keyspace["call"] = (request) =>
+    isStalled &&
+    JSON.stringify(request, (_, value: unknown) =>
+      typeof value === "bigint" ? "" : value,
+    ).includes("q/P")
+      ? clock.sleep(4_000).then(() => keyspace.call(request))
+      : keyspace.call(request);
+  const run = optimistic(
+    { ...keyspace, call },
+    { ...ports, now: () => ports.clock.wallMs(), isFair: true },
+  );
+  const on: OnCommitment = {
+    commitment: { ...ports, keyspace: { ...keyspace, call, run, batchesCalls: true } },
+  };
+  const signals: AbortSignal[] = [];
+  await world.q.queue("q").add(1);
+  queue(on, "q").work(({ signal }) => {
+    isStalled = true;
+    signals.push(signal);
+    return clock.sleep(70_000);
+  });
+  await clock.advance(60_000);
+  isStalled = false;
+  assert.deepEqual(
+    signals.map(({ aborted }) => aborted),
+    [false],
+  );
+});
+
+test("[OPT-27] an outage does not use up the heartbeats of a worker that has an outcome to store", async () => {
+  await using world = await virtual();
+  const { clock } = world;
+  const isLosing = (): boolean => clock.elapsedMs > 3_000 && clock.elapsedMs < 30_000;
+  const { commitment } = losing(world, isLosing, true);
+  const on = wrapped({ commitment }, (inner) => ({
+    run: (...all) =>
+      clock.elapsedMs > 3_000 && clock.elapsedMs < 19_000
+        ? clock.sleep(all[2]?.timeoutMs ?? 10_000).then(() => Promise.reject(lostReply()))
+        : inner.run(...all),
+  }));
+  const signals: AbortSignal[] = [];
+  await world.q.queue("q").addMany([{ payload: 60_000 }, { payload: 3_000 }]);
+  queue<number>(on, "q").work(
+    ({ payload, signal }) => (signals.push(signal), clock.sleep(payload)),
+    { concurrency: 2 },
+  );
+  await clock.advance(45_000);
+  assert.equal(signals[0]?.aborted, false);
+});
+
 test("[OPT-28] heartbeats do not keep a cancelled job running", async () => {
   await using world = await virtual();
   const far = queue(
@@ -360,6 +415,77 @@ test("[OPT-28] an extension does not wait for a turn that keeps conflicting", as
   far.work(() => {});
   await clock.advance(1_000);
   assert.equal((await clock.runUntil(far.extend(job?.claimId ?? "", { timeoutMs: 600 }))).ok, true);
+});
+
+/** Lets the commits that write `text` conflict, `times` times in all. */
+function conflicting(text: string, times: number): Writer {
+  const send = (request: Request): Request =>
+    request.kind === "txn" &&
+    request.success.some((each) => each.kind === "put" && each.value.includes(text)) &&
+    times-- > 0
+      ? (HOPELESS.send?.(request) ?? request)
+      : request;
+  return { roundTripMs: 60, send };
+}
+
+for (const outcome of ["complete", "fail", "release"] as const)
+  test(`[QUE-111] ${outcome} does not pass the earlier extensions of its claim`, async () => {
+    await using world = await virtual();
+    const [{ clock }, on] = [world, connectAt(world, conflicting("first", 2))];
+    const far = () => queue(on, "q", { keepResultMs: 600_000 });
+    await clock.runUntil(far().add(1, { id: "a" }));
+    const claimId = (await clock.runUntil(far().claim())).jobs[0]?.claimId ?? "";
+    const results = await clock.runUntil(
+      Promise.all([
+        far().extend(claimId, { logs: ["first"] }),
+        far().extend(claimId, { logs: ["second"] }),
+        outcome === "fail" ? far().fail(claimId, "no") : far()[outcome](claimId),
+      ]),
+    );
+    assert.deepEqual(
+      results.map(({ ok }) => ok),
+      [true, true, true],
+    );
+    assert.match(JSON.stringify(await world.q.queue("q").get("a")), /first.*second/);
+  });
+
+test("[QUE-111] an extension that keeps conflicting delays an outcome only briefly", async () => {
+  await using world = await virtual();
+  const [{ clock }, far] = [world, queue(connectAt(world, conflicting("stuck", Infinity)), "q")];
+  await world.q.queue("q").add(1);
+  const claimId = (await clock.runUntil(far.claim())).jobs[0]?.claimId ?? "";
+  leaveWaiting(far.extend(claimId, { logs: ["stuck"] }));
+  const aborting = new AbortController();
+  const aborted = assert.rejects(far.release(claimId, { signal: aborting.signal }), {
+    code: "ABORTED",
+    outcome: "definite",
+  });
+  await clock.advance(100);
+  aborting.abort();
+  await aborted;
+  const beganAt = clock.elapsedMs;
+  assert.equal((await clock.runUntil(far.complete(claimId))).ok, true);
+  assert.ok(clock.elapsedMs - beganAt < 1_500, `${clock.elapsedMs - beganAt} ms`);
+});
+
+test("[OPT-28] the heartbeat of an earlier claim does not extend the next claim of its job", async () => {
+  await using world = await virtual();
+  const [{ clock }, near] = [world, world.q.queue("q", { claimMs: 1_000 })];
+  await near.add(1, { id: "a" });
+  const [first] = (await near.claim()).jobs;
+  await near.release(first?.claimId ?? "");
+  assert.equal((await near.claim()).jobs.length, 1);
+  let heartbeats = 0;
+  const gateway = wrapped(world.q, (inner) => ({
+    guarantee: { ...inner.guarantee, time: "clients" },
+    run: (procedure, ...rest) =>
+      procedure.name.includes("heartbeats")
+        ? (heartbeats++, inner.run(procedure, ...rest))
+        : new Promise<never>(() => {}),
+  }));
+  leaveWaiting(queue(gateway, "q").complete(first?.claimId ?? ""));
+  await clock.advance(3_000);
+  assert.deepEqual([heartbeats, (await near.claim()).jobs.length], [1, 1]);
 });
 
 test("[OPT-27] a call sends no heartbeat after a single conflict", async () => {

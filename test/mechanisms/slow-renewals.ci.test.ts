@@ -18,7 +18,12 @@ const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
 const WORK_MS = 90_000;
 
 /** Returns a connection that is silent for `silentMs`, from its request number `diesAt` on. */
-function dying({ q, clock }: Virtual, roundTripMs: number, diesAt: number, silentMs: number) {
+function dying(
+  { q, clock }: Pick<Virtual, "clock"> & { readonly q: OnCommitment },
+  roundTripMs: number,
+  diesAt: number,
+  silentMs: number,
+) {
   let [count, silentUntil] = [0, 0];
   const send = async (): Promise<void> => {
     if (++count === diesAt) silentUntil = clock.elapsedMs + silentMs;
@@ -86,21 +91,27 @@ test("a job that delays its retry after in-flight outlasts the claim of a dead p
   assert.equal((await clock.runUntil(jobs.result("a"))).ok, true);
 });
 
-/** Returns a function that connects to a storage whose statements take 20 ms. */
-function slowStorage(world: Virtual, losesReply = (): boolean => false) {
+/** Returns a function that connects to a storage whose statements each take `statementMs`. */
+function slowStorage(
+  world: Virtual,
+  { statementMs = 20, losesReply = (): boolean => false, waitMs = (): number => 0 } = {},
+) {
   const [{ clock }, { commitment }] = [world, world.q];
   const storage = memoryStorage({ isSynchronous: true });
-  const transaction: Storage["transaction"] = (work) =>
-    storage
+  const transaction: Storage["transaction"] = async (work) => {
+    const ms = waitMs();
+    if (ms > 0) await clock.sleep(ms);
+    return await storage
       .transaction((tx) =>
         work({
           nowMs: commitment.clock.wallMs(),
-          range: (...all) => clock.sleep(20).then(() => tx.range(...all)),
-          put: (...all) => clock.sleep(20).then(() => tx.put(...all)),
-          delete: (key) => clock.sleep(20).then(() => tx.delete(key)),
+          range: (...all) => clock.sleep(statementMs).then(() => tx.range(...all)),
+          put: (...all) => clock.sleep(statementMs).then(() => tx.put(...all)),
+          delete: (key) => clock.sleep(statementMs).then(() => tx.delete(key)),
         }),
       )
       .then((result) => (losesReply() ? new Promise<never>(() => {}) : result));
+  };
   return async (): Promise<OnCommitment> => {
     const keyspace = await clock.runUntil(openStorage({ ...storage, transaction }, commitment));
     return { commitment: { ...commitment, keyspace } };
@@ -136,11 +147,24 @@ test("[OWN-7] a burst on a slow storage costs no lease, and each accepted job ru
 test("[OWN-7] a renewal without a reply is repeated in time", async () => {
   await using world = await virtual();
   let toLose = 0;
-  const on = await slowStorage(world, () => toLose-- > 0)();
+  const on = await slowStorage(world, { losesReply: () => toLose-- > 0 })();
   const signal = await world.clock.runUntil(holdKey(on, world, "k", 10_000));
   toLose = 1;
   await world.clock.advance(20_000);
   assert.deepEqual([toLose < 0, signal.aborted], [true, false]);
+});
+
+test("[OWN-7] a single stall of the storage delays a backlog only briefly", async () => {
+  await using world = await virtual();
+  const [{ clock }, delays] = [world, [] as number[]];
+  const jobs = queue(
+    await slowStorage(world, { statementMs: 2, waitMs: () => delays.pop() ?? 0 })(),
+    "q",
+  );
+  await clock.runUntil(jobs.add(0));
+  delays.push(2_000);
+  await clock.runUntil(Promise.all(Array.from({ length: 30 }, (_, at) => jobs.add(at))));
+  assert.ok(clock.elapsedMs < 4_000, `${clock.elapsedMs} ms`);
 });
 
 test("[OWN-7] calls on one key share their commits", async () => {
@@ -148,4 +172,59 @@ test("[OWN-7] calls on one key share their commits", async () => {
   const count = counter(await slowStorage(world)(), "n");
   await world.clock.runUntil(Promise.all(Array.from({ length: 500 }, () => count.add(1))));
   assert.ok(world.clock.elapsedMs < 2_000);
+});
+
+for (const [statementMs, clients, calls] of [
+  [50, 1, 20],
+  [10, 1, 120],
+  [1, 4, 1_200],
+  [20, 4, 120],
+  [10, 8, 200],
+  [5, 16, 640],
+] as const)
+  test(`[OWN-7] ${calls} long calls of ${clients} clients lose no claim at ${statementMs} ms a statement`, async () => {
+    await using world = await virtual();
+    const [{ clock }, open] = [world, slowStorage(world, { statementMs })];
+    const connections: OnCommitment[] = [];
+    while (connections.length < clients) connections.push(await open());
+    const signals: AbortSignal[] = [];
+    for (const [client, on] of connections.entries())
+      for (let at = client; at < calls; at += clients)
+        void holdKey(on, world, `k${at}`).then((signal) => signals.push(signal));
+    await clock.advance(25_000);
+    assert.ok(signals.length >= calls / 4, `${signals.length} have begun`);
+    assert.equal(signals.filter(({ aborted }) => aborted).length, 0);
+  });
+
+for (const claimMs of [undefined, 10_000])
+  test(`[ONC-22] with claimMs ${claimMs}, work does not begin on the last moments of its claim`, async () => {
+    await using world = await virtual();
+    const holding = holdKey(dying(world, 600, 1, 8_500), world, "k", claimMs);
+    const signal = await world.clock.runUntil(holding);
+    await world.clock.advance(40_000);
+    assert.equal(signal.aborted, false);
+  });
+
+test("[ONC-22] a default claim holds if its first two replies are late", async () => {
+  await using world = await virtual();
+  const signal = await world.clock.runUntil(
+    holdKey(dying({ ...world, q: dying(world, 300, 2, 8_000) }, 300, 1, 8_000), world),
+  );
+  await world.clock.advance(40_000);
+  assert.equal(signal.aborted, false);
+});
+
+test("[ONC-22] on a link that is known to be slow, the first renewal may take 10 s", async () => {
+  await using world = await virtual();
+  const on = wrapped(dying(world, 450, 2, 10_000), () => ({ hasSlowQueue: () => true }));
+  const signal = await world.clock.runUntil(holdKey(on, world));
+  await world.clock.advance(40_000);
+  assert.equal(signal.aborted, false);
+});
+
+test("[ONC-22] short work runs as its first attempt if every reply takes most of claimMs", async () => {
+  await using world = await virtual();
+  const keys = once(dying(world, 700, Infinity, 0), "o", { ...ONCE, claimMs: 1_000 });
+  const result = await world.clock.runUntil(keys.run("k", ({ attempt }) => attempt));
+  assert.deepEqual(result, { ok: true, value: 1, duplicate: false });
 });

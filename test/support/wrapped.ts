@@ -4,7 +4,9 @@ import type { Keyspace } from "../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 
 /** Returns replacements for some methods of `inner`. */
-export type Wrap = (inner: Keyspace) => Partial<Pick<Keyspace, "call" | "run" | "watch" | "sql">>;
+export type Wrap = (
+  inner: Keyspace,
+) => Partial<Pick<Keyspace, "call" | "run" | "watch" | "sql" | "hasSlowQueue">>;
 
 export function wrapped({ commitment }: OnCommitment, wrap: Wrap = () => ({})): OnCommitment {
   const inner = commitment.keyspace;

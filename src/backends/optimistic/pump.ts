@@ -66,6 +66,7 @@ import {
   type Outcome,
   type ReadCache,
 } from "./batch.ts";
+import { Congestion } from "./congestion.ts";
 import { type Contender, Fairness, mayPause, sendHeartbeats, type Waiter } from "./fairness.ts";
 import { LargeValues } from "./large-values.ts";
 import { LeasedKeys } from "./leased-keys.ts";
@@ -74,6 +75,7 @@ import {
   applyWrites,
   readName,
   rangeFor,
+  withReadAhead,
   writesWithin,
   type ReadResult,
   type Read,
@@ -92,16 +94,13 @@ const GIVE_WAY_MS = 100;
 const LOSING_MS = 10_000;
 /** A batch of `transactAlone` is small, because all other clients wait for it. */
 const ALONE_CALLS_MAX = 32;
+/** A resting queue looks for urgent calls at this interval. */
+const REST_POLL_MS = 50;
 /** A call asks other writers to pause after it has conflicted for this long, or for this share of its timeout. */
 const STARVING = { ms: 500, share: 1 / 8 };
 const TIMEOUT_MARGIN_MS = 10;
 /** The maximum number of calls in one batch. */
 const CALLS_MAX = 128;
-/**
- * Extra keys to fetch beyond the limit of a range. A procedure that consumes the first keys often
- * reads the next ones.
- */
-const READ_AHEAD = 4;
 /**
  * The maximum number of successive fetches per batch. A batch needs several if one read depends on
  * the result of another.
@@ -193,6 +192,7 @@ interface Queue extends Contender {
   jobs: Job[];
   pumping: boolean;
   readonly shedding: Shedding;
+  readonly congestion: Congestion;
   /** The read results cached by this queue's previous batch, if any. */
   cache?: Cache | undefined;
   /**
@@ -291,6 +291,8 @@ class Pump {
       },
       () => {
         if (job !== undefined) job.abandoned = true;
+        // A turn can time out before its first commit, and so can each of its retries.
+        if (this.#fairness !== undefined && job?.heartbeat?.mayPause) void job.heartbeat.send(true);
         return this.#keyspace.connectionError?.();
       },
     );
@@ -302,6 +304,7 @@ class Pump {
       jobs: [],
       pumping: false,
       shedding: new Shedding(),
+      congestion: new Congestion(this.#keyspace, this.#options.clock),
       runsSingleCall: false,
     };
     // Reinsert the queue to keep the map in least-recently-used order.
@@ -336,11 +339,14 @@ class Pump {
     const beganAt = (queue.beganAt = clock.monotonicMs());
     const late = queue.shedding.select(queue.jobs, beganAt);
     if (late.length > 0) this.#fail(queue, late, shedFailure(this.#keyspace.label));
-    queue.jobs = urgentFirst(queue.jobs, this.#limit);
+    const isResting = queue.congestion.isResting(beganAt);
+    if (isResting && !queue.jobs.some((job) => job.isUrgent))
+      return await sleep(clock, REST_POLL_MS);
+    queue.jobs = urgentFirst(queue.jobs, this.#limit, this.#keyspace.keysMax?.() !== undefined);
     // Survivors go without later calls. Otherwise new calls with short timeouts could cancel every commit.
     const survivors = queue.jobs.slice(0, CALLS_MAX).findLastIndex((job) => job.isSurvivor) + 1;
     const passes = (job: Job): boolean => (queue.hasPaused ? !job.mayPause : job.isUrgent);
-    const mayPass = queue.hasPaused || hasStarvedHolder(queue, beganAt);
+    const mayPass = queue.hasPaused || isResting || hasStarvedHolder(queue, beganAt);
     const passing = mayPass ? queue.jobs.filter(passes).length : 0;
     if (passing > 0) queue.jobs = toFront(queue.jobs, passes);
     queue.hasPaused = false;
@@ -407,7 +413,11 @@ class Pump {
     transact: NonNullable<PumpOptions["transactAlone"]>,
   ): Promise<void> {
     let [outcomes, hasFailed]: [readonly Outcome[], boolean] = [[], false];
+    const { clock } = this.#options;
+    const sentAt = clock.monotonicMs();
+    let waitedMs = 0;
     const prepare: Prepare = async (inside) => {
+      waitedMs = clock.monotonicMs() - sentAt;
       const { evaluation } = await this.#fetchAndEvaluate({ queue, jobs, inside });
       ({ outcomes } = evaluation);
       if (!hasFailed) jobs.forEach((job, at) => (job.state.sent = wrote(outcomes[at])));
@@ -415,12 +425,13 @@ class Pump {
       return { kind: "txn", compare: [], success, failure: [] };
     };
     const deadline = (): number => earliestDeadline(jobs.filter((_, at) => wrote(outcomes[at])));
-    const { clock } = this.#options;
-    const sentAt = clock.monotonicMs();
     queue.cache = undefined;
     try {
       const { revision } = await transact(prepare, this.#optionsOf(jobs), deadline);
-      this.#complete(queue, jobs.slice(0, outcomes.length), outcomes, revision);
+      const batch = jobs.slice(0, outcomes.length);
+      const hadNewCalls = batch.some((job) => !job.isUrgent);
+      queue.congestion.noteBatch(waitedMs, batch.length < jobs.length, hadNewCalls);
+      this.#complete(queue, batch, outcomes, revision);
     } catch (error) {
       hasFailed = true;
       const reason = asFailure(error, this.#keyspace.label);
@@ -447,7 +458,8 @@ class Pump {
     const empty: Cache = { revision: 0, results: new Map(), freshFor: inside ? this.#calls : 0 };
     let cache = inside ? empty : (queue.cache ?? empty);
     let isPinned = false;
-    const keysMax = this.#keyspace.keysMax?.();
+    let keysMax = this.#keyspace.keysMax?.();
+    if (keysMax !== undefined && !jobs[0]?.isUrgent) keysMax = queue.congestion.keysOf(keysMax);
     for (let rounds = 0; rounds < READ_ROUNDS_MAX; rounds++) {
       const evaluation = evaluate(jobs, cache, {
         now: await this.#now(inside),
@@ -722,12 +734,6 @@ function operation(write: Write): TxnOperation {
   if (write.kind === "delete") return { kind: "deleteRange", key: write.key };
   const { key, value, lease } = write;
   return { kind: "put", key, value, lease };
-}
-
-function withReadAhead(read: Read): Read {
-  return read.limit === undefined || read.hasLargeValues
-    ? read
-    : { ...read, limit: read.limit + READ_AHEAD };
 }
 
 /**

@@ -150,3 +150,15 @@ export function sortAndLimit(read: Read, kvs: KeyValue[]): readonly KeyValue[] {
   if (read.order === "reverse") kvs.reverse();
   return read.limit === undefined ? kvs : kvs.slice(0, read.limit);
 }
+
+/**
+ * Extra keys to fetch beyond the limit of a range. A procedure that consumes the first keys often
+ * reads the next ones.
+ */
+const READ_AHEAD = 4;
+
+export function withReadAhead(read: Read): Read {
+  return read.limit === undefined || read.hasLargeValues
+    ? read
+    : { ...read, limit: read.limit + READ_AHEAD };
+}

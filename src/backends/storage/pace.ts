@@ -6,7 +6,7 @@ import type { Clock } from "../../base/ports/clock.ts";
 import type { StorageTransaction } from "./port.ts";
 
 /** A storage is slow if each of its last `SAMPLES` reads took this long. */
-const SLOW_MS = 2;
+const SLOW_MS = 0.5;
 const SAMPLES = 4;
 /** A batch should hold a slow storage for about this long. */
 const BATCH_MS = 600;

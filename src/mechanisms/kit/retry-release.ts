@@ -5,6 +5,7 @@
 import { Backoff } from "../../base/ports/backoff.ts";
 import { type Clock, idle, sleep } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
+import { onAbort } from "../../base/ports/on-abort.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, Session } from "../../contract/layer.ts";
 
@@ -56,16 +57,23 @@ export function retryRelease(
 }
 
 /**
- * Waits for `promise` for at most a second, so that an unreachable backend does not delay the
- * caller. Never rejects.
+ * Waits for `promise`, by default for at most a second, so that an unreachable backend does not delay
+ * the caller. Never rejects.
  */
-export function waitBounded(clock: Clock, promise: Promise<unknown>): Promise<void> {
+export function waitBounded(
+  clock: Clock,
+  promise: Promise<unknown>,
+  waitMs: number = WAIT_MS_MAX,
+  signal?: AbortSignal,
+): Promise<void> {
   return new Promise((resolve) => {
-    const cancel = clock.after(WAIT_MS_MAX, resolve);
+    if (signal?.aborted === true) return resolve();
     const end = (): void => {
       cancel();
+      stopListening();
       resolve();
     };
+    const [cancel, stopListening] = [clock.after(waitMs, end), onAbort(signal, end)];
     promise.then(end, end);
   });
 }

@@ -343,7 +343,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         const now = this.#clock.monotonicMs();
         // The turn is sent again after this, so its claims begin no earlier.
         if (!mayHaveCommitted) sentAt = now;
-        return this.#heartbeat(now, timeoutMs);
+        return this.#heartbeat(now, timeoutMs, !mayHaveCommitted);
       },
     };
     this.#isContended = false;
@@ -371,16 +371,20 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
   }
 
-  async #heartbeat(now: number, timeoutMs: number): Promise<boolean> {
+  /** Without `hasReply`, the backend may be away. Such a wait does not count towards `STARVED_MS`. */
+  async #heartbeat(now: number, timeoutMs: number, hasReply: boolean): Promise<boolean> {
     const [{ source }, claim] = [this.#context, this.#claim];
     this.#isContended = true;
-    if (this.#pending.size > 0 && now - (this.#starvedAt ??= now) > STARVED_MS) return false;
+    const hasOutcomes = this.#pending.size > 0;
+    if (hasOutcomes && hasReply) this.#starvedAt ??= now;
+    if (hasOutcomes && now - (this.#starvedAt ?? now) > STARVED_MS) return false;
     if (now < this.#renewalDueAt || claim?.isHeld() !== true) return false;
     const { claimMs } = source;
     // The turn meets the same error or loss, and handles it.
     const isRenewed = await source.renew?.(timeoutMs).catch(() => false);
     // After a timeout, the next turn may have renewed the claim meanwhile.
     if (isRenewed && now >= this.#renewalDueAt) {
+      if (hasOutcomes) this.#starvedAt ??= now;
       claim.renewed(now, claimMs);
       this.#renewalDueAt = now + claimMs * RENEW_SHARE;
     }

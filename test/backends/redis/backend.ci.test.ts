@@ -199,6 +199,38 @@ onRedis("the Redis backend", (test) => {
     assert.ok((await keyspace.call({ kind: "status" })).time > time + 300);
   });
 
+  test("[RED-12] an executor that waits for the commit lock keeps its term, and passes the other waiters", async (scene) => {
+    const server = await scene.server();
+    const q = await scene.client(redisBackend({ url: server.url }, {}, { policy: ALWAYS }));
+    const [meta, waiters] = [`${PREFIX}meta`, `${PREFIX}waiters`];
+    const read = async (...command: [string, ...string[]]) =>
+      Number(await server.command(...command));
+    let executor = "";
+    await until(
+      async () => {
+        await q.counter("n").add(1);
+        executor = String((await server.command("HGET", meta, "executor")) ?? "");
+        return executor !== "";
+      },
+      () => "an executor",
+    );
+    await server.command("HSET", meta, "lock", "holder", "lockUntil", Number.MAX_SAFE_INTEGER);
+    const adding = q.counter("n").add(1, { timeoutMs: 20_000 });
+    let queuedAt = 0;
+    await until(
+      async () => {
+        queuedAt = await read("ZSCORE", waiters, executor);
+        return queuedAt > 0 && (await read("HGET", meta, "renewed")) > queuedAt + 100;
+      },
+      () => "a renewal of the term",
+    );
+    const others = Array.from({ length: 100 }, (_, at) => [queuedAt - 1, `waiter ${at}`]);
+    await server.command("ZADD", waiters, ...others.flat());
+    await server.command("HSET", meta, "lockUntil", 0);
+    await adding;
+    assert.ok((await read("ZCARD", waiters)) > 0);
+  });
+
   test("[RED-13] a free lock takes one script to acquire and one to release", async (scene) => {
     const proxy = await proxyFor(scene, await scene.server());
     const q = await scene.client(proxy.url);

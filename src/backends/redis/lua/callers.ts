@@ -7,6 +7,7 @@
  *   message whose sequence number is not above that reply never runs.
  * - I2 A caller has at most one post, and it is newer than the caller's reply.
  * - I3 The commit lock affects only speed. It expires, and passes to its waiters in order of arrival.
+ *   A waiting executor goes first, because the calls of all clients wait for it.
  */
 import { RETENTION_MS } from "../../commands/dialect.ts";
 import { TERM_MS } from "../../executor/port.ts";
@@ -16,7 +17,7 @@ export const LOCK_PASSED = "lock";
 
 /** How long a client may hold the commit lock without a request. */
 const LOCK_MS = 500;
-/** How long the lock is kept for the next waiter. */
+/** How long the lock is kept for the next waiter. The executor gets `LOCK_MS`. */
 const HANDOVER_MS = 200;
 /** A waiter that is still there after this long queues again. */
 const WAITER_MS = 5_000;
@@ -129,8 +130,8 @@ end
 
 local function passLock()
   call('ZREMRANGEBYSCORE', WAITERS, 0, now - ${WAITER_MS})
-  local first = call('ZPOPMIN', WAITERS)[1]
-  lockFor(first or '', ${HANDOVER_MS})
+  local first = call('ZREM', WAITERS, meta.executor) == 1 and meta.executor or call('ZPOPMIN', WAITERS)[1]
+  lockFor(first or '', first == meta.executor and ${LOCK_MS} or ${HANDOVER_MS})
   if first then notify(first, '${LOCK_PASSED}') end
 end
 

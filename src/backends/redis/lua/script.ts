@@ -99,7 +99,10 @@ local function main(op)
   local hasMoreToSweep = sweeps and isServing() and sweepEntries(0)
   if not isBlocked and (isCommit or op == 'sync' or op == 'read') and isServing() then endDueLeases() end
   if isBlocked and request.needsLock then
-    call('ZADD', WAITERS, 'NX', now, request.client)
+    local hasWaited = call('ZADD', WAITERS, 'NX', now, request.client) == 0
+    -- An executor that waits is not silent, and a take-over would only add waiters. One that keeps
+    -- missing its turn never counts as waiting, so it is replaced.
+    if hasWaited and meta.executor == caller then claimTerm(request.claim) end
   else
     result = operations[op]() or false
     if request.needsLock and not request.takesLock then operations.unlock() end

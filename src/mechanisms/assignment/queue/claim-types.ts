@@ -100,7 +100,8 @@ export interface ClaimMethods<T, Result = unknown> {
   /**
    * Moves the deadline of a claim to `claimMs` from now. It never shortens the claim, and the
    * claim never outlasts the job's time limit. It also stores `progress` and `logs`, unless the
-   * store is full.
+   * store is full. A later `complete`, `fail` or `release` on this connection waits up to 500 ms
+   * for them, which counts towards the job's time limit. After that, `extend` may be refused.
    */
   extend(claimId: string, options?: QueueExtendOptions): Promise<QueueExtended>;
   /**

@@ -1,17 +1,23 @@
 /**
  * Claims with an id and a deadline, for callers that cannot run a worker loop. This process keeps
- * nothing between two calls.
+ * nothing after a call has ended.
  *
  * Invariants:
  * - I1 A request for jobs is never abandoned. If the caller has gone meanwhile, its jobs are released.
  * - I2 A call that has waited leaves the idle workers before it ends, and passes on its wake-up.
  * - I3 No step waits for a long backlog of staged calls, during which claims would expire.
+ * - I4 An outcome waits briefly for the extensions of its claim that carry progress or logs.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
-import { type CallOptions, HEARTBEAT, TIMEOUT_MS } from "../../../contract/keyspace.ts";
+import {
+  type CallOptions,
+  HEARTBEAT,
+  type Keyspace,
+  TIMEOUT_MS,
+} from "../../../contract/keyspace.ts";
 import { isDuration } from "../../../contract/retry-options.ts";
 import { processName } from "../../kit/attempt-history.ts";
 import { exceedsLimit } from "../../kit/batch.ts";
@@ -65,8 +71,8 @@ import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 export const CLAIM_LIMIT_MAX = 100;
 /** A claim or an outcome waits for at most this many of its queue's oldest staged calls. */
 const STAGED_MAX = 1_000;
-/** An outcome waits at most this long for staged calls, because its claim can expire meanwhile. */
-const STAGED_MS_MAX = 500;
+/** An outcome waits at most this long for extensions or staged calls, because its claim can expire meanwhile. */
+const OUTCOME_WAIT_MS = 500;
 /** A waiting call asks for no jobs in the last tenth of its `timeoutMs`, up to this long. */
 const REPLY_MS_MAX = 250;
 /**
@@ -76,6 +82,9 @@ const REPLY_MS_MAX = 250;
 const CONTENDED = { afterMs: 200, everyMs: 5_000, claimMs: 10_000 };
 /** A claim id is the name of the job and the token. */
 const CLAIM_ID = /^([a-k][0-9a-z]{1,11})-(\d{1,16})$/;
+
+/** For each connection, the end of all unfinished extensions, by queue prefix and claim id (I4). */
+const EXTENSIONS = new WeakMap<Keyspace, Map<string, Promise<unknown>>>();
 
 type ClaimStep = CallerStep & { readonly do: "claim" };
 type Outcome = Omit<ReportStep, keyof ClaimRef>;
@@ -147,11 +156,26 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const [{ signal, timeoutMs }, ref] = [options, this.#parse(claimId)];
     const step = { do: "renew", ...ref, claimMs: this.#claimMsOf(options) } as const;
     const send = (notes = {}) => this.#send<Renewed>({ ...step, ...notes }, { signal, timeoutMs });
-    const reply = await send({ value, lines }).catch((error: unknown) =>
+    const sending = send({ value, lines }).catch((error: unknown) =>
       QuorateError.is(error, "QUOTA") ? send() : Promise.reject(error),
     );
+    if (value !== undefined || lines !== undefined) this.#trackExtension(claimId, sending);
+    const reply = await sending;
     if (reply.is === "renewed") return { ok: true, expiresAt: dateOf(reply.until) };
     return this.#refusal(ref, reply);
+  }
+
+  #trackExtension(claimId: string, sending: Promise<unknown>): void {
+    const [{ keyspace }, key] = [this.#on.layer, this.#extensionKey(claimId)];
+    const ends = EXTENSIONS.get(keyspace) ?? new Map<string, Promise<unknown>>();
+    const end: Promise<unknown> = Promise.allSettled([ends.get(key), sending]).then(
+      () => ends.get(key) === end && ends.delete(key),
+    );
+    EXTENSIONS.set(keyspace, ends.set(key, end));
+  }
+
+  #extensionKey(claimId: string): string {
+    return `${this.#on.layer.prefix}\n${this.#on.prefix}\n${claimId}`;
   }
 
   async complete(claimId: string, options: CompleteOptions = {}): Promise<Settled> {
@@ -282,11 +306,13 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
   async #report(claimId: string, outcome: Outcome, call: CallOptions = {}): Promise<Settled> {
     const [ref, { signal }, { clock, keyspace }] = [this.#parse(claimId), call, this.#on.layer];
     const time = new CallTime(clock, call, Infinity);
-    if (keyspace.sql !== undefined) {
-      const timeoutMs = Math.min(STAGED_MS_MAX, Math.ceil(time.requestTimeoutMs / 2));
-      // The step itself reports an outage or an abort.
-      await this.#awaitStaged({ signal, timeoutMs }).catch(() => {});
-    }
+    const extensions = EXTENSIONS.get(keyspace)?.get(this.#extensionKey(claimId));
+    const waitMs = Math.min(OUTCOME_WAIT_MS, Math.ceil(time.requestTimeoutMs / 2));
+    const extended = extensions && waitBounded(clock, extensions, waitMs, signal);
+    // The step itself reports an outage or an abort.
+    if (keyspace.sql !== undefined)
+      await this.#awaitStaged({ signal, timeoutMs: waitMs }).catch(() => {});
+    if (extended) await extended;
     const timeoutMs = call.timeoutMs && time.requestTimeoutMs;
     const step = { do: "report", ...ref, ...outcome } as const;
     const reply = await this.#send<Reported>(step, { signal, timeoutMs });

@@ -83,15 +83,17 @@ export function newClaim(
 }
 
 /**
- * Returns the claim, or else the result of the call. `isHeld` is true if an earlier request has
+ * Returns a claim for `firstMs`, or else the result of the call. `isHeld` is true if an earlier request has
  * already got this claim. If the call throws, it releases the claim, because no work has begun.
  */
 export async function claimKey(
   on: PrimitiveObject,
-  { name, step, wait, mayGrow }: Wanted,
+  { name, step: usual, wait, mayGrow }: Wanted,
+  firstMs: number = usual.claimMs,
   isHeld = false,
 ): Promise<Claimed | Answered> {
-  const [{ clock, sha256 }, { key, claim, claimMs }] = [on.layer, step];
+  const [{ clock, sha256 }, { key, claim, claimMs }] = [on.layer, usual];
+  const step = firstMs === claimMs ? usual : { ...usual, claimMs: firstMs };
   const hasSql = step.salt === undefined && (await sqlOf(on, wait.call())) !== undefined;
   for (;;) {
     const sentAt = clock.monotonicMs();
@@ -108,7 +110,7 @@ export async function claimKey(
       case "yours": {
         const { attempt, until } = reply;
         const effectKey = effectKeyOf(key, reply, sha256);
-        return { key, claim, claimMs, mayGrow, sentAt, attempt, effectKey, until };
+        return { key, claim, claimMs, firstMs, mayGrow, sentAt, attempt, effectKey, until };
       }
       case "locked":
         if (!(await waitForTransaction(on, key, wait))) return refuseInFlight(name);

@@ -49,7 +49,7 @@ import {
 } from "./inspect.ts";
 import { keysBeside, onceState } from "./layout.ts";
 import { type OnceOptions, requireOptions } from "./options.ts";
-import { type OnceAttempt, perform, type Performed, releaseClaim } from "./perform.ts";
+import { GROWTH_MAX, type OnceAttempt, perform, type Performed, releaseClaim } from "./perform.ts";
 
 export type { OnceAttempt, OnceExplanation, OnceOptions, OnceRecord };
 
@@ -89,7 +89,8 @@ export interface OnceHandle extends OnceClaimMethods {
    * Without `waitMs`, it blocks forever.
    *
    * Cost: two round trips and two flushes, one of each before the work and after it. All callers in
-   * this process share them. PostgreSQL needs one more read before the work.
+   * this process share them. PostgreSQL needs one more read before the work. If the first reply takes
+   * more than half of `claimMs`, the claim is renewed before the work.
    */
   run<T>(
     key: string,
@@ -198,11 +199,15 @@ export async function claimAndRun<T>(
   wanted: Wanted,
   work: (once: OnceAttempt) => unknown,
 ): Promise<OnceResult<T>> {
-  const { name, step, wait } = wanted;
-  // If a reply comes too late to rely on the claim, the next request renews it.
+  const [{ name, step, wait, mayGrow }, { clock, keyspace }] = [wanted, on.layer];
+  // If a reply comes too late to rely on the claim, the next request renews it and passes any backlog.
   for (let lateReplies = 0; lateReplies < LATE_REPLIES_MAX; lateReplies++) {
-    const claimed = await claimKey(on, wanted, lateReplies > 0);
+    const isHeld = lateReplies > 0;
+    const isLong = mayGrow && (isHeld || keyspace.hasSlowQueue?.() === true);
+    const firstMs = isLong ? GROWTH_MAX * step.claimMs : step.claimMs;
+    const claimed = await claimKey(isHeld ? on.urgent : on, wanted, firstMs, isHeld);
     if ("ok" in claimed) return claimed as OnceResult<T>;
+    if (!isHeld && clock.monotonicMs() - claimed.sentAt > firstMs / 2) continue;
     const performed = await perform(on, claimed, work);
     if (performed !== undefined) return await afterWork(on, name, step.key, performed, wait);
   }

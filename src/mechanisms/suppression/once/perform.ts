@@ -67,6 +67,8 @@ export interface Claimed {
   readonly key: Bytes;
   readonly claim: string;
   readonly claimMs: number;
+  /** How long the claim lasts without a renewal. */
+  readonly firstMs: number;
   /** True if `claimMs` is the default, which grows on a slow link. */
   readonly mayGrow: boolean;
   /** The monotonic time at which the request for the claim was sent, in ms. */
@@ -97,6 +99,8 @@ export type Step = OnceStep extends infer S
     : never
   : never;
 
+/** A default claim grows by at most this factor. */
+export const GROWTH_MAX = 2;
 const TOO_LARGE = "result is too large";
 /** The longest pause after a failed renewal, as a share of `claimMs`. */
 const RETRY_SHARE = 1 / 15;
@@ -137,9 +141,9 @@ export async function perform(
   work: (once: OnceAttempt) => unknown,
 ): Promise<Performed | undefined> {
   const { clock, closing } = on.layer;
-  const { claimMs, sentAt } = claimed;
+  const { firstMs, sentAt } = claimed;
   const signal: HandlerSignal = new HandlerSignal(() => claim.isHeld());
-  const claim = new Claim(on, claimMs, sentAt, (reason) => signal.abort(reason));
+  const claim = new Claim(on, firstMs, sentAt, (reason) => signal.abort(reason));
   if (!claim.isHeld()) return undefined;
   let isRunning = true;
   let stopListening: (() => void) | undefined;
@@ -196,7 +200,8 @@ function keepRenewing(
   const renew = async (): Promise<void> => {
     const sentAt = clock.monotonicMs();
     // More frequent renewals would add load to a backend that is already slow.
-    const forMs = claimMs + (claimed.mayGrow ? Math.min(claimMs, reconnectMs(slowestMs)) : 0);
+    const grownMs = Math.min(GROWTH_MAX * claimMs, claimMs + reconnectMs(slowestMs));
+    const forMs = claimed.mayGrow ? grownMs : claimMs;
     const step = { do: "extend", claimMs: forMs, isResolvable: attempt.isResolvable } as const;
     const timeoutMs = renewalTimeoutMs(on, forMs, claimMs);
     const isMine = await send(on, claimed, step, timeoutMs).catch(() => undefined);
@@ -217,7 +222,7 @@ function keepRenewing(
     cancel = clock.after(0, () => {
       // The claim's reply was slow, so a renewal is already due. If the work has ended, delay the
       // renewal, because storing the outcome may make it unnecessary.
-      cancel = clock.after(claim.isHeld() ? 0 : (claimMs - ageMs) / 2, () => void renew());
+      cancel = clock.after(claim.isHeld() ? 0 : (claimed.firstMs - ageMs) / 2, () => void renew());
     });
   return () => {
     isStopped = true;
