@@ -2,7 +2,7 @@
  * Limits how many calls run at once. Each running call has a slot.
  *
  * Invariants:
- * - I1 Calls get their slots in the order in which they asked.
+ * - I1 Calls get their slots in the order in which they asked. Promoted calls go first.
  * - I2 A call that stops waiting never gets a slot, so its error is definite.
  */
 import { fail } from "./errors.ts";
@@ -19,6 +19,7 @@ export class Limiter {
   readonly #slots: number;
   readonly #clock: Pick<Clock, "after">;
   readonly #waiting = new Set<() => void>();
+  readonly #promoted = new Set<() => void>();
   #running = 0;
 
   constructor(slots: number, clock: Pick<Clock, "after">) {
@@ -28,7 +29,7 @@ export class Limiter {
 
   /** The number of calls that run or wait. */
   get length(): number {
-    return this.#running + this.#waiting.size;
+    return this.#running + this.#waiting.size + this.#promoted.size;
   }
 
   /** Calls `start` once it has a slot. If it must wait, returns a function that ends the wait. */
@@ -38,7 +39,12 @@ export class Limiter {
       return undefined;
     }
     this.#waiting.add(start);
-    return () => void this.#waiting.delete(start);
+    return () => this.#withdraw(start);
+  }
+
+  /** Lets a call of `request` pass all that are not promoted. Does nothing unless it waits. */
+  promote(start: () => void): void {
+    if (this.#waiting.delete(start)) this.#promoted.add(start);
   }
 
   /** Resolves with true when the caller has a slot, or with false when it has stopped waiting. */
@@ -60,9 +66,9 @@ export class Limiter {
 
   /** Frees a slot that `request` or `acquire` gave. */
   release(): void {
-    const [next] = this.#waiting;
+    const [next] = this.#promoted.size > 0 ? this.#promoted : this.#waiting;
     if (next === undefined) return void this.#running--;
-    this.#waiting.delete(next);
+    this.#withdraw(next);
     next();
   }
 
@@ -78,6 +84,10 @@ export class Limiter {
     const what = `${isAborted ? "was aborted" : "timed out"} before the call began`;
     const failure = { object, what, remedy: "Try again.", outcome: "definite" } as const;
     throw fail(isAborted ? "ABORTED" : "TIMEOUT", failure, limits.signal?.reason);
+  }
+
+  #withdraw(start: () => void): void {
+    if (!this.#waiting.delete(start)) this.#promoted.delete(start);
   }
 
   #takeFree(): boolean {

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { openStorage } from "../../src/backends/storage/keyspace.ts";
 import type { Storage } from "../../src/backends/storage/port.ts";
+import { utf8 } from "../../src/base/bytes.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 import { counter } from "../../src/mechanisms/aggregation/counter/counter.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
@@ -94,8 +95,10 @@ test("a job that delays its retry after in-flight outlasts the claim of a dead p
 /** Returns a function that connects to a storage whose statements each take `statementMs`. */
 function slowStorage(
   world: Virtual,
-  { statementMs = 20, losesReply = (): boolean => false, waitMs = (): number => 0 } = {},
+  options: { statementMs?: number; losesReply?: () => boolean; waitMs?: () => number } = {},
 ) {
+  const { losesReply = () => false, waitMs = () => 0 } = options;
+  const statement = () => world.clock.sleep(options.statementMs ?? 20);
   const [{ clock }, { commitment }] = [world, world.q];
   const storage = memoryStorage({ isSynchronous: true });
   const transaction: Storage["transaction"] = async (work) => {
@@ -105,9 +108,9 @@ function slowStorage(
       .transaction((tx) =>
         work({
           nowMs: commitment.clock.wallMs(),
-          range: (...all) => clock.sleep(statementMs).then(() => tx.range(...all)),
-          put: (...all) => clock.sleep(statementMs).then(() => tx.put(...all)),
-          delete: (key) => clock.sleep(statementMs).then(() => tx.delete(key)),
+          range: (...all) => statement().then(() => tx.range(...all)),
+          put: (...all) => statement().then(() => tx.put(...all)),
+          delete: (key) => statement().then(() => tx.delete(key)),
         }),
       )
       .then((result) => (losesReply() ? new Promise<never>(() => {}) : result));
@@ -142,6 +145,74 @@ test("[OWN-7] a burst on a slow storage costs no lease, and each accepted job ru
     [],
   );
   assert.equal(new Set(ran).size, ran.length);
+});
+
+for (const [statementMs, clients, callers] of [
+  [2, 1, 400],
+  [10, 1, 100],
+  [20, 2, 30],
+  [5, 8, 30],
+  [2, 16, 30],
+] as const)
+  test(`[OWN-7] calls in many namespaces cost no lease (${clients} × ${callers} callers, ${statementMs} ms a statement)`, async () => {
+    await using world = await virtual();
+    const [{ clock }, open] = [world, slowStorage(world, { statementMs })];
+    const [connections, signals]: [OnCommitment[], AbortSignal[]] = [[], []];
+    while (connections.length < clients) {
+      const on = await open();
+      const key = `k${connections.push(on)}`;
+      signals.push(
+        ...(await clock.runUntil(Promise.all([holdSession(on), holdKey(on, world, key)]))),
+      );
+    }
+    let [begun, ended] = [0, 0];
+    const endsAt = clock.elapsedMs + 30_000;
+    const keepCalling = async (call: () => Promise<unknown>): Promise<void> => {
+      while (clock.elapsedMs < endsAt)
+        await call().then(
+          () => ended++,
+          () => clock.sleep(1),
+        );
+    };
+    for (const on of connections) {
+      // These calls share their queue with the renewals of the held key.
+      void keepCalling(() => once(on, "o", ONCE).run(`short ${begun++}`, () => {}));
+      for (let at = 0; at < callers; at++) {
+        const jobs = queue({ commitment: { ...on.commitment, prefix: utf8(`n${at}/`) } }, "q");
+        void keepCalling(() => jobs.add(at));
+      }
+    }
+    await clock.advance(40_000);
+    assert.equal(signals.filter(({ aborted }) => aborted).length, 0);
+    assert.ok(ended >= 20, `${ended} have ended`);
+  });
+
+test("[OWN-7] a busy worker leaves time for the other calls of its connection", async () => {
+  await using world = await virtual();
+  const speed = { statementMs: 0 };
+  const [{ clock }, open] = [world, slowStorage(world, speed)];
+  const on = await open();
+  const [jobs, calls]: [ReturnType<typeof queue>, Promise<unknown>[]] = [queue(on, "q"), []];
+  await clock.runUntil(jobs.addMany(Array.from({ length: 1_000 }, (_, payload) => ({ payload }))));
+  speed.statementMs = 5;
+  let done = 0;
+  jobs.work(() => void done++, { concurrency: 50 });
+  for (let at = 0; at < 40; at++) {
+    calls.push(jobs.add(at), counter(on, "n").add(1));
+    await clock.advance(500);
+  }
+  await clock.runUntil(Promise.all(calls));
+  assert.ok(done > 40 && done < 1_000, `${done} are done`);
+});
+
+test("[OWN-7] a write without a reply does not block the later writes", async () => {
+  await using world = await virtual();
+  let losses = 0;
+  const [{ clock }, open] = [world, slowStorage(world, { losesReply: () => losses-- > 0 })];
+  const on = await open();
+  losses = 1;
+  await assert.rejects(clock.runUntil(counter(on, "n").add(1)), { outcome: "indefinite" });
+  await clock.runUntil(counter(on, "n").add(1));
 });
 
 test("[OWN-7] a renewal without a reply is repeated in time", async () => {

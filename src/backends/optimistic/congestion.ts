@@ -10,7 +10,7 @@
  * Source: slow start and backoff, as in Jacobson, "Congestion Avoidance and Control" (SIGCOMM 1988).
  */
 import type { Clock } from "../../base/ports/clock.ts";
-import type { Keyspace } from "../../contract/keyspace.ts";
+import type { Keyspace, RunOptions } from "../../contract/keyspace.ts";
 
 /** A backlog gets this share of a batch, unless its last batch waited less than `waitMs`. */
 const SLOW_START = { share: 1 / 4, waitMs: 200 };
@@ -62,4 +62,18 @@ export class Congestion {
     if (now - sentAt < PROBE.freeMs) this.#restsUntil = now;
     this.#probeAt = now + PROBE.everyMs;
   }
+}
+
+/** Makes a request urgent while its queue has an urgent call, because that call waits for it. */
+export function inheritUrgency(
+  queue: { readonly jobs: readonly Pick<RunOptions, "isUrgent" | "onlyRenews">[] },
+  options: RunOptions,
+): RunOptions {
+  return {
+    ...options,
+    onlyRenews: queue.jobs.every((job) => job.onlyRenews),
+    get isUrgent() {
+      return queue.jobs.some((job) => job.isUrgent);
+    },
+  };
 }

@@ -36,14 +36,7 @@ import {
   type RunOptions,
 } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
-import type {
-  RangeRequest,
-  Reply,
-  TxnOperation,
-  TxnRequest,
-  TxnResponse,
-} from "../../contract/requests.ts";
-import type { Write } from "../../contract/procedure-tx.ts";
+import type { RangeRequest, Reply, TxnRequest, TxnResponse } from "../../contract/requests.ts";
 import { BatchLimit, bulkOf, totalBulk } from "../../contract/send-window.ts";
 import {
   bypassesBatch,
@@ -66,13 +59,14 @@ import {
   type Outcome,
   type ReadCache,
 } from "./batch.ts";
-import { Congestion } from "./congestion.ts";
+import { Congestion, inheritUrgency } from "./congestion.ts";
 import { type Contender, Fairness, mayPause, sendHeartbeats, type Waiter } from "./fairness.ts";
 import { LargeValues } from "./large-values.ts";
 import { LeasedKeys } from "./leased-keys.ts";
 import {
   applyPut,
   applyWrites,
+  operation,
   readName,
   rangeFor,
   withReadAhead,
@@ -113,7 +107,7 @@ export interface PumpOptions {
   readonly clock: Clock;
   readonly entropy: Entropy;
   /** Returns keyspace time, in ms since 1970. */
-  readonly now: () => number | Promise<number>;
+  readonly now: (options: RunOptions) => number | Promise<number>;
   /**
    * Returns the offset that is added to a revision to form a fencing token. Called only after `now`
    * has resolved. The default offset is 0.
@@ -164,6 +158,7 @@ interface Job extends Call, Waiter {
   /** The call's sequence number, assigned in order of arrival. */
   readonly number: number;
   readonly isUrgent: boolean;
+  readonly onlyRenews: boolean;
   readonly isRenewal: boolean;
   readonly bulk: number;
   conflicts: number;
@@ -278,16 +273,20 @@ class Pump {
           number: ++this.#calls,
           isUrgent: options.isUrgent === true,
           isRenewal: options.isRenewal === true,
+          onlyRenews: options.onlyRenews === true,
           bulk: options.isRenewal === true ? 0 : bulkOf(text),
           mayPause: mayPause(procedure, options),
           heartbeat: options[HEARTBEAT],
           conflicts: 0,
           abandoned: false,
         };
-        const { beganAt = Infinity, bypassFrom = 0 } = this.#queues.get(contention) ?? {};
+        // On a slow storage, even the batch in flight can wait for seconds behind other queues.
+        const isApart = job.onlyRenews && this.#keyspace.keysMax?.() !== undefined;
+        const name = isApart ? `${contention}\nrenewals` : contention;
+        const { beganAt = Infinity, bypassFrom = 0 } = this.#queues.get(name) ?? {};
         const now = this.#options.clock.monotonicMs();
         const bypasses = now >= bypassFrom && bypassesBatch(options, now - beganAt);
-        this.#enqueue(bypasses ? `${contention}\nbypass` : contention, job);
+        this.#enqueue(bypasses ? `${name}\nbypass` : name, job);
       },
       () => {
         if (job !== undefined) job.abandoned = true;
@@ -427,7 +426,8 @@ class Pump {
     const deadline = (): number => earliestDeadline(jobs.filter((_, at) => wrote(outcomes[at])));
     queue.cache = undefined;
     try {
-      const { revision } = await transact(prepare, this.#optionsOf(jobs), deadline);
+      const options = inheritUrgency(queue, this.#optionsOf(jobs));
+      const { revision } = await transact(prepare, options, deadline);
       const batch = jobs.slice(0, outcomes.length);
       const hadNewCalls = batch.some((job) => !job.isUrgent);
       queue.congestion.noteBatch(waitedMs, batch.length < jobs.length, hadNewCalls);
@@ -462,7 +462,7 @@ class Pump {
     if (keysMax !== undefined && !jobs[0]?.isUrgent) keysMax = queue.congestion.keysOf(keysMax);
     for (let rounds = 0; rounds < READ_ROUNDS_MAX; rounds++) {
       const evaluation = evaluate(jobs, cache, {
-        now: await this.#now(inside),
+        now: await this.#now(round),
         tokenBase: this.#options.tokenBase?.() ?? 0,
         keysMax,
       });
@@ -695,8 +695,9 @@ class Pump {
       this.#fairness?.withdraw(queue);
   }
 
-  async #now(inside: Inside | undefined): Promise<number> {
-    this.#lastNow = Math.max(this.#lastNow, inside?.nowMs ?? (await this.#options.now()));
+  async #now({ queue, inside }: Round): Promise<number> {
+    const now = inside?.nowMs ?? (await this.#options.now(inheritUrgency(queue, {})));
+    this.#lastNow = Math.max(this.#lastNow, now);
     return this.#lastNow;
   }
 
@@ -728,12 +729,6 @@ function earliestDeadline(jobs: readonly Job[]): number {
 
 function wrote(outcome: Outcome | undefined): boolean {
   return outcome?.kind === "returned" && outcome.wrote;
-}
-
-function operation(write: Write): TxnOperation {
-  if (write.kind === "delete") return { kind: "deleteRange", key: write.key };
-  const { key, value, lease } = write;
-  return { kind: "put", key, value, lease };
 }
 
 /**

@@ -11,7 +11,7 @@
  * validation.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import type { Compare, KeyValue, RangeRequest } from "../../contract/requests.ts";
+import type { Compare, KeyValue, RangeRequest, TxnOperation } from "../../contract/requests.ts";
 import type { Write } from "../../contract/procedure-tx.ts";
 
 /** A read made by a procedure. The order `age` sorts by create revision, oldest first. */
@@ -161,4 +161,10 @@ export function withReadAhead(read: Read): Read {
   return read.limit === undefined || read.hasLargeValues
     ? read
     : { ...read, limit: read.limit + READ_AHEAD };
+}
+
+export function operation(write: Write): TxnOperation {
+  if (write.kind === "delete") return { kind: "deleteRange", key: write.key };
+  const { key, value, lease } = write;
+  return { kind: "put", key, value, lease };
 }

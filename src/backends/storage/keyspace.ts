@@ -7,18 +7,20 @@
  * - I1 No transaction is retried. An error of the storage is indefinite if the request is a write.
  * - I2 A request that timed out or was aborted before its last write is rolled back.
  * - I3 Every active client ends overdue leases, by the storage's clock.
- * - I4 Heartbeats and polls do not wait behind the calls of their own connection.
+ * - I4 Heartbeats and polls do not wait behind the calls of their own connection. Renewals pass
+ *   them too, and other urgent calls after `PASS_AFTER_MS`.
  */
 import { utf8 } from "../../base/bytes.ts";
 import { asFailure, failure, QuorateError } from "../../base/errors.ts";
 import { Limiter } from "../../base/limiter.ts";
-import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
+import { idle, sleep, type Cancel, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { awaitReply, changesState, closedError } from "../../contract/await-reply.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
   CallOptions,
   Keyspace,
+  RunOptions,
   Watch,
   WatchRequest,
   WireState,
@@ -49,6 +51,8 @@ const CLOSE_MS = 1_000;
  * dropped after a timeout.
  */
 const RUNNING_MAX = 4;
+/** An urgent call waits this long before it passes. Otherwise busy workers would slow all other calls. */
+const PASS_AFTER_MS = 1_000;
 /** A health check fails while a commit has had no reply for this long. */
 const HUNG_MS = 3_000;
 /** It also fails for this long after a failed commit, because reads may still work. */
@@ -115,7 +119,7 @@ class StorageKeyspace implements Keyspace {
     this.#feed = new Feed(ports.clock, this.#pace, (work) => this.#transact(work));
     this.#evaluate = optimistic(this, {
       ...ports,
-      now: () => this.#readClock(),
+      now: (options) => this.#readClock(options),
       tokenBase: () => this.#tokenBase,
       transact: (...given) => this.#call(...given),
       transactAlone: (prepare, options, deadline) =>
@@ -136,7 +140,7 @@ class StorageKeyspace implements Keyspace {
   /** `deadline` returns the monotonic time after which the request should not take effect. */
   #call<R extends Request>(
     request: R,
-    options: CallOptions | undefined,
+    options: RunOptions | undefined,
     deadline = (): number => Infinity,
     prepare?: Prepare,
   ): Promise<ResponseOf[R["kind"]]> {
@@ -184,8 +188,7 @@ class StorageKeyspace implements Keyspace {
             });
         };
         if (request.kind === "leaseKeepAlive") void send();
-        else
-          withdraw = this.#limiter.request(() => void send().then(() => this.#limiter.release()));
+        else withdraw = this.#requestSlot(send, options);
       },
       () => {
         isAbandoned = true;
@@ -199,6 +202,27 @@ class StorageKeyspace implements Keyspace {
     );
   }
 
+  /** Calls `send` once it has a slot. Returns a function that ends the wait. */
+  #requestSlot(send: () => Promise<void>, options: RunOptions | undefined): Cancel | undefined {
+    const [limiter, clock] = [this.#limiter, idle(this.#ports.clock)];
+    let cancelTimer: Cancel | undefined;
+    const start = (): void => {
+      cancelTimer?.();
+      void send().then(() => limiter.release());
+    };
+    const withdraw = limiter.request(start);
+    if (withdraw === undefined) return undefined;
+    // A batch becomes urgent if an urgent call arrives behind it, so ask again.
+    const passLater = (): void => {
+      cancelTimer = clock.after(PASS_AFTER_MS, () =>
+        options?.isUrgent === true ? limiter.promote(start) : passLater(),
+      );
+    };
+    if (options?.onlyRenews === true) limiter.promote(start);
+    else passLater();
+    return () => (cancelTimer?.(), withdraw());
+  }
+
   async #prepare(rows: Rows, prepare: Prepare): Promise<TxnRequest> {
     const read = (request: TxnRequest): Promise<TxnResponse> =>
       execute(rows, request, this.#ports.entropy) as Promise<TxnResponse>;
@@ -209,9 +233,9 @@ class StorageKeyspace implements Keyspace {
   }
 
   /** Returns a time that was read after each waiting procedure call began. */
-  async #readClock(): Promise<number> {
+  async #readClock(options: RunOptions): Promise<number> {
     if (this.#runsBeforeNow < this.#runs)
-      await this.call({ kind: "txn", compare: [], success: [], failure: [] });
+      await this.#call({ kind: "txn", compare: [], success: [], failure: [] }, options);
     return this.#nowMs;
   }
 

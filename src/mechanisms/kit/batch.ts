@@ -51,6 +51,8 @@ export interface BatchProcedure<S, R> extends Procedure<readonly S[], readonly S
   readonly keysOf?: ((step: S) => readonly string[]) | undefined;
   /** Selects the urgent steps that get `RunOptions.isRenewal`. */
   readonly isRenewal?: ((step: S) => boolean) | undefined;
+  /** Selects the renewals that also take new work. The others get `RunOptions.onlyRenews`. */
+  readonly takesWork?: ((step: S) => boolean) | undefined;
 }
 
 /**
@@ -75,7 +77,8 @@ export function batchProcedure<S, R>(
     folding,
     keysOf,
     isRenewal,
-  }: Pick<BatchProcedure<S, R>, "folding" | "keysOf" | "isRenewal"> = {},
+    takesWork,
+  }: Pick<BatchProcedure<S, R>, "folding" | "keysOf" | "isRenewal" | "takesWork"> = {},
 ): BatchProcedure<S, R> {
   const read = (step: unknown): S => readArguments(name, schema, step);
   const batch: BatchProcedure<S, R> = {
@@ -84,6 +87,7 @@ export function batchProcedure<S, R>(
     folding,
     keysOf,
     isRenewal,
+    takesWork,
     contention: () => name,
     run: (tx, given) => {
       const steps = readArguments(name, ANY_STEPS, given);
@@ -145,8 +149,11 @@ class StepBatcher<S, R> extends Batcher<S, R> {
    * batch was already sent.
    */
   call(step: S, given: RunOptions): Promise<R> {
-    const { folding, isRenewal } = this.#procedure;
-    const options = given.isUrgent && isRenewal?.(step) ? { ...given, isRenewal: true } : given;
+    const { folding, isRenewal, takesWork } = this.#procedure;
+    const options =
+      given.isUrgent && isRenewal?.(step)
+        ? { ...given, isRenewal: true, onlyRenews: !takesWork?.(step) }
+        : given;
     const { keyspace, prefix } = this.layer;
     if (keyspace.batchesCalls !== true && keyspace.spansRequests !== true) {
       const call = this.#batcherOf(options).enqueue(step, options);

@@ -351,3 +351,11 @@ export function requireGuarantee<L extends Pick<CommitmentLayer, "keyspace" | "a
     remedy: `To avoid that, ${avoid}. To accept it, ${inUrl}connect with { accept: "${level}" } and guard the resource with the token.`,
   });
 }
+
+/** Makes `close()` wait for a call that takes or ends a claim. Otherwise work could wait or run again. */
+export function finishBeforeClose<T>(
+  on: Pick<PrimitiveObject, "layer" | "object">,
+  reporting: Promise<T>,
+): Promise<T> {
+  return reporting.finally(on.layer.trackCallback(`a call of ${on.object}`));
+}

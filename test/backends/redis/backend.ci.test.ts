@@ -1,6 +1,8 @@
 /** Tests the Redis backend beyond the conformance suites: with cut connections, lost scripts and limits. */
 import assert from "node:assert/strict";
 import { HISTORY_BYTES_MAX } from "../../../src/backends/redis/lua/rows.ts";
+import { BODY, HEADERS } from "../../../src/backends/redis/lua/script.ts";
+import { KEY_NAMES } from "../../../src/backends/redis/lua/state.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
 import type { RangeRequest } from "../../../src/contract/requests.ts";
@@ -229,6 +231,37 @@ onRedis("the Redis backend", (test) => {
     await server.command("HSET", meta, "lockUntil", 0);
     await adding;
     assert.ok((await read("ZCARD", waiters)) > 0);
+  });
+
+  test("[RED-12] an executor has 500 ms to use the commit lock, and renews no term by missing its turn", async (scene) => {
+    const server = await scene.server();
+    await (await scene.client(server.url)).close();
+    const [meta, keys] = [`${PREFIX}meta`, KEY_NAMES.map((name) => PREFIX + name)];
+    const read = async (field: string) => Number(await server.command("HGET", meta, field));
+    const send = (client: string, request: object) => {
+      const json = JSON.stringify({ client, seen: 0, earliest: 0, skips: "", ...request });
+      return server.command("EVAL", HEADERS.usual + BODY, keys.length, ...keys, json);
+    };
+    const claim = { name: "executor", lagMs: 0, slowness: 1 };
+    const ask = (client: string) =>
+      send(client, { op: "sync", needsLock: true, caller: client, claim });
+    const holdLock = () =>
+      server.command("HSET", meta, "lock", "holder", "lockUntil", Number.MAX_SAFE_INTEGER);
+    await server.command("HSET", meta, "executor", "executor", "renewed", 1);
+    for (let turn = 0; turn < 2; turn++) {
+      await holdLock();
+      await ask("other");
+      await ask("executor");
+      assert.equal(await read("renewed"), 1);
+      await send("holder", { op: "unlock" });
+      assert.equal(await server.command("HGET", meta, "lock"), "executor");
+      assert.equal((await read("lockUntil")) - (await read("time")), 500);
+    }
+    // Only a second request within one wait renews the term.
+    await holdLock();
+    await ask("executor");
+    await ask("executor");
+    assert.equal(await read("renewed"), await read("time"));
   });
 
   test("[RED-13] a free lock takes one script to acquire and one to release", async (scene) => {

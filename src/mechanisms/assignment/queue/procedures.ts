@@ -417,6 +417,7 @@ export const queueTurns: typeof queueSteps = {
       ? "assignment/queue/extensions"
       : queueSteps.contention(steps),
   isRenewal: (step) => step.do === "renew" || step.do === "turn",
+  takesWork: (step) => step.do === "turn",
 };
 
 /** Renews the claims of a worker. It touches no shared key, so other workers cause no conflict. */

@@ -28,7 +28,7 @@ import { LEASE_TTL_MS_MAX } from "../../../contract/validate.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { limitWait } from "../../kit/follow.ts";
-import { attachObjectName, type Refused } from "../../kit/object.ts";
+import { attachObjectName, finishBeforeClose, type Refused } from "../../kit/object.ts";
 import { undoLateRequest, waitBounded } from "../../kit/retry-release.ts";
 import {
   asIndefinite,
@@ -201,7 +201,8 @@ async function releaseLease(
   options?: CallOptions,
 ): Promise<ReleaseLeaseResult> {
   requireCallOptions(on.object, options, {});
-  const { left } = await new Ticket(on, utf8(String(id))).leave("lease", options);
+  const leaving = new Ticket(on, utf8(String(id))).leave("lease", options);
+  const { left } = await finishBeforeClose(on, leaving);
   return left ? { ok: true } : notFound(id);
 }
 

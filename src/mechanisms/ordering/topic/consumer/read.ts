@@ -7,7 +7,7 @@ import { groupHolding } from "../../../assignment/group/partitions.ts";
 import { requireId } from "../../../kit/arguments.ts";
 import { CallTime } from "../../../kit/call-time.ts";
 import { keepingAlive, type WaitOptions } from "../../../kit/follow.ts";
-import type { PrimitiveObject, Refused } from "../../../kit/object.ts";
+import { finishBeforeClose, type PrimitiveObject, type Refused } from "../../../kit/object.ts";
 import { type Accepted, notFound } from "../../../kit/results.ts";
 import * as is from "../../../kit/schema.ts";
 import type { TopicDefinition } from "../definition.ts";
@@ -81,7 +81,7 @@ async function* readEvents<T>(
         if (parsed === undefined) continue;
         const ack: ReadEvent["ack"] = async (call) => {
           const step = { do: "commit", ...fence, position: stored.position + 1 } as const;
-          const reply = await on.urgent.step(consume, step, call);
+          const reply = await finishBeforeClose(on, on.urgent.step(consume, step, call));
           if (typeof reply !== "string") return { ok: true, duplicate: reply.isDuplicate };
           cursor.refused(reply, fence);
           return fenceRefusal(reply === "stale-token" ? reply : "reset");
@@ -211,7 +211,7 @@ export async function ackPosition(
   requirePosition(on, position);
   const fence = { prefix: on.prefix, group, partition, token, generation };
   const step = { do: "ack", ...fence, position: position + 1 } as const;
-  const reply = await on.urgent.step(consume, step, { signal, timeoutMs });
+  const reply = await finishBeforeClose(on, on.urgent.step(consume, step, { signal, timeoutMs }));
   if (reply === "not-found") return notFound(`event ${position} in partition ${partition}`);
   return typeof reply === "string"
     ? fenceRefusal(reply)
