@@ -2,7 +2,8 @@
  * Limits how many calls run at once. Each running call has a slot.
  *
  * Invariants:
- * - I1 Calls get their slots in the order in which they asked. Promoted calls go first.
+ * - I1 Calls get their slots in the order in which they asked. Promoted calls pass the others,
+ *   but at most `PASSES_MAX` in a row.
  * - I2 A call that stops waiting never gets a slot, so its error is definite.
  */
 import { fail } from "./errors.ts";
@@ -15,12 +16,16 @@ interface WaitLimits {
   readonly timeoutMs?: number | undefined;
 }
 
+/** A new call can cause several promoted ones. With fewer passes, their backlog would keep growing. */
+const PASSES_MAX = 4;
+
 export class Limiter {
   readonly #slots: number;
   readonly #clock: Pick<Clock, "after">;
   readonly #waiting = new Set<() => void>();
   readonly #promoted = new Set<() => void>();
   #running = 0;
+  #passes = 0;
 
   constructor(slots: number, clock: Pick<Clock, "after">) {
     this.#slots = slots;
@@ -42,7 +47,7 @@ export class Limiter {
     return () => this.#withdraw(start);
   }
 
-  /** Lets a call of `request` pass all that are not promoted. Does nothing unless it waits. */
+  /** Lets a call of `request` pass those that are not promoted. Does nothing unless it waits. */
   promote(start: () => void): void {
     if (this.#waiting.delete(start)) this.#promoted.add(start);
   }
@@ -66,7 +71,10 @@ export class Limiter {
 
   /** Frees a slot that `request` or `acquire` gave. */
   release(): void {
-    const [next] = this.#promoted.size > 0 ? this.#promoted : this.#waiting;
+    const mayPass = this.#passes < PASSES_MAX || this.#waiting.size === 0;
+    const passes = mayPass && this.#promoted.size > 0;
+    this.#passes = passes ? this.#passes + 1 : 0;
+    const [next] = passes ? this.#promoted : this.#waiting;
     if (next === undefined) return void this.#running--;
     this.#withdraw(next);
     next();

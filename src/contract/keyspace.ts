@@ -191,7 +191,7 @@ export interface RunOptions extends CallOptions {
   readonly isUrgent?: boolean | undefined;
   /** Marks an urgent call that renews a claim. It passes large calls, and must limit its own bytes. */
   readonly isRenewal?: boolean | undefined;
-  /** Marks a renewal that takes no new work. It can pass all other calls without starving them. */
+  /** Marks a renewal that takes no new work. It is short, so it may pass other calls at once. */
   readonly onlyRenews?: boolean | undefined;
   /** The etcd backend sends it while the call conflicts or pauses, and then evaluates the call again. */
   readonly [HEARTBEAT]?: CallHeartbeat | undefined;

@@ -205,6 +205,30 @@ test("[OWN-7] a busy worker leaves time for the other calls of its connection", 
   assert.ok(done > 40 && done < 1_000, `${done} are done`);
 });
 
+for (const load of ["workers", "extensions"])
+  test(`[OWN-7] ${load} in many namespaces do not starve the other calls`, async () => {
+    await using world = await virtual();
+    const speed = { statementMs: 0 };
+    const [{ clock }, open] = [world, slowStorage(world, speed)];
+    const on = await open();
+    const queues = Array.from({ length: 12 }, (_, at) =>
+      queue({ commitment: { ...on.commitment, prefix: utf8(`n${at}/`) } }, "q"),
+    );
+    const backlog = Array.from({ length: 200 }, (_, payload) => ({ payload }));
+    await clock.runUntil(Promise.all(queues.map((jobs) => jobs.addMany(backlog))));
+    speed.statementMs = 2;
+    const keepExtending = async (jobs: (typeof queues)[number]): Promise<void> => {
+      const claimId = (await jobs.claim()).jobs[0]?.claimId ?? "";
+      for (let progress = 0; clock.elapsedMs < 20_000; progress++)
+        await jobs.extend(claimId, { progress });
+    };
+    for (const jobs of queues)
+      if (load === "workers") jobs.work(() => {}, { concurrency: 20 });
+      else leaveWaiting(keepExtending(jobs));
+    await clock.advance(3_000);
+    await clock.runUntil(Promise.all([queue(on, "other").add(1), counter(on, "n").add(1)]));
+  });
+
 test("[OWN-7] a write without a reply does not block the later writes", async () => {
   await using world = await virtual();
   let losses = 0;

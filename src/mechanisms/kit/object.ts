@@ -357,5 +357,7 @@ export function finishBeforeClose<T>(
   on: Pick<PrimitiveObject, "layer" | "object">,
   reporting: Promise<T>,
 ): Promise<T> {
+  // Otherwise callers that keep making calls would keep the connection open.
+  if (on.layer.closing.aborted) return reporting;
   return reporting.finally(on.layer.trackCallback(`a call of ${on.object}`));
 }

@@ -72,3 +72,19 @@ test("close waits for the ack of an event", async () => {
     break;
   }
 });
+
+test("close does not wait for callers that keep making new claims", async () => {
+  const q = await connect(storageBackend(memoryStorage()));
+  const keys = q.once("o", { keepMs: 600_000, onUnknown: "rerun" });
+  let count = 0;
+  const keepClaiming = async (): Promise<void> => {
+    while (count < 200) {
+      const begun = await keys.begin(`k${count++}`);
+      if ("claimId" in begun) await keys.finish(begun.claimId, 1);
+    }
+  };
+  const callers = Promise.allSettled([keepClaiming(), keepClaiming(), keepClaiming()]);
+  await q.close();
+  await callers;
+  assert.ok(count < 50, `${count} calls have begun`);
+});
