@@ -141,7 +141,7 @@ export interface JoinedTransaction {
    */
   stage(calls: readonly DeferredCall[]): Promise<void>;
   /**
-   * Runs a registered `procedure` now, outside the user's transaction.
+   * Runs a registered `procedure` now, outside the user's transaction. The call is urgent.
    *
    * `settle` receives the procedure's result and returns two follow-up calls: one for a commit of
    * the user's transaction, and one for a rollback. These calls are stored atomically with the

@@ -489,8 +489,8 @@ export class Quorate extends Primitives implements AsyncDisposable {
   /**
    * Closes the connection. Aborts the signals of running callbacks with SHUTDOWN, and waits up to
    * 25 s for the callbacks to end. It also waits for earlier calls that take or end a claim, such
-   * as `claim`, `complete`, `finish` and `ack`. Then releases all holds and disconnects. Do not await
-   * `close` inside such a callback, because the callback would wait for itself.
+   * as `claim`, `complete`, `finish`, `ack` and `confirm`. Then releases all holds and disconnects.
+   * Do not await `close` inside such a callback, because the callback would wait for itself.
    *
    * Later calls fail with CLOSED. The message includes `because`, which defaults to the source
    * location of this call.

@@ -12,7 +12,10 @@ import { group } from "../../src/mechanisms/assignment/group/group.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { schedule } from "../../src/mechanisms/assignment/schedule/schedule.ts";
 import { topic } from "../../src/mechanisms/ordering/topic/topic.ts";
+import { dispatch } from "../../src/mechanisms/selection/dispatch/dispatch.ts";
+import { inventory } from "../../src/mechanisms/selection/inventory/inventory.ts";
 import { lock } from "../../src/mechanisms/selection/lock/lock.ts";
+import { waitingRoom } from "../../src/mechanisms/selection/waiting-room/waiting-room.ts";
 import { once } from "../../src/mechanisms/suppression/once/once.ts";
 import { define, steps } from "../../src/sdk/index.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
@@ -184,6 +187,44 @@ test("[PROC-URGENT] a group's lease is extended and released, but a new one is r
   assert.ok((await pollers.extendLease(id, 5_000)).ok);
   assert.ok((await pollers.releaseLease(id)).ok);
   await assert.rejects(pollers.lease({ ttlMs: 5_000 }), { code: "OVERLOADED" });
+});
+
+test("[PROC-URGENT] a visitor leaves a waiting room, but a new one is refused", async () => {
+  await using world = await virtual();
+  const { on, overload } = refusing(world);
+  const room = waitingRoom(on, "sale", { inside: 1, admit: "10/s" });
+  await room.enter("ann");
+  overload();
+  assert.ok((await room.leave("ann")).ok);
+  await assert.rejects(room.enter("bob"), { code: "OVERLOADED" });
+});
+
+test("[PROC-URGENT] an inventory's hold is confirmed or voided, but a new one or an extension is refused", async () => {
+  await using world = await virtual();
+  const { on, overload } = refusing(world);
+  const seats = inventory(on, "seats");
+  await seats.stock(3);
+  const [paid, unpaid] = [await seats.hold(1, { for: "a" }), await seats.hold(1, { for: "b" })];
+  assert.ok(paid.ok && unpaid.ok);
+  overload();
+  await assert.rejects(seats.extend(paid.id), { code: "OVERLOADED" });
+  assert.ok((await seats.confirm(paid.id, { key: "payment" })).ok);
+  assert.ok((await seats.void(unpaid.id)).ok);
+  await assert.rejects(seats.hold(1, { for: "c" }), { code: "OVERLOADED" });
+});
+
+test("[PROC-URGENT] an open offer is accepted, extended and completed", async () => {
+  await using world = await virtual();
+  const { on, overload } = refusing(world);
+  const rides = dispatch(on, "rides");
+  const search = { to: ["ann"], respondMs: 10_000 };
+  const offered = dispatch(world.q, "rides").offer("first", search);
+  await world.clock.advance(1_000);
+  overload();
+  assert.ok((await rides.accept("first", "ann")).ok);
+  assert.ok((await world.clock.runUntil(offered)).ok);
+  assert.ok((await rides.extend("first", "ann")).ok);
+  assert.ok((await rides.complete("first", "ann")).ok);
 });
 
 test("[PROC-URGENT] a prepared two-phase commit is decided and settled", async () => {

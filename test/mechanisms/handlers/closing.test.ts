@@ -62,6 +62,57 @@ test("close waits for releaseLease", async () => {
   assert.equal(released.ok, true);
 });
 
+test("close waits for releaseLease of a group", async () => {
+  const q = await connect(storageBackend(memoryStorage()));
+  const pollers = q.group("g", { partitions: 1 });
+  const { id } = await pollers.lease({ ttlMs: 60_000 });
+  const [released] = await Promise.all([pollers.releaseLease(id), q.close()]);
+  assert.equal(released.ok, true);
+});
+
+test("close waits for releaseLease of a registry", async () => {
+  const q = await connect(storageBackend(memoryStorage()));
+  await q.registry("r").lease({ address: "a:1", ttlMs: 60_000 });
+  const [released] = await Promise.all([q.registry("r").releaseLease("a:1"), q.close()]);
+  assert.equal(released.ok, true);
+});
+
+test("close waits for a visitor to leave a waiting room", async () => {
+  const q = await connect(storageBackend(memoryStorage()));
+  const room = q.waitingRoom("w", { inside: 1, admit: "10/s" });
+  await room.enter("ann");
+  const [left] = await Promise.all([room.leave("ann"), q.close()]);
+  assert.equal(left.ok, true);
+});
+
+for (const outcome of ["confirm", "void"] as const)
+  test(`close waits for ${outcome} of an inventory`, async () => {
+    const q = await connect(storageBackend(memoryStorage()));
+    const seats = q.inventory("i");
+    await seats.stock(1);
+    const hold = await seats.hold(1, { for: "ann" });
+    assert.ok(hold.ok);
+    const [result] = await Promise.all([
+      outcome === "void" ? seats.void(hold.id) : seats.confirm(hold.id, { key: "payment" }),
+      q.close(),
+    ]);
+    assert.equal(result.ok, true);
+  });
+
+for (const response of ["accept", "decline", "complete", "release"] as const)
+  test(`close waits for ${response} of an offer`, async () => {
+    const storage = memoryStorage();
+    await using other = await connect(storageBackend(storage));
+    const q = await connect(storageBackend(storage));
+    const offered = other.dispatch("d").offer("ride", { to: ["ann"], respondMs: 60_000 });
+    offered.catch(() => {});
+    const offer = await q.dispatch("d").current("ann", { waitMs: 60_000 });
+    assert.ok(offer);
+    if (response === "complete" || response === "release") await offer.accept();
+    const [result] = await Promise.all([offer[response](), q.close()]);
+    assert.equal(result.ok, true);
+  });
+
 test("close waits for the ack of an event", async () => {
   const q = await connect(storageBackend(memoryStorage()));
   const events = q.topic("t", { partitions: 1 });

@@ -7,7 +7,7 @@ import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import type { PrimitiveObject, Refused } from "../../kit/object.ts";
+import { finishBeforeClose, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import * as is from "../../kit/schema.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import { type Placement, profileOf } from "./member.ts";
@@ -116,7 +116,8 @@ export function groupLeases(on: PrimitiveObject, count: Partitioning["count"]): 
     },
     releaseLease: async (id, options = {}) => {
       requireCallOptions(on.object, options, {});
-      const result = await run({ id, intent: "leave", ended: [], ttlMs: 1 }, options);
+      const leaving = run({ id, intent: "leave", ended: [], ttlMs: 1 }, options);
+      const result = await finishBeforeClose(on, leaving);
       return result.ok ? { ok: true } : result;
     },
   };

@@ -18,7 +18,7 @@ import { keepingAlive } from "../../kit/follow.ts";
 import { latestOf } from "../../kit/latest.ts";
 import { type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
-import { type Refused, requireGuarantee } from "../../kit/object.ts";
+import { finishBeforeClose, type Refused, requireGuarantee } from "../../kit/object.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { readDefinition, type RegistryDefinition, type RegistryOptions } from "./definition.ts";
@@ -154,12 +154,14 @@ export function registry(
       const args = { ...(await readMember(stored, member)), prefix, by: processName(stored) };
       const { ttlMs, signal, timeoutMs } = member;
       requireDuration(stored, "ttlMs", ttlMs);
+      // Not urgent: this call also joins, and a burst of joins would delay real renewals.
       const atMs = await stored.run(lease, { ...args, ttlMs }, { signal, timeoutMs });
       return { ok: true, expiresAt: dateOf(atMs) };
     },
     releaseLease: async (address, call) => {
       requireId(stored, "address", address);
-      const existed = await stored.run(leave, { prefix, address }, call);
+      const leaving = stored.run(leave, { prefix, address }, call);
+      const existed = await finishBeforeClose(stored, leaving);
       return deleteResult(`member ${address} with a deadline in ${object}`, existed);
     },
     list: (listing = {}) =>

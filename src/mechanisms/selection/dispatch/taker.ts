@@ -8,7 +8,7 @@ import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { follow, waitForKey, type WaitOptions } from "../../kit/follow.ts";
-import type { PrimitiveObject, Refused } from "../../kit/object.ts";
+import { finishBeforeClose, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { isTemporary, retryWhileWaiting } from "../../kit/retry-waiting.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
@@ -140,7 +140,8 @@ async function sendResponse(
   requireId(on, "the taker", taker);
   if (offerId !== undefined) requireId(on, "offerId", offerId);
   const step = { do: action, prefix: on.prefix, job, taker, offerId, holdMs };
-  const reply = await send(on, step, call);
+  const sending = send(on.urgent, step, call);
+  const reply = await (action === "extend" ? sending : finishBeforeClose(on, sending));
   if (!reply.ok || reply.job === undefined) return refusalOf(step, reply);
   return { ok: true, duplicate: reply.duplicate, job: reply.job };
 }

@@ -8,6 +8,7 @@
 import type { DeferredCall } from "../../../contract/sql.ts";
 import { TIMEOUT_MS, type CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
+import { sleep } from "../../../base/ports/clock.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { unwrapStep } from "../../kit/batch.ts";
 import { CallTime } from "../../kit/call-time.ts";
@@ -30,6 +31,7 @@ import {
  * twice this time.
  */
 const RENEW_MS = 10_000;
+const CLOSING_POLL_MS = 100;
 
 /**
  * Sends an inventory operation, and repeats it while the backend asks for a retry. `attempt` sends
@@ -48,15 +50,32 @@ export async function send<S extends Step>(
     if (reply.is !== "again" && reply.is !== "busy") return reply;
     if (reply.is === "again") step = { ...first, since: reply.since };
     else {
-      const waitMs = Math.max(0, time.waitMs);
-      const isSettled = await waitForKey(on, on.key(`h${reply.id}`), { signal, waitMs }, (kv) =>
-        kv === undefined || holdRecord.decode(kv).state !== "confirming" ? true : undefined,
-      );
+      const isSettled = await waitForTransaction(on, reply.id, signal, Math.max(0, time.waitMs));
       const why = `an open SQL transaction is confirming hold ${reply.id}`;
       if (isSettled !== true) throw time.timeoutError(on.object, why, on.layer.keyspace);
     }
     if (time.hasTimedOut)
       throw time.timeoutError(on.object, "other holds had to end first", on.layer.keyspace);
+  }
+}
+
+/** Returns true if the SQL transaction that confirms hold `id` may have ended within `waitMs`. */
+async function waitForTransaction(
+  on: PrimitiveObject,
+  id: string,
+  signal: AbortSignal | undefined,
+  waitMs: number,
+): Promise<true | undefined> {
+  const { clock, closing, drained } = on.layer;
+  try {
+    return await waitForKey(on, on.key(`h${id}`), { signal, waitMs }, (kv) =>
+      kv === undefined || holdRecord.decode(kv).state !== "confirming" ? true : undefined,
+    );
+  } catch (error) {
+    // `close()` ends every wait for a key, but still lets an urgent call finish. So that call polls.
+    if (!on.isUrgent || !closing.aborted || drained?.aborted !== false) throw error;
+    await sleep(clock, Math.min(CLOSING_POLL_MS, waitMs), signal);
+    return waitMs > CLOSING_POLL_MS || undefined;
   }
 }
 

@@ -16,7 +16,7 @@ import { randomId } from "../../../base/ports/entropy.ts";
 import { requireId } from "../../kit/arguments.ts";
 import { keepingAlive } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import { objectOf, type Kind, type PrimitiveObject } from "../../kit/object.ts";
+import { finishBeforeClose, objectOf, type Kind, type PrimitiveObject } from "../../kit/object.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
@@ -135,6 +135,7 @@ class Inventory implements Api.InventoryHandle {
     const { maxHoldMs } = this.#definition;
     const holdMs = this.#parseHoldMs(options);
     const step = { do: "extend", id: this.#parseHoldId(id), holdMs, maxHoldMs } as const;
+    // Not urgent: customers can repeat it without limit, and would then delay `confirm`.
     const reply = await send(this.#on, step, options);
     return resultOf(id, reply, "held", { capped: reply.is === "capped" });
   }
@@ -154,14 +155,15 @@ class Inventory implements Api.InventoryHandle {
       retake: onExpired === "retake",
       perCustomer: this.#definition.perCustomer,
     };
-    const reply = await (tx === undefined ? send : confirmInTransaction)(on, step, options);
+    const sending = (tx === undefined ? send : confirmInTransaction)(on.urgent, step, options);
+    const reply = await finishBeforeClose(on, sending);
     return resultOf(id, reply, "held", { duplicate: reply.is === "same" });
   }
 
   async void(id: string, options?: CallOptions): Promise<Api.Voided> {
     requireCallOptions(this.#on.object, options, {});
-    const reply = await send(this.#on, { do: "void", id: this.#parseHoldId(id) }, options);
-    return endResultOf(id, reply, "held", "voided");
+    const sending = send(this.#on.urgent, { do: "void", id: this.#parseHoldId(id) }, options);
+    return endResultOf(id, await finishBeforeClose(this.#on, sending), "held", "voided");
   }
 
   async restock(id: string, options?: CallOptions): Promise<Api.Restocked> {

@@ -1,6 +1,8 @@
 /** Tests confirming an inventory hold in a user's transaction, on a real PostgreSQL server. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { connect } from "../../../../src/sdk/index.ts";
 import { reasonOf } from "../../../support/shorthands.ts";
 import { audit, ok } from "../../../mechanisms/selection/inventory/audit.ts";
 import { postgresMissing } from "../postgres-process.ts";
@@ -41,6 +43,20 @@ describe(
       assert.equal(ok(await again).duplicate, true);
       assert.equal(reasonOf(await voided), "sold");
       assert.deepEqual(await audit(concert), [1, 0, 1]);
+    });
+
+    test("[INV-14] close waits for a confirmation behind another transaction", async () => {
+      const { concert, id } = await createHold("close");
+      await using tx = await fixture.begin();
+      ok(await concert.confirm(id, { key: "p", tx }));
+      const q = await connect(fixture.url);
+      const retry = q.namespace("hall").inventory("close").confirm(id, { key: "p" });
+      const closed = q.close();
+      const early = await Promise.race([retry, setTimeout(500, "waits")]);
+      await tx.query("rollback");
+      assert.equal(early, "waits");
+      assert.equal(ok(await retry).duplicate, false);
+      await closed;
     });
 
     test("[INV-14] a signal ends the wait for another transaction", async () => {
