@@ -5,6 +5,9 @@
  * Each kind of request has its own pair, so that a flood holds up no other kind.
  * Plain writes share one pair, and so keep their order. So do procedures whose names match up to
  * the last slash.
+ *
+ * Urgent procedures are limited only in their number, again for each kind. While that limit is
+ * reached, later calls of the kind wait behind them, urgent or not. So no call passes an urgent one.
  */
 import type { QuorateError } from "../base/errors.ts";
 import type { Clock } from "../base/ports/clock.ts";
@@ -28,6 +31,7 @@ export type SendRequest = (
 interface Kind {
   readonly backlog: Backlog;
   readonly window: SendWindow;
+  readonly urgentWindow: SendWindow;
   size: number;
 }
 
@@ -56,7 +60,8 @@ export class Admission {
     const timeoutMs = options?.timeoutMs ?? TIMEOUT_MS;
     const calledAtMs = clock.monotonicMs();
     const deadline = calledAtMs + Number(timeoutMs);
-    if (isUrgent(request, options))
+    const isOrdinary = !isUrgent(request, options);
+    if (!isOrdinary && request.kind !== "run")
       return awaitReply(
         clock,
         label,
@@ -67,31 +72,39 @@ export class Admission {
       );
     const { name, bytes } = classify(request);
     const kind = this.#kindOf(name);
-    const { backlog, window } = kind;
-    if (!backlog.admits(kind.size, timeoutMs)) return backlog.refuse();
+    const { backlog, window, urgentWindow } = kind;
+    if (isOrdinary && !backlog.admits(kind.size, timeoutMs)) return backlog.refuse();
 
     let call: WindowCall | undefined;
+    let inUrgentWindow: WindowCall | undefined;
     const end = (hasReply: boolean): void => {
       if (call === undefined) return;
       const ended = call;
       call = undefined;
-      this.#count(kind, -1, bytes);
+      if (isOrdinary) this.#count(kind, -1, bytes);
       window.remove(ended, hasReply);
+      if (inUrgentWindow !== undefined) urgentWindow.remove(inUrgentWindow, hasReply);
     };
     const enter = (state: CallState, done: (reply: Reply) => void): void => {
       const finish = (reply: Reply): void => {
         const hasReply = reply.ok || reply.failure.retry === "never";
-        if (hasReply) backlog.noteReplies(1, calledAtMs);
+        if (isOrdinary && hasReply) backlog.noteReplies(1, calledAtMs);
         done(reply);
         end(hasReply);
       };
       const isWanted = (): boolean => {
         const leftMs = deadline - clock.monotonicMs();
-        if (leftMs < timeoutMs / 2 && backlog.isOverloadedFor(timeoutMs))
+        if (isOrdinary && leftMs < timeoutMs / 2 && backlog.isOverloadedFor(timeoutMs))
           finish({ ok: false, failure: shedFailure(label) });
         return call !== undefined && leftMs > 0 && options?.signal?.aborted !== true;
       };
-      call = { bytes, isWanted, send: () => send(state, finish, deadline) };
+      const pass = (): void => {
+        if (isOrdinary && urgentWindow.hasRoom) return send(state, finish, deadline);
+        inUrgentWindow = { bytes, isWanted, send: () => send(state, finish, deadline) };
+        urgentWindow.add(inUrgentWindow, clock.monotonicMs());
+      };
+      call = { bytes, isWanted, send: pass };
+      if (!isOrdinary) return pass();
       this.#count(kind, 1, bytes);
       window.add(call, calledAtMs);
     };
@@ -109,7 +122,10 @@ export class Admission {
 
   /** Hands all waiting calls to the backend. Call it before the backend finishes or fails its calls. */
   flush(): void {
-    for (const { window } of this.#kinds.values()) window.flush();
+    for (const { window, urgentWindow } of this.#kinds.values()) {
+      window.flush();
+      urgentWindow.flush();
+    }
   }
 
   #count(kind: Kind, change: 1 | -1, bytes: number): void {
@@ -122,7 +138,8 @@ export class Admission {
     let kind = this.#kinds.get(name);
     if (kind === undefined) {
       const window = new SendWindow(this.#clock, this.#inFlightMax);
-      kind = { backlog: new Backlog(this.#clock, this.#label), window, size: 0 };
+      const urgentWindow = new SendWindow(this.#clock, this.#inFlightMax, Infinity);
+      kind = { backlog: new Backlog(this.#clock, this.#label), window, urgentWindow, size: 0 };
       this.#kinds.set(name, kind);
     }
     return kind;

@@ -55,6 +55,7 @@ export class SendWindow {
   #first: WindowCall | undefined;
   #last: WindowCall | undefined;
 
+  /** With a `delayMs` of Infinity, the window limits only the number of calls. */
   constructor(clock: Clock, callsMax: number, delayMs: number = DELAY.plusMs) {
     this.#delayMs = delayMs;
     this.#clock = clock;
@@ -105,7 +106,9 @@ export class SendWindow {
   }
 
   get hasRoom(): boolean {
-    return this.#bytes < this.#bytesMax && this.#calls < this.#callsMax;
+    return (
+      (this.#bytes < this.#bytesMax || this.#delayMs === Infinity) && this.#calls < this.#callsMax
+    );
   }
 
   #send(call: WindowCall, nowMs: number): void {

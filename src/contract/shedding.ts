@@ -16,6 +16,10 @@ import { type BatchLimit, type Bulky, totalBulk } from "./send-window.ts";
 const MARGIN = 4;
 /** So few calls are no backlog, and keep their order. */
 const IN_ORDER_MAX = 16;
+/** More urgent calls than this are a flood. They could delay a renewal for seconds. */
+const FLOOD_MIN = 512;
+/** So many turns, and as many other renewals, pass a flood at a time. More could fill every batch. */
+const PASSING_MAX = 8;
 /** A call above this size can be slow to send, and a proxy may refuse it. */
 const SLOW_CALL_BYTES = 16 << 10;
 /** A batch counts as stalled after this share of a renewal's timeout. */
@@ -27,6 +31,7 @@ interface Timed extends Bulky {
   readonly deadline: number;
   readonly isUrgent?: boolean;
   readonly isRenewal?: boolean;
+  readonly onlyRenews?: boolean;
   readonly isPartlyApplied?: boolean;
 }
 
@@ -61,6 +66,7 @@ export class Shedding {
  * Moves the urgent calls of a backlog to its front, in their order. They stay behind the oldest other
  * call, so that busy workers cannot starve new calls. If the bytes need several batches, renewals
  * also pass all calls but the first. If `hasSmallBatches`, even a few calls are a backlog.
+ * The oldest renewals also pass a flood of urgent calls.
  */
 export function urgentFirst<C extends Timed>(
   waiting: C[],
@@ -68,12 +74,23 @@ export function urgentFirst<C extends Timed>(
   hasSmallBatches = false,
 ): C[] {
   const oldest = waiting.find((call) => call.isUrgent !== true);
-  const calls =
+  const sorted =
     waiting.length <= IN_ORDER_MAX && !hasSmallBatches
       ? waiting
       : toFront(waiting, (call) => call.isUrgent === true || call === oldest);
+  const calls = sorted[FLOOD_MIN]?.isUrgent === true ? passFlood(sorted) : sorted;
   if (totalBulk(calls) <= limit.bytes) return calls;
   return toFront(calls, (call) => call.isRenewal === true || call === calls[0]);
+}
+
+/** Counts the turns of workers separately, so that they also pass a flood of other renewals. */
+function passFlood<C extends Timed>(calls: readonly C[]): C[] {
+  let [turns, others] = [0, 0];
+  return toFront(calls, (call) => {
+    if (call === calls[0]) return true;
+    if (call.isRenewal !== true) return false;
+    return (call.onlyRenews === true ? ++others : ++turns) <= PASSING_MAX;
+  });
 }
 
 /**

@@ -204,6 +204,23 @@ test("[PROC-WINDOW] the procedures of one primitive keep their order, and hold u
   assert.deepEqual(sent, ["a/lock/many@1", "a/queue/add@1"]);
 });
 
+test("[PROC-URGENT] a flood of urgent calls holds up no other primitive, and no call passes it", () => {
+  const admission = new Admission(new VirtualServers(0).machine.clock, "x");
+  const sent: string[] = [];
+  const call = (procedure: string, isUrgent: boolean): void => {
+    const request = { kind: "run", procedure, args: "x".repeat(1 << 10) as Bytes } as const;
+    const send = (): void => void sent.push(procedure);
+    void admission.call(request, { isUrgent }, send, () => undefined);
+  };
+  for (let at = 0; at < 5_000; at++) call("a/lock/extend@1", true);
+  call("a/lock/leave@1", true);
+  call("a/lock/join@1", false);
+  call("a/queue/turns@1", true);
+  assert.deepEqual(sent.slice(1_023), ["a/lock/extend@1", "a/queue/turns@1"]);
+  admission.flush();
+  assert.deepEqual(sent.slice(5_001), ["a/lock/leave@1", "a/lock/join@1"]);
+});
+
 test("[PROC-WINDOW] a later burst does not rely on the speed of an earlier one", async () => {
   const { clock: time, machine } = new VirtualServers(0);
   const window = new SendWindow(machine.clock, Infinity);

@@ -72,6 +72,56 @@ test("[PROC-URGENT] a flood of once costs no running work its claim, and delays 
   assert.equal(duringFlood, false);
 });
 
+for (const [flood, other] of [
+  ["complete", "extend"],
+  ["extend", "complete"],
+] as const)
+  test(`[PROC-URGENT] a flood of ${flood} calls costs no running job its claim`, async () => {
+    await using world = await virtual();
+    const [{ clock }, stop] = [world, new AbortController()];
+    const slow = wrapped(world.q, (inner) => ({
+      batchesCalls: undefined,
+      run: (...all) => clock.sleep(1_000).then(() => inner.run(...all)),
+    }));
+    const jobs = queue(slow, "jobs", { claimMs: 10_000 });
+    await world.q.queue("jobs").addMany([{ payload: 1 }, { payload: 2 }, { payload: 3 }]);
+    const claimed = await world.q.queue("jobs").claim({ limit: 2, claimMs: 60_000 });
+    const [first = "", second = ""] = claimed.jobs.map(({ claimId }) => claimId);
+    const lost: boolean[] = [];
+    jobs.work(({ signal }) => clock.sleep(20_000).then(() => void lost.push(signal.aborted)), {
+      signal: stop.signal,
+    });
+    await clock.advance(2_000);
+    const patient = { timeoutMs: 60_000 };
+    const calls = Array.from({ length: 2_500 }, () => jobs[flood](first, patient));
+    await clock.advance(100);
+    // An extension passes the outcomes. An outcome keeps its place among the extensions.
+    const last = jobs[other](second, other === "extend" ? {} : patient);
+    await clock.runUntil(Promise.all([...calls, last]));
+    stop.abort();
+    await clock.advance(30_000);
+    assert.deepEqual(lost, [false]);
+  });
+
+test("[PROC-URGENT] the turns of many busy workers starve no outcome", async () => {
+  await using world = await virtual();
+  const [{ clock }, stop] = [world, new AbortController()];
+  const slow = wrapped(world.q, (inner) => ({
+    run: (...all) => clock.sleep(100).then(() => inner.run(...all)),
+  }));
+  await world.q.queue("manual").add(1);
+  const [job] = (await world.q.queue("manual").claim()).jobs;
+  const payloads = Array.from({ length: 5 }, () => ({ payload: 1 }));
+  for (let at = 0; at < 600; at++) await world.q.queue(`busy-${at}`).addMany(payloads);
+  for (let at = 0; at < 600; at++)
+    queue(slow, `busy-${at}`).work(() => {}, { concurrency: 1, signal: stop.signal });
+  await clock.advance(700);
+  const completing = queue(slow, "manual").complete(job?.claimId ?? "", { timeoutMs: 4_000 });
+  assert.ok((await clock.runUntil(completing)).ok);
+  stop.abort();
+  await clock.advance(3_000);
+});
+
 test("[PROC-URGENT] a refused once sends no release on a backend with SQL", async () => {
   await using world = await virtual();
   const { on, overload, requests } = refusing(world);

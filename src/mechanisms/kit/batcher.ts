@@ -36,6 +36,7 @@ export class Call<Item, Result> {
   isPartlyApplied = false;
   isUrgent = false;
   isRenewal = false;
+  onlyRenews = false;
   /** What the call adds to its batch. See `bulkOf`. */
   bulk = 0;
   isSettled = false;
@@ -146,13 +147,14 @@ export abstract class Batcher<Item, Result> {
   /** Like `enqueue`, but sends nothing. Call `sendNow` after the last call. */
   protected add(
     item: Item,
-    { signal, timeoutMs = TIMEOUT_MS, isUrgent, isRenewal }: RunOptions,
+    { signal, timeoutMs = TIMEOUT_MS, isUrgent, isRenewal, onlyRenews }: RunOptions,
   ): Call<Item, Result> {
     const call = new Call<Item, Result>(item, timeoutMs, this.layer.clock.monotonicMs());
     if (signal !== undefined) this.#listen(call, signal);
     if (call.isSettled) return call;
     if (isUrgent === true) this.#hasUrgent = call.isUrgent = true;
     call.isRenewal = isRenewal === true;
+    call.onlyRenews = onlyRenews === true;
     if (call.isUrgent || this.#backlog.admits(this.#waiting.length, timeoutMs)) {
       this.#waiting.push(call);
       this.#setTimer(call.deadline);
