@@ -78,7 +78,8 @@ const onRedis: Dumped = {
 
 async function setTime(server: RedisProcess, timeMs: number): Promise<void> {
   const [meta] = (await server.command("KEYS", "*meta")) as readonly [string];
-  await server.command("HSET", meta, "time", `${timeMs}`);
+  // With the lead of a dump, the store's time would also advance by the age of that dump.
+  await server.command("HSET", meta, "time", `${timeMs}`, "lead", "0");
 }
 
 export const DUMPED: readonly Dumped[] = [onPostgres, onRedis];
