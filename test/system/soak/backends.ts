@@ -71,8 +71,11 @@ export async function startQuorate(): Promise<Backend> {
         new RegExp(`^quorate_${name} (.+)`, "m").exec(metrics)?.[1] ??
           exitWithError(`no metric ${name}`),
       );
+    const usage = await server.usage();
+    // Keys and history have a series of their own, with a longer warm-up.
+    const liveBytes = usage.liveBytes - metric("bytes");
     return [
-      ...memoryOf("server", await server.usage()),
+      ...memoryOf("server", { ...usage, liveBytes }),
       count("connections", metric("connections"), 0),
       count("watches", metric("watchers"), 5),
       count("leases", metric("leases"), 2),
