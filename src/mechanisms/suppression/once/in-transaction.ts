@@ -10,13 +10,14 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { JoinedTransaction, StagedWrite } from "../../../contract/sql.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { answerOf, type Answered, refuseInFlight, type Wanted } from "./begin.ts";
 import { keysOf, POLL_PAUSES, type Seen, seenIn } from "./beside-transactions.ts";
 import * as layout from "./layout.ts";
-import type { OnceAttempt } from "./perform.ts";
+import { type OnceAttempt, shutdownError } from "./perform.ts";
 import { onceSteps } from "./procedures.ts";
 import { lazyKey, recordUse } from "./uses.ts";
 
@@ -34,7 +35,7 @@ export async function runInTransaction(
 ): Promise<Answered | { readonly ok: true; readonly value: unknown; readonly duplicate: false }> {
   const seen = await lockKey(on, joined, wanted);
   if ("ok" in seen) return seen;
-  const { clock, sha256, closing: signal } = on.layer;
+  const { clock, sha256, closing } = on.layer;
   const { key, claim, print, keepMs } = wanted.step;
   // The signal cannot interrupt the statement that waits for another transaction.
   const interruption = wanted.wait.interruption();
@@ -53,6 +54,10 @@ export async function runInTransaction(
   let isForgotten = false;
   let isFirstUse = false;
   let isRunning = true;
+  const stop = new AbortController();
+  const abort = (): void => stop.abort(shutdownError(on));
+  if (closing.aborted) abort();
+  const stopListening = closing.aborted ? undefined : onAbort(closing, abort);
   const given: OnceAttempt<PromiseLike<string>> = {
     effectKey: lazyKey(on, async () => {
       const use = { beganAt: seen.now, key, claim, counter: counter ?? 0, keepMs };
@@ -64,7 +69,7 @@ export async function runInTransaction(
       return layout.effectKeyOf(key, { salt, counter }, sha256);
     }),
     attempt,
-    signal,
+    signal: stop.signal,
     forget: () => void (isForgotten = true),
   };
   let hasReturned = false;
@@ -96,6 +101,7 @@ export async function runInTransaction(
     throw error;
   } finally {
     isRunning = false;
+    stopListening?.();
   }
 }
 

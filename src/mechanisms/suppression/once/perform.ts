@@ -43,8 +43,8 @@ export interface OnceAttempt<Key = string> {
   /** The attempt number, starting at 1. It increases after an attempt with an unknown outcome. */
   readonly attempt: number;
   /**
-   * Aborts when this process has lost the claim (LOST), or the connection closes. To give up, throw.
-   * Work that returns is done.
+   * Aborts when this process has lost the claim (LOST), or the connection closes (SHUTDOWN). To give
+   * up, throw. Work that returns is done.
    */
   readonly signal: AbortSignal;
   /**
@@ -134,6 +134,13 @@ class Attempt implements OnceAttempt, Resolvable {
   }
 }
 
+/** The reason of the work's signal when the connection closes. */
+export function shutdownError({ object, layer }: PrimitiveObject): QuorateError {
+  const what = "its connection is being closed";
+  const remedy = "Finish the work, or throw to give up.";
+  return fail("SHUTDOWN", { object, what, remedy }, layer.closing.reason);
+}
+
 /** Returns when the work has ended, or undefined if it could not begin. Rethrows its error. */
 export async function perform(
   on: PrimitiveObject,
@@ -149,7 +156,7 @@ export async function perform(
   let stopListening: (() => void) | undefined;
   // Short work rarely reads its signal, so only the first read subscribes to `closing`.
   const getSignal = (): AbortSignal => {
-    const abort = (): void => signal.abort(closing.reason as QuorateError);
+    const abort = (): void => signal.abort(shutdownError(on));
     if (isRunning && closing.aborted) abort();
     else if (isRunning) stopListening ??= onAbort(closing, abort);
     return signal.get();

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { once, type OnceHandle } from "../../../../src/mechanisms/suppression/once/once.ts";
-import type { OnceAttempt } from "../../../../src/sdk/index.ts";
+import type { OnceAttempt, QuorateError } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { wrapped } from "../../../support/wrapped.ts";
 
@@ -232,3 +232,26 @@ test("[ONC-6] with tx, a result with too many items gives an indefinite error", 
   const running = world.transaction((tx) => pay.run("k", () => items, { tx }));
   await assert.rejects(running, { code: "INVALID", outcome: "indefinite" });
 });
+
+for (const way of ["with tx", "without tx"])
+  test(`[ONC-14] close() aborts the signal of work ${way} with SHUTDOWN`, async () => {
+    await using world = await virtual();
+    const pay = world.q.once("pay", OPTIONS);
+    const codes: unknown[] = [];
+    const work = (isLate: boolean) => async (attempt: Attempt) => {
+      if (isLate) await world.clock.sleep(500);
+      else await new Promise((resolve) => attempt.signal.addEventListener("abort", resolve));
+      codes.push((attempt.signal.reason as QuorateError).code);
+    };
+    const running = [false, true].map((isLate) =>
+      way === "with tx"
+        ? world.transaction((tx) => pay.run(`${isLate}`, work(isLate), { tx }))
+        : pay.run(`${isLate}`, work(isLate)),
+    );
+    await world.clock.advance(100);
+    const [results] = await world.clock.runUntil(
+      Promise.all([Promise.all(running), world.q.close()]),
+    );
+    assert.deepEqual(codes, ["SHUTDOWN", "SHUTDOWN"]);
+    assert.ok(results.every(({ ok }) => ok));
+  });
