@@ -16,6 +16,8 @@ import { type BatchLimit, type Bulky, totalBulk } from "./send-window.ts";
 const MARGIN = 4;
 /** So few calls are no backlog, and keep their order. */
 const IN_ORDER_MAX = 16;
+/** For every so many outcomes, one ordinary call keeps its place. Renewals cannot afford that delay. */
+const OUTCOMES_PER_PLACE = 4;
 /** More urgent calls than this are a flood. They could delay a renewal for seconds. */
 const FLOOD_MIN = 512;
 /** So many turns, and as many other renewals, pass a flood at a time. More could fill every batch. */
@@ -64,8 +66,9 @@ export class Shedding {
 
 /**
  * Moves the urgent calls of a backlog to its front, in their order. They stay behind the oldest other
- * call, so that busy workers cannot starve new calls. If the bytes need several batches, renewals
- * also pass all calls but the first. If `hasSmallBatches`, even a few calls are a backlog.
+ * calls, so that busy workers cannot starve new calls. If the bytes need several batches, renewals
+ * also pass all calls but the first. If `hasSmallBatches`, even a few calls are a backlog, and only
+ * one other call keeps its place.
  * The oldest renewals also pass a flood of urgent calls.
  */
 export function urgentFirst<C extends Timed>(
@@ -73,12 +76,14 @@ export function urgentFirst<C extends Timed>(
   limit: BatchLimit,
   hasSmallBatches = false,
 ): C[] {
-  const oldest = waiting.find((call) => call.isUrgent !== true);
+  const urgent = waiting.filter((call) => call.isUrgent === true);
+  const outcomes = urgent.filter((call) => call.isRenewal !== true).length;
+  let places = hasSmallBatches ? 1 : Math.max(1, Math.ceil(outcomes / OUTCOMES_PER_PLACE));
   const sorted =
     waiting.length <= IN_ORDER_MAX && !hasSmallBatches
       ? waiting
-      : toFront(waiting, (call) => call.isUrgent === true || call === oldest);
-  const calls = sorted[FLOOD_MIN]?.isUrgent === true ? passFlood(sorted) : sorted;
+      : toFront(waiting, (call) => call.isUrgent === true || places-- > 0);
+  const calls = urgent.length > FLOOD_MIN ? passFlood(sorted) : sorted;
   if (totalBulk(calls) <= limit.bytes) return calls;
   return toFront(calls, (call) => call.isRenewal === true || call === calls[0]);
 }

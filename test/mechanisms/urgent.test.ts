@@ -122,6 +122,53 @@ test("[PROC-URGENT] the turns of many busy workers starve no outcome", async () 
   await clock.advance(3_000);
 });
 
+test("[PROC-URGENT] urgent calls that fill every batch starve no other calls", async () => {
+  await using world = await virtual();
+  const { clock } = world;
+  const slow = wrapped(world.q, (inner) => ({
+    batchesCalls: undefined,
+    run: (...all) => clock.sleep(200).then(() => inner.run(...all)),
+  }));
+  const seats = inventory(slow, "seats");
+  await world.q.inventory("seats").stock(1);
+  const hold = await world.q.inventory("seats").hold(1, { for: "ann" });
+  assert.ok(hold.ok);
+  let isBusy = true;
+  const callers = Array.from({ length: 300 }, async () => {
+    for (; ; await seats.confirm(hold.id, { key: "payment" })) if (!isBusy) return;
+  });
+  await clock.advance(500);
+  const others = Array.from({ length: 100 }, () => seats.extend(hold.id, { timeoutMs: 3_000 }));
+  const ended = await clock.runUntil(Promise.allSettled(others));
+  isBusy = false;
+  await clock.runUntil(Promise.all(callers));
+  assert.equal(ended.filter(({ status }) => status === "rejected").length, 0);
+});
+
+test("[PROC-URGENT] many renewals let only one new call stay ahead of them", async () => {
+  await using world = await virtual();
+  const [run, order] = [slowPump(world), [] as number[]];
+  const calls = Array.from({ length: 600 }, (_, at) =>
+    run(read, null, { isUrgent: at >= 300, isRenewal: at >= 300 }).then(() => order.push(at)),
+  );
+  await world.clock.runUntil(Promise.all(calls));
+  assert.deepEqual(order.slice(0, 3), [0, 300, 301]);
+});
+
+test("[PROC-URGENT] a visitor's leave does not pass the same visitor's enter", async () => {
+  await using world = await virtual();
+  const slow = wrapped(world.q, (inner) => ({
+    batchesCalls: undefined,
+    run: (...all) => world.clock.sleep(100).then(() => inner.run(...all)),
+  }));
+  const room = () => waitingRoom(slow, "sale", { inside: 100, admit: "100000/s" });
+  const others = Array.from({ length: 40 }, (_, at) => room().enter(`${at}`));
+  const own = [room().enter("ann"), room().leave("ann")];
+  await world.clock.runUntil(Promise.all([...others, ...own]));
+  const { admitted, waiting } = await world.clock.runUntil(room().explain());
+  assert.equal(admitted + waiting, 40);
+});
+
 test("[PROC-URGENT] a refused once sends no release on a backend with SQL", async () => {
   await using world = await virtual();
   const { on, overload, requests } = refusing(world);

@@ -70,6 +70,44 @@ test("close waits for releaseLease of a group", async () => {
   assert.equal(released.ok, true);
 });
 
+test("close waits for lease of a group", async () => {
+  const q = await connect(storageBackend(memoryStorage()));
+  const leasing = q.group("g", { partitions: 1 }).lease({ ttlMs: 60_000 });
+  const [lease] = await Promise.all([leasing, q.close()]);
+  assert.equal(lease.owned.length, 1);
+});
+
+for (const call of ["hold", "restock"] as const)
+  test(`close waits for ${call} of an inventory`, async () => {
+    const q = await connect(storageBackend(memoryStorage()));
+    const seats = q.inventory("i");
+    await seats.stock(2);
+    const sold = await seats.hold(1, { for: "ann" });
+    assert.ok(sold.ok);
+    await seats.confirm(sold.id, { key: "payment" });
+    const calling = call === "hold" ? seats.hold(1, { for: "bob" }) : seats.restock(sold.id);
+    const [result] = await Promise.all([calling, q.close()]);
+    assert.equal(result.ok, true);
+  });
+
+test("close ends a hold that waits for stock", async () => {
+  const q = await connect(storageBackend(memoryStorage()));
+  const seats = q.inventory("i");
+  await seats.stock(1);
+  await seats.hold(1, { for: "ann" });
+  const waiting = seats.hold(1, { for: "bob", waitMs: 600_000 });
+  let hasEnded = false;
+  waiting.catch(() => (hasEnded = true));
+  await q.close();
+  assert.ok(hasEnded);
+});
+
+test("close waits for cancel of a dispatched job", async () => {
+  const q = await connect(storageBackend(memoryStorage()));
+  const [cancelled] = await Promise.all([q.dispatch("d").cancel("ride"), q.close()]);
+  assert.equal(cancelled.ok, true);
+});
+
 test("close waits for releaseLease of a registry", async () => {
   const q = await connect(storageBackend(memoryStorage()));
   await q.registry("r").lease({ address: "a:1", ttlMs: 60_000 });

@@ -98,10 +98,16 @@ export function groupLeases(on: PrimitiveObject, count: Partitioning["count"]): 
       const { ttlMs, label, signal, timeoutMs } = options;
       if (label !== undefined) requireId(on, "label", label);
       const own = profileOf(on, options, ttlMs);
-      const partitions = await count({ signal, timeoutMs });
-      const profile = { ...own, who: label ?? own.who, partitions };
-      const id = id63(on.layer.entropy).toString(16);
-      return (await run({ id, intent: "join", profile, ended: [], ttlMs }, options)) as GroupLease;
+      const join = async (): Promise<GroupLease> => {
+        const partitions = await count({ signal, timeoutMs });
+        const profile = { ...own, who: label ?? own.who, partitions };
+        const id = id63(on.layer.entropy).toString(16);
+        return (await run(
+          { id, intent: "join", profile, ended: [], ttlMs },
+          options,
+        )) as GroupLease;
+      };
+      return await finishBeforeClose(on, join());
     },
     extendLease: async (id, ttlMs, options = {}) => {
       requireCallOptions(on.object, options, { released: true });

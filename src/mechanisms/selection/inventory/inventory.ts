@@ -119,7 +119,8 @@ class Inventory implements Api.InventoryHandle {
       keepMs: this.#definition.keepMs,
       perCustomer: this.#definition.perCustomer,
     };
-    const reply = expectReply(await holdOrWait(on, step, options), "short", "done", "same");
+    const holding = finishBeforeClose(on, holdOrWait(on, step, options));
+    const reply = expectReply(await holding, "short", "done", "same");
     if (reply.is === "same")
       return { ok: true, duplicate: true, note: DUPLICATE_NOTE, ...holdOf(reply.hold) };
     if (reply.is !== "short") return { ok: true, duplicate: false, ...holdOf(reply.hold) };
@@ -168,8 +169,8 @@ class Inventory implements Api.InventoryHandle {
 
   async restock(id: string, options?: CallOptions): Promise<Api.Restocked> {
     requireCallOptions(this.#on.object, options, {});
-    const reply = await send(this.#on, { do: "restock", id: this.#parseHoldId(id) }, options);
-    return endResultOf(id, reply, "sold", "restocked");
+    const sending = send(this.#on, { do: "restock", id: this.#parseHoldId(id) }, options);
+    return endResultOf(id, await finishBeforeClose(this.#on, sending), "sold", "restocked");
   }
 
   async get(id: string, options?: CallOptions): Promise<Api.Hold | undefined> {

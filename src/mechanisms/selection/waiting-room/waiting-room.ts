@@ -4,7 +4,7 @@
  * A place belongs to a visitor's id, not to a process or connection. Any process can look it up.
  */
 import { requireKnownOptions } from "../../../contract/call-options.ts";
-import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { assert } from "../../../base/assert.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
@@ -122,6 +122,9 @@ const AWAY_MS = 120_000;
 const POLL_MS_MIN = 1_000;
 const POLL_MS_MAX = 30_000;
 
+/** For each connection, the number of unfinished calls, by room prefix and visitor. */
+const UNFINISHED = new WeakMap<Keyspace, Map<string, number>>();
+
 /**
  * Returns a handle for the waiting room `name`, without I/O. Throws INVALID for an invalid name or
  * option.
@@ -141,8 +144,20 @@ export function waitingRoom(
     call?: CallOptions,
   ): Promise<RoomReply> => {
     requireId(object, "the visitor", visitor);
-    const via = action === "leave" ? object.urgent : object;
-    return await via.step(roomSteps, { do: action, prefix, visitor, policy }, call);
+    const { keyspace, prefix: namespace } = object.layer;
+    const unfinished = UNFINISHED.get(keyspace) ?? new Map<string, number>();
+    const key = namespace + prefix + visitor;
+    const earlier = unfinished.get(key) ?? 0;
+    UNFINISHED.set(keyspace, unfinished.set(key, earlier + 1));
+    // If `leave` passed the visitor's own `enter`, that call would take a new place.
+    const via = action === "leave" && earlier === 0 ? object.urgent : object;
+    try {
+      return await via.step(roomSteps, { do: action, prefix, visitor, policy }, call);
+    } finally {
+      const left = (unfinished.get(key) ?? 1) - 1;
+      if (left > 0) unfinished.set(key, left);
+      else unfinished.delete(key);
+    }
   };
 
   const explain = async (call?: CallOptions): Promise<WaitingRoomExplanation> => {
