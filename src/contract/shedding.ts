@@ -79,10 +79,15 @@ export function urgentFirst<C extends Timed>(
   const urgent = waiting.filter((call) => call.isUrgent === true);
   const outcomes = urgent.filter((call) => call.isRenewal !== true).length;
   let places = hasSmallBatches ? 1 : Math.max(1, Math.ceil(outcomes / OUTCOMES_PER_PLACE));
+  let hasKept = false;
+  const goesFirst = (call: C): boolean => {
+    // Only consecutive calls keep their places. On etcd, alternating steps can need a commit each.
+    if (call.isUrgent === true && hasKept) places = 0;
+    hasKept ||= call.isUrgent !== true;
+    return call.isUrgent === true || places-- > 0;
+  };
   const sorted =
-    waiting.length <= IN_ORDER_MAX && !hasSmallBatches
-      ? waiting
-      : toFront(waiting, (call) => call.isUrgent === true || places-- > 0);
+    waiting.length <= IN_ORDER_MAX && !hasSmallBatches ? waiting : toFront(waiting, goesFirst);
   const calls = urgent.length > FLOOD_MIN ? passFlood(sorted) : sorted;
   if (totalBulk(calls) <= limit.bytes) return calls;
   return toFront(calls, (call) => call.isRenewal === true || call === calls[0]);

@@ -155,6 +155,17 @@ test("[PROC-URGENT] many renewals let only one new call stay ahead of them", asy
   assert.deepEqual(order.slice(0, 3), [0, 300, 301]);
 });
 
+test("[PROC-URGENT] a backlog of alternating urgent and other calls runs in groups", async () => {
+  await using world = await virtual();
+  const [run, kinds] = [slowPump(world), [] as number[]];
+  const calls = Array.from({ length: 600 }, (_, at) =>
+    run(read, null, { isUrgent: at % 2 === 1 }).then(() => kinds.push(at % 2)),
+  );
+  await world.clock.runUntil(Promise.all(calls));
+  const changes = kinds.filter((kind, at) => kind !== kinds[at - 1]).length;
+  assert.ok(changes < 10, `the kind of call changed ${changes} times`);
+});
+
 test("[PROC-URGENT] a visitor's leave does not pass the same visitor's enter", async () => {
   await using world = await virtual();
   const slow = wrapped(world.q, (inner) => ({
