@@ -92,7 +92,7 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   SHUTDOWN: {
     cause: "The server or this process is shutting down and accepts no new requests.",
-    effect: NO_EFFECT,
+    effect: "Nothing was changed, unless the outcome is indefinite. Then the work had begun.",
     remedy: "Try again with backoff, at another server or when this one is back.",
   },
   DEADLOCK: {

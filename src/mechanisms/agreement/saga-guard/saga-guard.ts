@@ -62,7 +62,8 @@ export interface SagaGuardHandle<T = unknown> {
   /**
    * Runs `step`, unless a step or a compensation with this key has arrived before. A duplicate waits
    * for the first call, and gets its result in JSON form. Rethrows any error from `step`. With `tx`,
-   * a step that was rolled back can run again. After `step` has begun, every error is indefinite.
+   * a step that was rolled back can run again. After `step` has begun, every error of the guard is
+   * indefinite, including the reason of `signal`. An error of a nested call describes only that call.
    *
    * Cost: two round trips and two flushes, or three statements in `tx`.
    */
@@ -76,8 +77,8 @@ export interface SagaGuardHandle<T = unknown> {
    * began or is undone already. Without `tx`, `result` is undefined if the step threw or died, so it
    * may have had any part of its effect.
    *
-   * Rethrows any error from `undo`, and the next call runs `undo` again. A definite error means
-   * that this call has not run `undo`. The guard may still refuse the step from then on.
+   * Rethrows any error from `undo`, and the next call runs `undo` again. A definite error of the
+   * guard means that this call has not run `undo`. The guard may still refuse the step from then on.
    *
    * Cost: three round trips and two flushes, or four statements in `tx`.
    */
@@ -126,7 +127,7 @@ class SagaGuard implements SagaGuardHandle {
     const fate = await this.#decide(key, call(), async ({ signal }) => {
       hasRun = true;
       return { is: "done", value: await step({ signal }) };
-    }).catch((error: unknown) => (hasRun ? Promise.reject(error) : unlessUnstorable(error)));
+    });
     if (hasRun && fate?.is === "done") return { ok: true, duplicate: false, value: fate.value };
     if (hasRun) return refusal("lost", `the step ${key} ran, but its claim was lost meanwhile`);
     if (fate?.is === "barred" || (await this.#hasCompensation(key, call())))
@@ -143,7 +144,7 @@ class SagaGuard implements SagaGuardHandle {
     const call = this.#begin(key, undo, options);
     let [fate, isFirst] = [undefined as Fate | undefined, false];
     const bar = (): Fate => ((isFirst = true), { is: "barred" });
-    while (fate === undefined) fate = await this.#decide(key, call(), bar).catch(unlessUnstorable);
+    while (fate === undefined) fate = await this.#decide(key, call(), bar);
     if (fate.is === "barred") return { ok: true, duplicate: !isFirst };
     const result = fate.value;
     let hasRun = false;
@@ -165,9 +166,19 @@ class SagaGuard implements SagaGuardHandle {
     options: TxOptions,
     first: (claim: OnceAttempt<unknown>) => Fate | Promise<Fate>,
   ): Promise<Fate | undefined> {
-    const work = (claim: OnceAttempt<unknown>): unknown =>
-      claim.attempt === 1 ? first(claim) : ({ is: "unknown" } satisfies Fate);
-    return (await this.#record(`step/${key}`, work, options)) as Fate | undefined;
+    let hasClaimed = false;
+    const work = (claim: OnceAttempt<unknown>): unknown => {
+      hasClaimed = true;
+      return claim.attempt === 1 ? first(claim) : ({ is: "unknown" } satisfies Fate);
+    };
+    try {
+      return (await this.#record(`step/${key}`, work, options)) as Fate | undefined;
+    } catch (error) {
+      // `once` throws for an earlier step whose result could not be stored. That step has begun.
+      if (!hasClaimed && QuorateError.is(error, "INVALID") && error.outcome === "indefinite")
+        return { is: "unknown" };
+      throw error;
+    }
   }
 
   async #hasCompensation(key: string, options: TxOptions): Promise<boolean> {
@@ -202,12 +213,6 @@ class SagaGuard implements SagaGuardHandle {
     const endsAt = clock.monotonicMs() + options.timeoutMs;
     return () => ({ ...options, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) });
   }
-}
-
-/** `once` throws for a step whose result could not be stored. That step has begun all the same. */
-function unlessUnstorable(error: unknown): Fate {
-  if (QuorateError.is(error, "INVALID") && error.outcome === "indefinite") return { is: "unknown" };
-  throw error;
 }
 
 function refusal<R extends string>(reason: R, why: string): Refused<R> {

@@ -14,6 +14,7 @@ import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { JoinedTransaction, StagedWrite } from "../../../contract/sql.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
+import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { answerOf, type Answered, refuseInFlight, type Wanted } from "./begin.ts";
 import { keysOf, POLL_PAUSES, type Seen, seenIn } from "./beside-transactions.ts";
 import * as layout from "./layout.ts";
@@ -98,7 +99,7 @@ export async function runInTransaction(
     await joined.abort();
     if (hasReturned && QuorateError.is(error, "TOO_LARGE"))
       throw unstorable("result is too large", "Return less data.");
-    throw error;
+    throw hasReturned ? asIndefinite(error) : error;
   } finally {
     isRunning = false;
     stopListening?.();

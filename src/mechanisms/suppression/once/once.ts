@@ -80,6 +80,9 @@ export interface OnceHandle extends OnceClaimMethods {
    * Runs `work`, or returns the stored result if `key` is already done. Rethrows any error from
    * `work`. The result has its JSON form, the first time too, so a `Date` becomes a string.
    *
+   * An error from `work` is not changed, so the outcome of a nested call describes only that call.
+   * The reason of the work's own signal (LOST or SHUTDOWN) is indefinite.
+   *
    * One call runs `work` at most once. After `work` has returned, the call waits until the backend
    * has stored the result, and every error is indefinite. If `signal` or `timeoutMs` ends that wait,
    * the result is still stored later. If the result is not JSON data, this call and its duplicates

@@ -25,6 +25,7 @@ import { errorText } from "../../kit/error-text.ts";
 import { waitWarner } from "../../kit/warn.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { waitBounded } from "../../kit/retry-release.ts";
+import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { isTransient } from "../../kit/transient.ts";
 import { sendStep } from "./beside-transactions.ts";
 import type { OnceStep } from "./procedures.ts";
@@ -44,7 +45,7 @@ export interface OnceAttempt<Key = string> {
   readonly attempt: number;
   /**
    * Aborts when this process has lost the claim (LOST), or the connection closes (SHUTDOWN). To give
-   * up, throw. Work that returns is done.
+   * up, throw. Work that returns is done. The reason is indefinite, because the work has begun.
    */
   readonly signal: AbortSignal;
   /**
@@ -138,7 +139,7 @@ class Attempt implements OnceAttempt, Resolvable {
 export function shutdownError({ object, layer }: PrimitiveObject): QuorateError {
   const what = "its connection is being closed";
   const remedy = "Finish the work, or throw to give up.";
-  return fail("SHUTDOWN", { object, what, remedy }, layer.closing.reason);
+  return fail("SHUTDOWN", { object, what, remedy, outcome: "indefinite" }, layer.closing.reason);
 }
 
 /** Returns when the work has ended, or undefined if it could not begin. Rethrows its error. */
@@ -150,7 +151,9 @@ export async function perform(
   const { clock, closing } = on.layer;
   const { firstMs, sentAt } = claimed;
   const signal: HandlerSignal = new HandlerSignal(() => claim.isHeld());
-  const claim = new Claim(on, firstMs, sentAt, (reason) => signal.abort(reason));
+  const claim = new Claim(on, firstMs, sentAt, (reason) =>
+    signal.abort(asIndefinite(reason) as QuorateError),
+  );
   if (!claim.isHeld()) return undefined;
   let isRunning = true;
   let stopListening: (() => void) | undefined;

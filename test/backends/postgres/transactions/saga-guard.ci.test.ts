@@ -63,6 +63,21 @@ describe("a saga guard with tx", { skip: postgresMissing, timeout: 120_000 }, ()
     }
   });
 
+  test("[SAG-36] a rollback during a compensation undoes no step that never began", async () => {
+    await using tx = await fixture.begin();
+    await guard.compensate("first", never, { tx });
+    let undone = 0;
+    for (let statements = 0; statements < 8; statements++) {
+      const ended = Promise.allSettled([
+        guard.compensate(`cut ${statements}`, () => undone++, { tx }),
+      ]);
+      for (let sent = 0; sent < statements; sent++) await tx.query("select 1");
+      await Promise.all([tx.query("rollback"), tx.query("begin")]);
+      await ended;
+    }
+    assert.equal(undone, 0);
+  });
+
   test("[SAG-36] a step with an old snapshot fails instead of missing its compensation", async () => {
     await using step = await fixture.begin("isolation level repeatable read");
     await step.query("select from notes");

@@ -255,3 +255,49 @@ for (const way of ["with tx", "without tx"])
     assert.deepEqual(codes, ["SHUTDOWN", "SHUTDOWN"]);
     assert.ok(results.every(({ ok }) => ok));
   });
+
+for (const way of ["with tx", "without tx"]) {
+  const run = (world: Awaited<ReturnType<typeof virtual>>, work: (attempt: Attempt) => unknown) => {
+    const pay = world.q.once("pay", OPTIONS);
+    return way === "with tx"
+      ? world.transaction((tx) => pay.run("k", work, { tx }))
+      : pay.run("k", work);
+  };
+
+  test(`[ONC-14] work ${way} that gives up at close() throws an indefinite error`, async () => {
+    await using world = await virtual();
+    const running = run(world, ({ signal }) =>
+      world.clock.sleep(500).then(() => signal.throwIfAborted()),
+    );
+    const failing = assert.rejects(running, { code: "SHUTDOWN", outcome: "indefinite" });
+    await world.clock.advance(100);
+    await world.clock.runUntil(Promise.all([failing, world.q.close()]));
+  });
+
+  test(`[ONC-14] an enclosing lock recognises CLOSED from a nested call of work ${way}`, async () => {
+    await using world = await virtual();
+    const lock = world.q.lock("outer");
+    const trying = lock.tryRun(() =>
+      run(world, () => world.clock.sleep(500).then(() => world.q.lock("inner").acquire())),
+    );
+    await world.clock.advance(100);
+    const [tried] = await world.clock.runUntil(Promise.all([trying, world.q.close()]));
+    assert.equal(tried.ok || tried.reason, "lost");
+  });
+}
+
+test("[ONC-14] work that gives up a lost claim throws an indefinite error", async () => {
+  await using world = await virtual();
+  let delayMs = 0;
+  const slow = wrapped(world.q, (inner) => ({
+    run: (...all) => world.clock.sleep(delayMs).then(() => inner.run(...all)),
+  }));
+  const running = once(slow, "pay", OPTIONS).run("k", async ({ signal }) => {
+    delayMs = 5_000;
+    await world.clock.sleep(2_000);
+    delayMs = 0;
+    signal.throwIfAborted();
+  });
+  await world.clock.runUntil(assert.rejects(running, { code: "LOST", outcome: "indefinite" }));
+  await world.clock.advance(5_000);
+});

@@ -312,7 +312,8 @@ export class Page {
       .filter((each) => !hasBackend || !COMMON_ERRORS.includes(each))
       .map((each) => [
         `[\`${each}\`](../errors.md#${each.toLowerCase()})`,
-        ERROR_CODES[each].outcome,
+        // These are indefinite if they stop work that has begun.
+        each === "LOST" || each === "SHUTDOWN" ? "usually definite" : ERROR_CODES[each].outcome,
         // The causes speak of a backend. Without one, the methods say more.
         ...(hasBackend ? [oneLine(ERROR_HELP[each].cause)] : []),
       ]);
