@@ -312,8 +312,7 @@ export class Page {
       .filter((each) => !hasBackend || !COMMON_ERRORS.includes(each))
       .map((each) => [
         `[\`${each}\`](../errors.md#${each.toLowerCase()})`,
-        // These are indefinite if they stop work that has begun.
-        each === "LOST" || each === "SHUTDOWN" ? "usually definite" : ERROR_CODES[each].outcome,
+        ERROR_CODES[each].outcome,
         // The causes speak of a backend. Without one, the methods say more.
         ...(hasBackend ? [oneLine(ERROR_HELP[each].cause)] : []),
       ]);
