@@ -190,12 +190,15 @@ export interface RunOptions extends CallOptions {
    */
   readonly isUrgent?: boolean | undefined;
   /** Marks an urgent call that renews a claim. It passes large calls, and must limit its own bytes. */
-  readonly isRenewal?: boolean | undefined;
-  /** Marks a renewal that takes no new work. It is short, so it may pass other calls at once. */
-  readonly onlyRenews?: boolean | undefined;
+  readonly renewal?: Renewal | undefined;
   /** The etcd backend sends it while the call conflicts or pauses, and then evaluates the call again. */
   readonly [HEARTBEAT]?: CallHeartbeat | undefined;
 }
+/**
+ * A worker's `turn` also takes new work. The other two are short. The library sends an `automatic`
+ * renewal for running work, so their number is bounded. A user can send any number of `manual` ones.
+ */
+export type Renewal = "turn" | "automatic" | "manual";
 interface CallHeartbeat {
   /**
    * Renews the caller's claims if that is due, and returns whether it has tried. Never rejects.

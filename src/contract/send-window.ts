@@ -30,6 +30,7 @@ const GROWTH = { withinMs: 500, factorMax: 8 };
  * a small batch. The value is low enough that two batches finish before a renewal times out.
  */
 const BATCH_PLUS_MS = 300;
+const SLOWEST_BYTES_PER_SECOND = 32 << 10;
 /** The baseline before a batch has measured it. */
 const ASSUMED = { bulk: Infinity, ms: 1_000 };
 
@@ -180,6 +181,11 @@ export interface Bulky {
 export function bulkOf(data: unknown): number {
   const bytes = estimateBytes(data, 2 * DATA_DEPTH_MAX);
   return bytes > CALL_BYTES_MIN && bytes < Infinity ? bytes - CALL_BYTES_MIN : 0;
+}
+
+/** Returns the time that `bytes` need on the slowest link that is supported, in whole seconds. */
+export function uploadMs(bytes: number): number {
+  return 1_000 * Math.floor(bytes / SLOWEST_BYTES_PER_SECOND);
 }
 
 export function totalBulk(items: readonly Bulky[]): number {

@@ -9,7 +9,7 @@
  * - At the present rate, some of the waiting calls would time out.
  */
 import { failure, type Failure, type QuorateError } from "../base/errors.ts";
-import { type RunOptions, TIMEOUT_MS } from "./keyspace.ts";
+import { type Renewal, type RunOptions, TIMEOUT_MS } from "./keyspace.ts";
 import { type BatchLimit, type Bulky, totalBulk } from "./send-window.ts";
 
 /** A call needs the time of this many batches, because their times vary. */
@@ -20,8 +20,10 @@ const IN_ORDER_MAX = 16;
 const OUTCOMES_PER_PLACE = 4;
 /** More urgent calls than this are a flood. They could delay a renewal for seconds. */
 const FLOOD_MIN = 512;
-/** So many turns, and as many other renewals, pass a flood at a time. More could fill every batch. */
-const PASSING_MAX = 8;
+/** So many renewals of each kind may always pass a flood. More turns could fill every batch. */
+const PASSING_MIN = 8;
+/** Short renewals pass more urgent calls than this, with these shares of a batch. */
+const PASSING = { batches: 4, callsMin: 64, automatic: 1 / 2, manual: 1 / 4 };
 /** A call above this size can be slow to send, and a proxy may refuse it. */
 const SLOW_CALL_BYTES = 16 << 10;
 /** A batch counts as stalled after this share of a renewal's timeout. */
@@ -32,8 +34,7 @@ interface Timed extends Bulky {
   /** The monotonic time at which the call times out. */
   readonly deadline: number;
   readonly isUrgent?: boolean;
-  readonly isRenewal?: boolean;
-  readonly onlyRenews?: boolean;
+  readonly renewal?: Renewal | undefined;
   readonly isPartlyApplied?: boolean;
 }
 
@@ -41,6 +42,11 @@ export class Shedding {
   #last = { size: 0, durationMs: 0 };
   #batchMs = 0;
   #size = 1;
+
+  /** How many calls a recent batch has carried. */
+  get batchSize(): number {
+    return this.#size;
+  }
 
   noteBatch(size: number, durationMs: number): void {
     this.#batchMs = Math.min(durationMs, this.#last.durationMs);
@@ -74,10 +80,11 @@ export class Shedding {
 export function urgentFirst<C extends Timed>(
   waiting: C[],
   limit: BatchLimit,
+  batchSize: number,
   hasSmallBatches = false,
 ): C[] {
   const urgent = waiting.filter((call) => call.isUrgent === true);
-  const outcomes = urgent.filter((call) => call.isRenewal !== true).length;
+  const outcomes = urgent.filter((call) => call.renewal === undefined).length;
   let places = hasSmallBatches ? 1 : Math.max(1, Math.ceil(outcomes / OUTCOMES_PER_PLACE));
   let hasKept = false;
   const goesFirst = (call: C): boolean => {
@@ -88,19 +95,25 @@ export function urgentFirst<C extends Timed>(
   };
   const sorted =
     waiting.length <= IN_ORDER_MAX && !hasSmallBatches ? waiting : toFront(waiting, goesFirst);
-  const calls = urgent.length > FLOOD_MIN ? passFlood(sorted) : sorted;
+  const calls = passFlood(sorted, urgent.length, batchSize);
   if (totalBulk(calls) <= limit.bytes) return calls;
-  return toFront(calls, (call) => call.isRenewal === true || call === calls[0]);
+  return toFront(calls, (call) => call.renewal !== undefined || call === calls[0]);
 }
 
-/** Counts the turns of workers separately, so that they also pass a flood of other renewals. */
-function passFlood<C extends Timed>(calls: readonly C[]): C[] {
-  let [turns, others] = [0, 0];
-  return toFront(calls, (call) => {
-    if (call === calls[0]) return true;
-    if (call.isRenewal !== true) return false;
-    return (call.onlyRenews === true ? ++others : ++turns) <= PASSING_MAX;
-  });
+/** Each kind of renewal has its own places, so that it also passes a flood of another kind. */
+function passFlood<C extends Timed>(calls: C[], urgent: number, batchSize: number): C[] {
+  const least = urgent > FLOOD_MIN ? PASSING_MIN : 0;
+  if (least === 0 && urgent <= Math.max(PASSING.callsMin, PASSING.batches * batchSize))
+    return calls;
+  const places = {
+    turn: least,
+    automatic: Math.max(least, Math.ceil(batchSize * PASSING.automatic)),
+    manual: Math.max(least, Math.ceil(batchSize * PASSING.manual)),
+  };
+  return toFront(
+    calls,
+    (call) => call === calls[0] || (call.renewal !== undefined && places[call.renewal]-- > 0),
+  );
 }
 
 /**
@@ -114,9 +127,11 @@ export function renewalsBefore<C extends Timed>(
   sizeOf: (call: C) => number,
   hasFailed: boolean,
 ): C[] {
-  const renewals = waiting.filter((call) => call.isRenewal === true);
+  const renewals = waiting.filter((call) => call.renewal !== undefined);
   if (renewals.length === 0 || waiting.length === 1) return [];
-  const passable = waiting.slice(0, count).filter((call) => hasFailed || call.isRenewal !== true);
+  const passable = waiting
+    .slice(0, count)
+    .filter((call) => hasFailed || call.renewal === undefined);
   const largest = Math.max(...passable.map(sizeOf));
   if (largest <= SLOW_CALL_BYTES) return [];
   return hasFailed ? renewals.filter((call) => sizeOf(call) < largest / 2) : renewals;
@@ -127,10 +142,10 @@ export function renewalsBefore<C extends Timed>(
  * of that batch may be lost, and its timeout can be longer than a claim.
  */
 export function bypassesBatch(
-  { isRenewal, timeoutMs = TIMEOUT_MS }: RunOptions,
+  { renewal, timeoutMs = TIMEOUT_MS }: RunOptions,
   ageMs: number,
 ): boolean {
-  return isRenewal === true && ageMs >= timeoutMs * STALLED_SHARE;
+  return renewal !== undefined && ageMs >= timeoutMs * STALLED_SHARE;
 }
 
 /** Returns the calls that match, followed by the others. It tests them in their order. */
@@ -148,4 +163,9 @@ export function shedFailure(object: string): Failure {
 
 export function wasShed(error: QuorateError): boolean {
   return error.details["shed"] === true;
+}
+
+/** Reports whether a call is a renewal that takes no new work. It may then pass other calls at once. */
+export function onlyRenews({ renewal }: Pick<RunOptions, "renewal">): boolean {
+  return renewal !== undefined && renewal !== "turn";
 }

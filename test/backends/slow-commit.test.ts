@@ -32,7 +32,7 @@ test("[WRK-3] renewals of its own key make a slow commit repeat only once", asyn
   t.mock.method(keyspace, "call", overSlowLink);
   const remote = optimisticKeyspace(keyspace, { clock, entropy });
   const renew = () =>
-    remote.run(swap, "renewed", { isUrgent: true, isRenewal: true, timeoutMs: 3_000 });
+    remote.run(swap, "renewed", { isUrgent: true, renewal: "turn", timeoutMs: 3_000 });
   const renewals = Array.from({ length: 20 }, (_, at) =>
     sleep(clock, 3_000 * (at + 1)).then(renew),
   );

@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { optimistic } from "../../src/backends/optimistic/pump.ts";
 import type { Bytes } from "../../src/base/bytes.ts";
 import { fail } from "../../src/base/errors.ts";
-import type { Keyspace } from "../../src/contract/keyspace.ts";
+import { Limiter } from "../../src/base/limiter.ts";
+import type { CallOptions, Keyspace } from "../../src/contract/keyspace.ts";
 import { procedure } from "../../src/contract/procedure.ts";
 import { saga } from "../../src/mechanisms/agreement/saga/saga.ts";
 import { twoPhase } from "../../src/mechanisms/agreement/two-phase/two-phase.ts";
@@ -15,6 +16,7 @@ import { topic } from "../../src/mechanisms/ordering/topic/topic.ts";
 import { dispatch } from "../../src/mechanisms/selection/dispatch/dispatch.ts";
 import { inventory } from "../../src/mechanisms/selection/inventory/inventory.ts";
 import { lock } from "../../src/mechanisms/selection/lock/lock.ts";
+import { semaphore } from "../../src/mechanisms/selection/semaphore/semaphore.ts";
 import { waitingRoom } from "../../src/mechanisms/selection/waiting-room/waiting-room.ts";
 import { once } from "../../src/mechanisms/suppression/once/once.ts";
 import { define, steps } from "../../src/sdk/index.ts";
@@ -103,6 +105,163 @@ for (const [flood, other] of [
     assert.deepEqual(lost, [false]);
   });
 
+/** Returns a connection that sends calls in batches of `StepBatcher`, with a round trip of `ms`. */
+function distant({ q, clock }: Virtual, ms: number) {
+  return wrapped(q, (inner) => ({
+    batchesCalls: undefined,
+    run: (...all) => clock.sleep(ms).then(() => inner.run(...all)),
+  }));
+}
+
+for (const flood of ["finish", "extend"] as const)
+  test(`[PROC-URGENT] a flood of ${flood} calls costs hundreds of running once calls no claim`, async () => {
+    await using world = await virtual();
+    const { clock } = world;
+    const manual = world.q.once("pay", { ...ONCE, claimMs: 60_000 });
+    const begun = await Promise.all(
+      Array.from({ length: 5_000 }, (_, at) => manual.begin(`m${at}`)),
+    );
+    const pay = once(distant(world, 500), "pay", ONCE);
+    const lost: boolean[] = [];
+    const running = Array.from({ length: 400 }, (_, at) =>
+      pay.run(`${at}`, ({ signal }) =>
+        clock.sleep(22_000).then(() => void lost.push(signal.aborted)),
+      ),
+    );
+    await clock.advance(2_600);
+    const patient = { timeoutMs: 60_000 };
+    const calls = begun.map((each) => {
+      assert.ok("claimId" in each);
+      return flood === "finish"
+        ? pay.finish(each.claimId, 1, patient)
+        : pay.extend(each.claimId, patient);
+    });
+    await clock.runUntil(Promise.all([...calls, ...running]));
+    assert.deepEqual([lost.length, lost.filter(Boolean).length], [400, 0]);
+  });
+
+/** Returns a connection that runs 1,024 procedures at a time in their order, and takes 1 s for each. */
+function narrow({ q, clock }: Virtual) {
+  const limiter = new Limiter(1_024, q.commitment.clock);
+  return wrapped(q, (inner) => ({
+    run: (...all) => limiter.run("x", {}, () => clock.sleep(1_000).then(() => inner.run(...all))),
+  }));
+}
+
+for (const [what, target] of [
+  ["one lease", () => ["busy", "id"]],
+  ["one lock", (at) => ["busy", `${at}`]],
+  ["many locks", (at) => [`busy-${at}`, "id"]],
+] satisfies [string, (at: number) => [string, string]][])
+  test(`[PROC-URGENT] a flood of extendLease on ${what} delays no other lease or release`, async () => {
+    await using world = await virtual();
+    const [{ clock }, on] = [world, narrow(world)];
+    const lease = await world.q.semaphore("s", { permits: 1 }).lease({ ttlMs: 2_500 });
+    const held = await clock.runUntil(lock(on, "held").acquire());
+    assert.ok(
+      lease.ok && (await world.q.semaphore("s", { permits: 1 }).extendLease(lease.id, 2_500)).ok,
+    );
+    const flood = Array.from({ length: 4_000 }, (_, at) => {
+      const [name, id] = target(at);
+      return lock(on, name).extendLease(id, 1_000);
+    });
+    const extending = semaphore(on, "s", { permits: 1 }).extendLease(lease.id, 5_000);
+    const releasing = held.release();
+    await clock.advance(1_500);
+    assert.ok((await world.q.lock("held").tryAcquire()).ok);
+    assert.ok((await clock.runUntil(extending)).ok);
+    await clock.runUntil(Promise.all([releasing, ...flood]));
+  });
+
+test("[PROC-URGENT] a lease call that ends while it waits for its turn is definite, and is never sent", async () => {
+  await using world = await virtual();
+  const [{ clock }, on, abort] = [world, narrow(world), new AbortController()];
+  const lease = await world.q.lock("a").lease({ ttlMs: 60_000 });
+  assert.ok(lease.ok);
+  const flood = Array.from({ length: 900 }, () => lock(on, "busy").extendLease("id", 1_000));
+  const release = (call: CallOptions, code: string) =>
+    assert.rejects(lock(on, "a").releaseLease(lease.id, call), { code, outcome: "definite" });
+  const ended = [
+    release({ timeoutMs: 500 }, "TIMEOUT"),
+    release({ timeoutMs: 1_100 }, "TIMEOUT"),
+    release({ signal: abort.signal }, "ABORTED"),
+  ];
+  abort.abort();
+  await clock.runUntil(Promise.all([...flood, ...ended]));
+  await clock.advance(2_000);
+  assert.ok((await clock.runUntil(lock(on, "a").releaseLease(lease.id))).ok);
+});
+
+test("[PROC-URGENT] a flood of an inventory's extend delays neither a sale nor another hold's extension", async () => {
+  await using world = await virtual();
+  const direct = world.q.inventory("seats");
+  await direct.stock(3);
+  const [busy, other] = [await direct.hold(1, { for: "a" }), await direct.hold(1, { for: "b" })];
+  assert.ok(busy.ok && other.ok);
+  const [seats, soon] = [inventory(distant(world, 200), "seats"), { timeoutMs: 1_000 }];
+  const flood = Array.from({ length: 1_500 }, () => seats.extend(busy.id));
+  const sale = async (): Promise<boolean[]> => [
+    (await seats.extend(other.id, soon)).ok,
+    (await seats.confirm(other.id, { key: "payment", ...soon })).ok,
+    (await seats.hold(1, { for: "c", ...soon })).ok,
+  ];
+  assert.deepEqual(await world.clock.runUntil(sale()), [true, true, true]);
+  await world.clock.runUntil(Promise.all(flood));
+});
+
+/** Returns a connection on which a request takes 1 ms for every `bytesPerMs`, or times out. */
+function thin({ q, clock }: Virtual, bytesPerMs: number) {
+  return wrapped(q, (inner) => ({
+    run: async (...all) => {
+      const { timeoutMs = 10_000 } = all[2] ?? {};
+      const needsMs = Math.floor(JSON.stringify(all[1]).length / 10_000) * (10_000 / bytesPerMs);
+      if (needsMs > 0) await clock.sleep(Math.min(needsMs, timeoutMs));
+      if (needsMs <= timeoutMs) return await inner.run(...all);
+      throw fail("TIMEOUT", { object: "x", what: "is slow", remedy: "" });
+    },
+  }));
+}
+
+test("[PROC-URGENT] once stores a result that needs more than the usual timeout to arrive", async () => {
+  await using world = await virtual();
+  const running = once(thin(world, 64), "pay", ONCE).run("k", () => "x".repeat(1_000_000));
+  running.catch(() => {});
+  await world.clock.advance(45_000);
+  assert.equal((await world.q.once("pay", ONCE).get("k"))?.state, "done");
+});
+
+for (const [what, bytesPerMs, isStored] of [
+  ["stores a result that arrives slowly", 40, true],
+  ["cannot send a result", 1, false],
+] as const)
+  test(`[PROC-URGENT] a worker that ${what} keeps its other claims`, async () => {
+    await using world = await virtual();
+    const [{ clock }, stop, options] = [
+      world,
+      new AbortController(),
+      { claimMs: 10_000, keepResultMs: 600_000 },
+    ];
+    const jobs = world.q.queue("jobs", options);
+    const [large, long] = [await jobs.add("large"), await jobs.add("long")];
+    const lost: boolean[] = [];
+    queue(thin(world, bytesPerMs), "jobs", options).work(
+      ({ payload, signal }) =>
+        payload === "large"
+          ? "x".repeat(1_000_000)
+          : clock.sleep(100_000).then(() => void lost.push(signal.aborted)),
+      { concurrency: 2, signal: stop.signal, onError: () => {} },
+    );
+    await clock.advance(150_000);
+    const results = [large, long].map(({ id }) => jobs.result(id, { waitMs: 0 }));
+    assert.deepEqual(
+      (await Promise.all(results)).map(({ ok }) => ok),
+      [isStored, true],
+    );
+    assert.deepEqual(lost, [false]);
+    stop.abort();
+    await clock.advance(60_000);
+  });
+
 test("[PROC-URGENT] the turns of many busy workers starve no outcome", async () => {
   await using world = await virtual();
   const [{ clock }, stop] = [world, new AbortController()];
@@ -125,11 +284,7 @@ test("[PROC-URGENT] the turns of many busy workers starve no outcome", async () 
 test("[PROC-URGENT] urgent calls that fill every batch starve no other calls", async () => {
   await using world = await virtual();
   const { clock } = world;
-  const slow = wrapped(world.q, (inner) => ({
-    batchesCalls: undefined,
-    run: (...all) => clock.sleep(200).then(() => inner.run(...all)),
-  }));
-  const seats = inventory(slow, "seats");
+  const seats = inventory(distant(world, 200), "seats");
   await world.q.inventory("seats").stock(1);
   const hold = await world.q.inventory("seats").hold(1, { for: "ann" });
   assert.ok(hold.ok);
@@ -138,7 +293,9 @@ test("[PROC-URGENT] urgent calls that fill every batch starve no other calls", a
     for (; ; await seats.confirm(hold.id, { key: "payment" })) if (!isBusy) return;
   });
   await clock.advance(500);
-  const others = Array.from({ length: 100 }, () => seats.extend(hold.id, { timeoutMs: 3_000 }));
+  const others = Array.from({ length: 100 }, (_, at) =>
+    seats.hold(1, { for: `${at}`, timeoutMs: 3_000 }),
+  );
   const ended = await clock.runUntil(Promise.allSettled(others));
   isBusy = false;
   await clock.runUntil(Promise.all(callers));
@@ -149,7 +306,9 @@ test("[PROC-URGENT] many renewals let only one new call stay ahead of them", asy
   await using world = await virtual();
   const [run, order] = [slowPump(world), [] as number[]];
   const calls = Array.from({ length: 600 }, (_, at) =>
-    run(read, null, { isUrgent: at >= 300, isRenewal: at >= 300 }).then(() => order.push(at)),
+    run(read, null, { isUrgent: at >= 300, renewal: at >= 300 ? "turn" : undefined }).then(() =>
+      order.push(at),
+    ),
   );
   await world.clock.runUntil(Promise.all(calls));
   assert.deepEqual(order.slice(0, 3), [0, 300, 301]);
@@ -168,16 +327,48 @@ test("[PROC-URGENT] a backlog of alternating urgent and other calls runs in grou
 
 test("[PROC-URGENT] a visitor's leave does not pass the same visitor's enter", async () => {
   await using world = await virtual();
-  const slow = wrapped(world.q, (inner) => ({
-    batchesCalls: undefined,
-    run: (...all) => world.clock.sleep(100).then(() => inner.run(...all)),
-  }));
+  const slow = distant(world, 100);
   const room = () => waitingRoom(slow, "sale", { inside: 100, admit: "100000/s" });
   const others = Array.from({ length: 40 }, (_, at) => room().enter(`${at}`));
   const own = [room().enter("ann"), room().leave("ann")];
   await world.clock.runUntil(Promise.all([...others, ...own]));
   const { admitted, waiting } = await world.clock.runUntil(room().explain());
   assert.equal(admitted + waiting, 40);
+});
+
+test("[PROC-URGENT] overlapping enter and leave calls keep each visitor's order, and are sent in groups", async () => {
+  await using world = await virtual();
+  const actions: string[] = [];
+  const slow = wrapped(distant(world, 100), (inner) => ({
+    run: (...all) => {
+      for (const step of all[1] as { do: string }[]) actions.push(step.do);
+      return inner.run(...all);
+    },
+  }));
+  const room = waitingRoom(slow, "sale", { inside: 100, admit: "100000/s" });
+  const calls = Array.from({ length: 50 }, (_, at) => [
+    room.enter(`${at}`),
+    room.leave(`${at}`),
+    at < 10 ? room.enter(`${at}`) : undefined,
+  ]);
+  await world.clock.runUntil(Promise.all(calls.flat()));
+  assert.deepEqual(
+    actions.filter((each, at) => each !== actions[at - 1]),
+    ["enter", "leave", "enter"],
+  );
+  const { admitted, waiting } = await world.clock.runUntil(room.explain());
+  assert.equal(admitted + waiting, 10);
+});
+
+test("[PROC-URGENT] a lock's lease is extended and released, but a new one is refused", async () => {
+  await using world = await virtual();
+  const { on, overload } = refusing(world);
+  const lease = await lock(on, "a").lease({ ttlMs: 5_000 });
+  assert.ok(lease.ok);
+  overload();
+  assert.ok((await lock(on, "a").extendLease(lease.id, 5_000)).ok);
+  assert.ok((await lock(on, "a").releaseLease(lease.id)).ok);
+  await assert.rejects(lock(on, "a").lease({ ttlMs: 5_000 }), { code: "OVERLOADED" });
 });
 
 test("[PROC-URGENT] a refused once sends no release on a backend with SQL", async () => {
@@ -307,7 +498,7 @@ test("[PROC-URGENT] a visitor leaves a waiting room, but a new one is refused", 
   await assert.rejects(room.enter("bob"), { code: "OVERLOADED" });
 });
 
-test("[PROC-URGENT] an inventory's hold is confirmed or voided, but a new one or an extension is refused", async () => {
+test("[PROC-URGENT] an inventory's hold is extended, confirmed or voided, but a new one is refused", async () => {
   await using world = await virtual();
   const { on, overload } = refusing(world);
   const seats = inventory(on, "seats");
@@ -315,7 +506,7 @@ test("[PROC-URGENT] an inventory's hold is confirmed or voided, but a new one or
   const [paid, unpaid] = [await seats.hold(1, { for: "a" }), await seats.hold(1, { for: "b" })];
   assert.ok(paid.ok && unpaid.ok);
   overload();
-  await assert.rejects(seats.extend(paid.id), { code: "OVERLOADED" });
+  assert.ok((await seats.extend(paid.id)).ok);
   assert.ok((await seats.confirm(paid.id, { key: "payment" })).ok);
   assert.ok((await seats.void(unpaid.id)).ok);
   await assert.rejects(seats.hold(1, { for: "c" }), { code: "OVERLOADED" });

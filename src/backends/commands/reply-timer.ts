@@ -6,13 +6,13 @@
  * - I1 A request gets extra time only if it is large, if bytes keep arriving, or if the previous
  *   request was slow.
  * - I2 Extra time ends at `TTL_SHARE` of the session's TTL, to leave time for a new connection.
+ *   But a large request gets twice the time of a slow one before it, or it might never arrive.
  * - I3 A request behind a large one gets at least until that one's deadline.
  */
 import type { Clock } from "../../base/ports/clock.ts";
+import { uploadMs } from "../../contract/send-window.ts";
 import { SILENCE_MS } from "./dialect.ts";
 
-/** Socket buffers hide the progress of an upload, so it gets the time that it needs at this rate. */
-const UPLOAD_BYTES_PER_SECOND = 32 << 10;
 const CHECK_MS = 1_000;
 /** With the default TTL, this share is `SILENCE_MS`. So only a longer TTL gives extra time. */
 const TTL_SHARE = 0.3;
@@ -31,8 +31,10 @@ export class ReplyTimer {
   readonly #uploads = new Map<Transfer, number>();
   /** How long the previous request has waited. */
   #previousMs = 0;
+  /** The size and the wait of a recent large request. A much smaller, quick one does not replace it. */
+  #upload = { sentBytes: 0, ms: 0 };
 
-  /** Without `sessionTtlMs`, no request gets extra time. */
+  /** Without `sessionTtlMs`, only an upload on a slow link gets extra time. */
   constructor(clock: Clock, sessionTtlMs = 0) {
     this.#clock = clock;
     this.#extendedMsMax = sessionTtlMs * TTL_SHARE;
@@ -43,15 +45,18 @@ export class ReplyTimer {
     const [clock, { socket }] = [this.#clock, transfer];
     const sentAt = clock.monotonicMs();
     let deadline = this.#deadlineOf(transfer, sentAt);
-    if (transfer.sentBytes >= UPLOAD_BYTES_PER_SECOND) this.#uploads.set(transfer, deadline);
+    if (uploadMs(transfer.sentBytes) > 0) this.#uploads.set(transfer, deadline);
     return new Promise((resolve, reject) => {
       let [bytesRead, hasEnded] = [socket.bytesRead?.(), false];
       const end = (): void => {
         if (hasEnded) return;
         hasEnded = true;
         cancel();
-        this.#uploads.delete(transfer);
-        this.#previousMs = clock.monotonicMs() - sentAt;
+        const ms = (this.#previousMs = clock.monotonicMs() - sentAt);
+        const { sentBytes } = transfer;
+        const isAlike = 2 * sentBytes >= this.#upload.sentBytes;
+        if (this.#uploads.delete(transfer) && (isAlike || ms > this.#upload.ms))
+          this.#upload = { sentBytes, ms };
       };
       const check = (now: number): void => {
         if (hasEnded) return;
@@ -77,9 +82,11 @@ export class ReplyTimer {
 
   #deadlineOf({ sentBytes, limitMs }: Transfer, now: number): number {
     const usualMs = Math.max(SILENCE_MS, limitMs);
-    const uploadMs = 1_000 * Math.floor(sentBytes / UPLOAD_BYTES_PER_SECOND);
-    const neededMs = Math.max(usualMs + uploadMs, 2 * this.#previousMs);
+    // Socket buffers hide the progress of an upload, so assume the slowest link.
+    const wholeMs = usualMs + uploadMs(sentBytes);
+    const neededMs = Math.max(wholeMs, 2 * this.#previousMs);
     const extendedMs = Math.min(neededMs, this.#extendedMsMax);
-    return Math.max(now + usualMs, now + extendedMs, ...this.#uploads.values());
+    const slowLinkMs = Math.min(wholeMs, 2 * this.#upload.ms);
+    return Math.max(now + Math.max(usualMs, extendedMs, slowLinkMs), ...this.#uploads.values());
   }
 }

@@ -11,6 +11,7 @@
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Keyspace, RunOptions } from "../../contract/keyspace.ts";
+import { onlyRenews } from "../../contract/shedding.ts";
 
 /** A backlog gets this share of a batch, unless its last batch waited less than `waitMs`. */
 const SLOW_START = { share: 1 / 4, waitMs: 200 };
@@ -66,12 +67,12 @@ export class Congestion {
 
 /** Makes a request urgent while its queue has an urgent call, because that call waits for it. */
 export function inheritUrgency(
-  queue: { readonly jobs: readonly Pick<RunOptions, "isUrgent" | "onlyRenews">[] },
+  queue: { readonly jobs: readonly Pick<RunOptions, "isUrgent" | "renewal">[] },
   options: RunOptions,
 ): RunOptions {
   return {
     ...options,
-    onlyRenews: queue.jobs.every((job) => job.onlyRenews),
+    renewal: queue.jobs.every(onlyRenews) ? "automatic" : undefined,
     get isUrgent() {
       return queue.jobs.some((job) => job.isUrgent);
     },

@@ -40,6 +40,7 @@ import type { RangeRequest, Reply, TxnRequest, TxnResponse } from "../../contrac
 import { BatchLimit, bulkOf, totalBulk } from "../../contract/send-window.ts";
 import {
   bypassesBatch,
+  onlyRenews,
   renewalsBefore,
   Shedding,
   shedFailure,
@@ -158,8 +159,7 @@ interface Job extends Call, Waiter {
   /** The call's sequence number, assigned in order of arrival. */
   readonly number: number;
   readonly isUrgent: boolean;
-  readonly onlyRenews: boolean;
-  readonly isRenewal: boolean;
+  readonly renewal: RunOptions["renewal"];
   readonly bulk: number;
   conflicts: number;
   /** The monotonic time at which its first losing commit was sent. */
@@ -272,16 +272,15 @@ class Pump {
           deadline: this.#options.clock.monotonicMs() + timeoutMs,
           number: ++this.#calls,
           isUrgent: options.isUrgent === true,
-          isRenewal: options.isRenewal === true,
-          onlyRenews: options.onlyRenews === true,
-          bulk: options.isRenewal === true ? 0 : bulkOf(text),
+          renewal: options.renewal,
+          bulk: options.renewal === undefined ? bulkOf(text) : 0,
           mayPause: mayPause(procedure, options),
           heartbeat: options[HEARTBEAT],
           conflicts: 0,
           abandoned: false,
         };
         // On a slow storage, even the batch in flight can wait for seconds behind other queues.
-        const isApart = job.onlyRenews && this.#keyspace.keysMax?.() !== undefined;
+        const isApart = onlyRenews(job) && this.#keyspace.keysMax?.() !== undefined;
         const name = isApart ? `${contention}\nrenewals` : contention;
         const { beganAt = Infinity, bypassFrom = 0 } = this.#queues.get(name) ?? {};
         const now = this.#options.clock.monotonicMs();
@@ -341,7 +340,8 @@ class Pump {
     const isResting = queue.congestion.isResting(beganAt);
     if (isResting && !queue.jobs.some((job) => job.isUrgent))
       return await sleep(clock, REST_POLL_MS);
-    queue.jobs = urgentFirst(queue.jobs, this.#limit, this.#keyspace.keysMax?.() !== undefined);
+    const isSlow = this.#keyspace.keysMax?.() !== undefined;
+    queue.jobs = urgentFirst(queue.jobs, this.#limit, queue.shedding.batchSize, isSlow);
     // Survivors go without later calls. Otherwise new calls with short timeouts could cancel every commit.
     const survivors = queue.jobs.slice(0, CALLS_MAX).findLastIndex((job) => job.isSurvivor) + 1;
     const passes = (job: Job): boolean => (queue.hasPaused ? !job.mayPause : job.isUrgent);

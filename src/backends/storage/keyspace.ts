@@ -10,6 +10,7 @@
  * - I4 Heartbeats and polls do not wait behind the calls of their own connection. Renewals pass
  *   them too, and other urgent calls after `PASS_AFTER_MS`.
  */
+import { onlyRenews } from "../../contract/shedding.ts";
 import { utf8 } from "../../base/bytes.ts";
 import { asFailure, failure, QuorateError } from "../../base/errors.ts";
 import { Limiter } from "../../base/limiter.ts";
@@ -218,7 +219,7 @@ class StorageKeyspace implements Keyspace {
         options?.isUrgent === true ? limiter.promote(start) : passLater(),
       );
     };
-    if (options?.onlyRenews === true) limiter.promote(start);
+    if (options !== undefined && onlyRenews(options)) limiter.promote(start);
     else passLater();
     return () => (cancelTimer?.(), withdraw());
   }

@@ -16,7 +16,12 @@
  */
 import { must } from "../../base/assert.ts";
 import { asFailure, QuorateError, type Failure } from "../../base/errors.ts";
-import { HEARTBEAT, type Keyspace, type RunOptions } from "../../contract/keyspace.ts";
+import {
+  HEARTBEAT,
+  type Keyspace,
+  type Renewal,
+  type RunOptions,
+} from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { BATCH_KEYS_MAX, type Procedure, type Tx } from "../../contract/procedure.ts";
 import { bulkOf } from "../../contract/send-window.ts";
@@ -49,10 +54,8 @@ export interface BatchProcedure<S, R> extends Procedure<readonly S[], readonly S
   readonly folding?: Folding<S> | undefined;
   /** Set this if two steps may run in any order unless they have one of these keys in common. */
   readonly keysOf?: ((step: S) => readonly string[]) | undefined;
-  /** Selects the urgent steps that get `RunOptions.isRenewal`. */
-  readonly isRenewal?: ((step: S) => boolean) | undefined;
-  /** Selects the renewals that also take new work. The others get `RunOptions.onlyRenews`. */
-  readonly takesWork?: ((step: S) => boolean) | undefined;
+  /** Returns the `RunOptions.renewal` of an urgent step. */
+  readonly renewalOf?: ((step: S) => Renewal | undefined) | undefined;
 }
 
 /**
@@ -76,9 +79,8 @@ export function batchProcedure<S, R>(
   {
     folding,
     keysOf,
-    isRenewal,
-    takesWork,
-  }: Pick<BatchProcedure<S, R>, "folding" | "keysOf" | "isRenewal" | "takesWork"> = {},
+    renewalOf,
+  }: Pick<BatchProcedure<S, R>, "folding" | "keysOf" | "renewalOf"> = {},
 ): BatchProcedure<S, R> {
   const read = (step: unknown): S => readArguments(name, schema, step);
   const batch: BatchProcedure<S, R> = {
@@ -86,8 +88,7 @@ export function batchProcedure<S, R>(
     isBatch: true,
     folding,
     keysOf,
-    isRenewal,
-    takesWork,
+    renewalOf,
     contention: () => name,
     run: (tx, given) => {
       const steps = readArguments(name, ANY_STEPS, given);
@@ -149,16 +150,14 @@ class StepBatcher<S, R> extends Batcher<S, R> {
    * batch was already sent.
    */
   call(step: S, given: RunOptions): Promise<R> {
-    const { folding, isRenewal, takesWork } = this.#procedure;
-    const options =
-      given.isUrgent && isRenewal?.(step)
-        ? { ...given, isRenewal: true, onlyRenews: !takesWork?.(step) }
-        : given;
+    const { folding, renewalOf } = this.#procedure;
+    const renewal = given.isUrgent ? renewalOf?.(step) : undefined;
+    const options = renewal === undefined ? given : { ...given, renewal };
     const { keyspace, prefix } = this.layer;
     if (keyspace.batchesCalls !== true && keyspace.spansRequests !== true) {
       const call = this.#batcherOf(options).enqueue(step, options);
       // Folded steps share most of their bytes.
-      if (folding === undefined && !call.isRenewal) call.bulk = bulkOf(step);
+      if (folding === undefined && renewal === undefined) call.bulk = bulkOf(step);
       this.#sendHeartbeats(call, options);
       return call.result;
     }
@@ -178,7 +177,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
   }
 
   #batcherOf(options: RunOptions): StepBatcher<S, R> {
-    const oldest = options.isRenewal === true ? this.inFlight[0] : undefined;
+    const oldest = options.renewal && this.inFlight[0];
     if (!oldest || !bypassesBatch(options, this.layer.clock.monotonicMs() - oldest.sentAt))
       return this;
     return (this.#bypass ??= new StepBatcher(this.layer, this.#procedure, new Map()));
@@ -246,7 +245,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
 
   /** Moves the renewals of I5 to the front, and returns how many to send. */
   #letRenewalsPass(waiting: readonly Call<S, R>[], count: number): number {
-    if (this.#procedure.isRenewal === undefined) return 0;
+    if (this.#procedure.renewalOf === undefined) return 0;
     const sizeOf = ({ bulk, item }: Call<S, R>): number => bulk || bulkOf(item);
     const renewals = new Set(
       this.#hasRenewed ? [] : renewalsBefore(waiting, count, sizeOf, this.#hasFailed),

@@ -14,7 +14,12 @@ import { fail, QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { Backlog } from "../../contract/backlog.ts";
-import { type Keyspace, type RunOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
+import {
+  type Keyspace,
+  type Renewal,
+  type RunOptions,
+  TIMEOUT_MS,
+} from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { BatchLimit, totalBulk } from "../../contract/send-window.ts";
 import { Shedding, shedFailure, toFront, urgentFirst } from "../../contract/shedding.ts";
@@ -35,8 +40,7 @@ export class Call<Item, Result> {
   /** True if an earlier batch has applied a part of the call. Every error is then indefinite. */
   isPartlyApplied = false;
   isUrgent = false;
-  isRenewal = false;
-  onlyRenews = false;
+  renewal: Renewal | undefined;
   /** What the call adds to its batch. See `bulkOf`. */
   bulk = 0;
   isSettled = false;
@@ -147,14 +151,13 @@ export abstract class Batcher<Item, Result> {
   /** Like `enqueue`, but sends nothing. Call `sendNow` after the last call. */
   protected add(
     item: Item,
-    { signal, timeoutMs = TIMEOUT_MS, isUrgent, isRenewal, onlyRenews }: RunOptions,
+    { signal, timeoutMs = TIMEOUT_MS, isUrgent, renewal }: RunOptions,
   ): Call<Item, Result> {
     const call = new Call<Item, Result>(item, timeoutMs, this.layer.clock.monotonicMs());
     if (signal !== undefined) this.#listen(call, signal);
     if (call.isSettled) return call;
     if (isUrgent === true) this.#hasUrgent = call.isUrgent = true;
-    call.isRenewal = isRenewal === true;
-    call.onlyRenews = onlyRenews === true;
+    call.renewal = renewal;
     if (call.isUrgent || this.#backlog.admits(this.#waiting.length, timeoutMs)) {
       this.#waiting.push(call);
       this.#setTimer(call.deadline);
@@ -224,7 +227,8 @@ export abstract class Batcher<Item, Result> {
       this.#shed(beganAt);
       this.#dropWithdrawn();
       this.#hasUrgent &&= this.#waiting.some((call) => call.isUrgent);
-      if (this.#hasUrgent) this.#waiting = urgentFirst(this.#waiting, this.limit);
+      if (this.#hasUrgent)
+        this.#waiting = urgentFirst(this.#waiting, this.limit, this.#shedding.batchSize);
       const others = this.inFlight.length;
       if (this.#waiting.length === 0 || (others > 0 && !this.mayOverlap?.(this.#waiting))) break;
       let batch: Batch<Item, Result> | undefined;

@@ -67,11 +67,15 @@ export async function inCallOrder<P, R>(
   }
 }
 
-/** Waits for all of `work`. Returns the limits, with the waiting time subtracted from a given timeout. */
+/**
+ * Waits for all of `work`. Returns the limits, with the waiting time subtracted from a given timeout.
+ * `why` names the wait in the message of a timeout.
+ */
 export async function withinLimits(
-  { object, layer: { clock } }: PrimitiveObject,
+  { object, layer: { clock } }: Pick<PrimitiveObject, "layer" | "object">,
   work: readonly unknown[],
   { signal, timeoutMs: given }: CallOptions,
+  why = "for the schema of this or an earlier payload",
 ): Promise<CallOptions> {
   const timeoutMs = given ?? TIMEOUT_MS;
   const endsAt = clock.monotonicMs() + timeoutMs;
@@ -82,8 +86,7 @@ export async function withinLimits(
         fail(code, { object, what, remedy: "Try again.", outcome: "definite" }, signal?.reason),
       );
     const abort = (): void => giveUp("ABORTED", "was aborted");
-    const timeOut = (): void =>
-      giveUp("TIMEOUT", `waited ${timeoutMs} ms for the schema of this or an earlier payload`);
+    const timeOut = (): void => giveUp("TIMEOUT", `waited ${timeoutMs} ms ${why}`);
     Promise.all(work).then(resolve, reject);
     if (signal?.aborted === true) return abort();
     stops.push(onAbort(signal, abort));

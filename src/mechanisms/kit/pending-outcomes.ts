@@ -9,7 +9,8 @@
  *   without them, so that the wait costs no claim.
  * - I4 A refused turn renews no claim. So if a renewal is due, a turn without outcomes follows it.
  * - I5 A proxy or a slow link can fail large requests with the errors of an outage. So after a
- *   second failure, turns are empty until one succeeds. The largest item is then sent alone.
+ *   second failure, turns are empty until one succeeds. The largest item is then sent alone,
+ *   with the time that a slow link needs.
  * - I6 An outcome ends its claim, so it is never sent before the progress of its attempt.
  *   Progress that holds back an outcome is dropped sooner, because a late outcome can repeat work.
  */
@@ -22,6 +23,7 @@ import {
   type Bulky,
   SendWindow,
   totalBulk,
+  uploadMs,
   type WindowCall,
 } from "../../contract/send-window.ts";
 import { exceedsLimit } from "./batch.ts";
@@ -143,6 +145,12 @@ export class PendingOutcomes<A extends Reporter> {
 
   get bulkMax(): number {
     return this.#batchLimit.bytes;
+  }
+
+  /** The time that this turn gets in addition to its usual timeout (I5). */
+  get extraMs(): number {
+    const hasOutcome = this.limit === 1 && this.#sent[0]?.hasOutcome === true;
+    return hasOutcome ? uploadMs(totalBulk(this.#sent.map(sizeOfItem))) : 0;
   }
 
   /** How many tasks this turn may claim. On a slow link, more would pile up outcomes. */
@@ -292,9 +300,11 @@ export class PendingOutcomes<A extends Reporter> {
       if (isCause && isTransient(error) && code !== "QUOTA") attempt.warnOfUnsent(error);
       // An empty turn shows whether the backend refuses everything.
       if (!hasOutcome && !this.#hasMuted) this.#renewsFirst = "always";
+      const now = this.#clock.monotonicMs();
+      // An item that keeps timing out leaves half of the time to the others.
+      const restMs = Math.max(DEFER_MS, repeats >= REPEATS_MAX ? now - this.#sentAt : 0);
       // A stream of new refusals must not postpone the older ones.
-      if (last !== undefined || this.#deferred.size === 0)
-        this.#deferredUntil = this.#clock.monotonicMs() + DEFER_MS;
+      if (last !== undefined || this.#deferred.size === 0) this.#deferredUntil = now + restMs;
       this.#remove(attempt);
       this.#deferred.set(attempt, { code, successes, repeats });
       return !hasOutcome && last === undefined && !isTransient(error);

@@ -120,7 +120,7 @@ export interface WorkSource<T extends Task, J, D> {
   readonly shortClaimMs?: number;
   /** Stores outcomes, renews claims and claims new work. The worker takes one turn at a time. */
   turn(request: TurnRequest<T, D>): Promise<TurnReply<T>>;
-  /** Renews the claims while a turn waits for other writers. Returns false if they have ended. */
+  /** Renews the claims while a turn is slow or waits for other writers. Returns false if they have ended. */
   renew?(timeoutMs: number): Promise<boolean>;
   /** The start of this worker's keys in `IdleWorkers`. When one is deleted, it takes a turn. */
   readonly idleKey?: Bytes | undefined;

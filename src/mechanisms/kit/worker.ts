@@ -11,7 +11,7 @@
  */
 import { fail, QuorateError } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
-import { type Clock, idle } from "../../base/ports/clock.ts";
+import { type Clock, idle, sleep } from "../../base/ports/clock.ts";
 import {
   requireCallback,
   requireKnownOptions,
@@ -144,6 +144,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #renewAt = Infinity;
   /** Unlike `#renewAt`, this changes only after a successful turn. */
   #renewalDueAt = Infinity;
+  /** When the last successful renewal beside a turn was sent. That turn can be older. */
+  #renewedAt = -Infinity;
   /** An estimate of how many tasks can start within `START_MS`. */
   #startLimit = Infinity;
   /** From this monotonic time on, outcomes do not wait for room. */
@@ -323,6 +325,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       sentAt < this.#claimsFrom ? 0 : Math.min(this.#capacity, room, claimsMax, this.#startLimit);
     const timeoutMs = renewalTimeoutMs(this.#on, source.claimMs, source.shortClaimMs);
     const starvedMs = isStarved ? Math.min(source.claimMs * RENEW_SHARE, STARVED_MS) : 0;
+    const extraMs = source.renew === undefined ? 0 : this.#pending.extraMs;
     this.#pollAt = this.#renewAt = Infinity;
     this.#wakeUps.turnBegins();
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
@@ -338,7 +341,11 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       bulkMax,
       busyMs,
       leaves,
-      timeoutMs: Math.max(timeoutMs, this.#isContended ? CONTENDED_TURN_MS : 0, starvedMs),
+      timeoutMs: Math.max(
+        timeoutMs + extraMs,
+        this.#isContended ? CONTENDED_TURN_MS : 0,
+        starvedMs,
+      ),
       heartbeat: (mayHaveCommitted: boolean) => {
         const now = this.#clock.monotonicMs();
         // The turn is sent again after this, so its claims begin no earlier.
@@ -347,7 +354,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       },
     };
     this.#isContended = false;
-    const reply = await source.turn(request);
+    const turn = source.turn(request);
+    const reply = await (extraMs === 0 ? turn : turn.finally(this.#keepRenewing(timeoutMs)));
     [this.#isContended, this.#starvedAt] = [false, undefined];
     this.#hasWorked = true;
     if (reply.is === "lost") return this.#loseAll();
@@ -373,21 +381,38 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
 
   /** Without `hasReply`, the backend may be away. Such a wait does not count towards `STARVED_MS`. */
   async #heartbeat(now: number, timeoutMs: number, hasReply: boolean): Promise<boolean> {
-    const [{ source }, claim] = [this.#context, this.#claim];
     this.#isContended = true;
     const hasOutcomes = this.#pending.size > 0;
     if (hasOutcomes && hasReply) this.#starvedAt ??= now;
     if (hasOutcomes && now - (this.#starvedAt ?? now) > STARVED_MS) return false;
-    if (now < this.#renewalDueAt || claim?.isHeld() !== true) return false;
+    const isRenewed = await this.#renewIfDue(now, timeoutMs);
+    if (isRenewed === true && hasOutcomes) this.#starvedAt ??= now;
+    return isRenewed !== undefined;
+  }
+
+  /** Renews the claims beside a long turn, until the returned function is called. */
+  #keepRenewing(timeoutMs: number): () => void {
+    const [clock, ended] = [idle(this.#clock), new AbortController()];
+    void (async () => {
+      while (!ended.signal.aborted) {
+        await this.#renewIfDue(clock.monotonicMs(), timeoutMs);
+        await sleep(clock, Math.min(PAUSE_MS_MIN, this.#context.source.claimMs / 10), ended.signal);
+      }
+    })();
+    return () => ended.abort();
+  }
+
+  /** Returns whether it has renewed the claims, or undefined if it has not tried. */
+  async #renewIfDue(now: number, timeoutMs: number): Promise<boolean | undefined> {
+    const [{ source }, claim] = [this.#context, this.#claim];
+    if (now < this.#renewalDueAt || claim?.isHeld() !== true) return undefined;
     const { claimMs } = source;
     // The turn meets the same error or loss, and handles it.
     const isRenewed = await source.renew?.(timeoutMs).catch(() => false);
     // After a timeout, the next turn may have renewed the claim meanwhile.
-    if (isRenewed && now >= this.#renewalDueAt) {
-      if (hasOutcomes) this.#starvedAt ??= now;
-      claim.renewed(now, claimMs);
-      this.#renewalDueAt = now + claimMs * RENEW_SHARE;
-    }
+    if (isRenewed !== true || now < this.#renewalDueAt) return false;
+    claim.renewed((this.#renewedAt = now), claimMs);
+    this.#renewalDueAt = now + claimMs * RENEW_SHARE;
     return true;
   }
 
@@ -402,7 +427,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #accept(reply: TurnReply<T> & { readonly is: "ok" }, sentAt: number): void {
     const { tasks, isPaused, isFinished } = reply;
     // Settle the old claim first, so that its loss does not abort the new attempts.
-    this.#claim?.renewed(sentAt, this.#context.source.claimMs);
+    this.#claim?.renewed(Math.max(sentAt, this.#renewedAt), this.#context.source.claimMs);
     const now = this.#clock.monotonicMs();
     for (const task of tasks) {
       let attempt = this.#attempts.get(task.key);

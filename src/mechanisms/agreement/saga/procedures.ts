@@ -71,7 +71,7 @@ export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
     const wakeUps = step.do === "turn" ? WAKE_UPS + WAKE_UPS_PER_REPORT * step.reports.length : 0;
     return withRuns(tx, step, (runs) => applyTurn(runs, step, isFull), wakeUps);
   },
-  { isRenewal: (step) => step.do === "turn", takesWork: () => true },
+  { renewalOf: (step) => (step.do === "turn" ? "turn" : undefined) },
 );
 
 function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {

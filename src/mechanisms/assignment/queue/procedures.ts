@@ -416,8 +416,7 @@ export const queueTurns: typeof queueSteps = {
     Array.isArray(steps) && steps.every((step?: QueueStep) => step?.do === "renew")
       ? "assignment/queue/extensions"
       : queueSteps.contention(steps),
-  isRenewal: (step) => step.do === "renew" || step.do === "turn",
-  takesWork: (step) => step.do === "turn",
+  renewalOf: (step) => (step.do === "renew" ? "manual" : step.do === "turn" ? "turn" : undefined),
 };
 
 /** Renews the claims of a worker. It touches no shared key, so other workers cause no conflict. */
@@ -425,7 +424,7 @@ export const heartbeats: BatchProcedure<Heartbeat, boolean> = batchProcedure(
   "assignment/queue/heartbeats@1",
   heartbeatSchema,
   (tx, step) => applyHeartbeat(jobsOf(tx, step.prefix), step),
-  { isRenewal: () => true },
+  { renewalOf: () => "automatic" },
 );
 
 function isNewerThanListed(jobs: Jobs, { name, listedAt }: NamedJob): boolean {

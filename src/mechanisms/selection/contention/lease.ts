@@ -27,8 +27,9 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { LEASE_TTL_MS_MAX } from "../../../contract/validate.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
+import { inTurn } from "../../kit/fair-queue.ts";
 import { limitWait } from "../../kit/follow.ts";
-import { attachObjectName, finishBeforeClose, type Refused } from "../../kit/object.ts";
+import { asUrgent, attachObjectName, finishBeforeClose, type Refused } from "../../kit/object.ts";
 import { undoLateRequest, waitBounded } from "../../kit/retry-release.ts";
 import {
   asIndefinite,
@@ -46,6 +47,8 @@ import { type Claim, Ticket } from "./ticket.ts";
 
 /** How long a request may continue after its caller has aborted or closed the connection. */
 const GRACE_MS = 3_000;
+/** This leaves room for joins and for the releases of other holds. See `Admission`. */
+const CALLS_BY_ID_MAX = 900;
 
 export interface LeaseOptions extends QueueingOptions {
   /**
@@ -191,7 +194,7 @@ async function extendLease(
 ): Promise<ExtendLeaseResult> {
   requireTtl(on, ttlMs);
   requireCallOptions(on.object, options, {});
-  const { expiresAt } = await new Ticket(on, utf8(String(id))).extend(ttlMs, options);
+  const { expiresAt } = await byId(on, id, options, (ticket, left) => ticket.extend(ttlMs, left));
   return expiresAt === undefined ? notFound(id) : { ok: true, expiresAt: dateOf(expiresAt) };
 }
 
@@ -201,9 +204,22 @@ async function releaseLease(
   options?: CallOptions,
 ): Promise<ReleaseLeaseResult> {
   requireCallOptions(on.object, options, {});
-  const leaving = new Ticket(on, utf8(String(id))).leave("lease", options);
+  // The id comes from a grant, so this request cannot pass the join of its lease.
+  const leaving = byId(on, id, options, (ticket, left) => ticket.leave("lease", asUrgent(left)));
   const { left } = await finishBeforeClose(on, leaving);
   return left ? { ok: true } : notFound(id);
+}
+
+/** Sends a call for the lease `id`. Namespaces, primitives, objects and leases take turns. */
+function byId<R>(
+  on: Queues,
+  id: string,
+  options: CallOptions | undefined,
+  send: (ticket: Ticket, left: CallOptions) => Promise<R>,
+): Promise<R> {
+  const path = [on.layer.prefix, on.primitive, on.prefix, String(id)];
+  const place = { queue: "leases", inFlightMax: CALLS_BY_ID_MAX, path };
+  return inTurn(on, place, options, (left) => send(new Ticket(on, utf8(String(id))), left));
 }
 
 /**
@@ -242,19 +258,27 @@ function requestGrant<R extends { readonly expiresAt?: number | undefined }>(
 async function releaseOrphan(on: Queues, id: string, ttlMs: number): Promise<void> {
   const clock = idle(on.layer.clock);
   const { signal, stop } = limitWait({ ...on.layer, clock }, on.layer.closing, ttlMs);
-  const release = (): Promise<void> => releaseUntilConfirmed(on, id, ttlMs);
+  // An urgent release could pass the request that it undoes.
+  const leave = (call: CallOptions): Promise<unknown> =>
+    new Ticket(on, utf8(id)).leave("lease", call);
+  const release = (): Promise<void> => releaseUntilConfirmed(on, id, ttlMs, leave);
   await undoLateRequest(on.layer.keyspace, { clock, entropy: on.layer.entropy, signal }, release);
   stop();
 }
 
 /** Releases a lease, and retries temporary errors for at most `forMs`. Never rejects. */
-async function releaseUntilConfirmed(on: Queues, id: string, forMs: number): Promise<void> {
+async function releaseUntilConfirmed(
+  on: Queues,
+  id: string,
+  forMs: number,
+  send = (call: CallOptions): Promise<unknown> => releaseLease(on, id, call),
+): Promise<void> {
   const clock = idle(on.layer.clock);
   const endsAt = clock.monotonicMs() + forMs;
   const canRetry = (error: unknown): boolean =>
     isTemporaryForMember(error) && clock.monotonicMs() < endsAt;
   const { signal, end } = startGrace(on, [on.layer.closing]);
-  const release = (): Promise<unknown> => releaseLease(on, id, { signal });
+  const release = (): Promise<unknown> => send({ signal });
   await retry({ clock, entropy: on.layer.entropy }, release, { canRetry, signal }).catch(() => {});
   end();
 }

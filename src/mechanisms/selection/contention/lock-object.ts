@@ -10,6 +10,7 @@ import type { Rule } from "./rules.ts";
 
 /** The queue of one object, or the queues of `q.locks`. */
 export interface Queues extends Pick<PrimitiveObject, "layer" | "object" | "prefix"> {
+  readonly primitive: string;
   readonly rule: Rule;
   /** Whether etcd programs share the queue. */
   readonly etcdName: boolean;
@@ -18,9 +19,7 @@ export interface Queues extends Pick<PrimitiveObject, "layer" | "object" | "pref
   readonly prefixes?: readonly string[];
 }
 
-export interface LockObject extends PrimitiveObject, Queues {
-  readonly primitive: string;
-}
+export type LockObject = PrimitiveObject & Queues;
 
 /**
  * Creates a `LockObject`, without I/O. Throws INVALID for an invalid name, and GUARANTEE if the

@@ -14,6 +14,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { requireId } from "../../kit/arguments.ts";
+import { inTurn } from "../../kit/fair-queue.ts";
 import { keepingAlive } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { finishBeforeClose, objectOf, type Kind, type PrimitiveObject } from "../../kit/object.ts";
@@ -32,7 +33,13 @@ import {
 import type * as Api from "./handle.ts";
 import { holdRecord, UNITS_MAX, type Units } from "./layout.ts";
 import { followUnits, summaryOf, unitExplanationOf, unitStateOf } from "./observe.ts";
-import type { ConfirmStep, HoldStep, Reply, Step } from "./procedures.ts";
+import {
+  type ConfirmStep,
+  type HoldStep,
+  inventorySteps,
+  type Reply,
+  type Step,
+} from "./procedures.ts";
 import { endResultOf, expectReply, holdOf, resultOf, stockResultOf } from "./results.ts";
 
 export const INVENTORY: Kind = {
@@ -45,6 +52,8 @@ export const INVENTORY: Kind = {
 
 /** How many chunks of unit names `stock()` sends per round trip. */
 const STEPS_AT_ONCE = 8;
+/** Customers can repeat `extend` without limit. So many leave half of each batch to other calls. */
+const EXTENSIONS_MAX = 64;
 const DUPLICATE_NOTE =
   "this hold already existed, so no more stock was taken; for a second hold, give another line";
 
@@ -136,8 +145,12 @@ class Inventory implements Api.InventoryHandle {
     const { maxHoldMs } = this.#definition;
     const holdMs = this.#parseHoldMs(options);
     const step = { do: "extend", id: this.#parseHoldId(id), holdMs, maxHoldMs } as const;
-    // Not urgent: customers can repeat it without limit, and would then delay `confirm`.
-    const reply = await send(this.#on, step, options);
+    const on = this.#on.urgent;
+    const queue = `extensions of holds ${on.layer.prefix}`;
+    const place = { queue, inFlightMax: EXTENSIONS_MAX, path: [on.prefix, step.id] };
+    const reply = await send(on, step, options, (sent, call) =>
+      inTurn(on, place, call, (left) => on.step(inventorySteps, [on.prefix, sent], left)),
+    );
     return resultOf(id, reply, "held", { capped: reply.is === "capped" });
   }
 

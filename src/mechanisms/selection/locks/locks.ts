@@ -59,7 +59,16 @@ export function locks(
   const prefixes = parsed.map((name) => prefixOf("lock", name));
   const prefix = must(prefixes[0], "there is at least one name");
   const rule = { kind: "first" } as const;
-  const queues: Queues = { layer, object, prefix, rule, etcdName: false, names: parsed, prefixes };
+  const queues: Queues = {
+    layer,
+    object,
+    primitive: LOCKS.name,
+    prefix,
+    rule,
+    etcdName: false,
+    names: parsed,
+    prefixes,
+  };
   const lockOf = (name: string): LockObject =>
     Object.assign(relatedObject(layer, LOCK, name), {
       primitive: LOCK.name,

@@ -3,11 +3,12 @@
  *
  * A place belongs to a visitor's id, not to a process or connection. Any process can look it up.
  */
-import { requireKnownOptions } from "../../../contract/call-options.ts";
+import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { assert } from "../../../base/assert.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
+import { withinLimits } from "../../kit/call-order.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, explanationOf, formatDuration } from "../../kit/explanation.ts";
 import type { Name } from "../../kit/name.ts";
@@ -122,8 +123,17 @@ const AWAY_MS = 120_000;
 const POLL_MS_MIN = 1_000;
 const POLL_MS_MAX = 30_000;
 
-/** For each connection, the number of unfinished calls, by room prefix and visitor. */
-const UNFINISHED = new WeakMap<Keyspace, Map<string, number>>();
+/** The latest calls of a visitor that have the same action. */
+interface VisitorCalls {
+  readonly action: RoomStep["do"];
+  /** Resolves when the calls before them have ended. */
+  readonly before: Promise<unknown> | undefined;
+  /** Resolves when they have ended too. */
+  readonly end: Promise<unknown>;
+}
+
+/** For each connection, the unfinished calls, by room prefix and visitor. */
+const UNFINISHED = new WeakMap<Keyspace, Map<string, VisitorCalls>>();
 
 /**
  * Returns a handle for the waiting room `name`, without I/O. Throws INVALID for an invalid name or
@@ -141,23 +151,28 @@ export function waitingRoom(
   const step = async (
     action: RoomStep["do"],
     visitor: string,
-    call?: CallOptions,
+    call: CallOptions = {},
   ): Promise<RoomReply> => {
+    requireCallOptions(object.object, call, {});
     requireId(object, "the visitor", visitor);
     const { keyspace, prefix: namespace } = object.layer;
-    const unfinished = UNFINISHED.get(keyspace) ?? new Map<string, number>();
+    const via = action === "leave" ? object.urgent : object;
+    const send = (left: CallOptions): Promise<RoomReply> =>
+      via.step(roomSteps, { do: action, prefix, visitor, policy }, left);
+    if (keyspace.spansRequests === true) return await send(call);
+    const unfinished = UNFINISHED.get(keyspace) ?? new Map<string, VisitorCalls>();
     const key = namespace + prefix + visitor;
-    const earlier = unfinished.get(key) ?? 0;
-    UNFINISHED.set(keyspace, unfinished.set(key, earlier + 1));
-    // If `leave` passed the visitor's own `enter`, that call would take a new place.
-    const via = action === "leave" && earlier === 0 ? object.urgent : object;
-    try {
-      return await via.step(roomSteps, { do: action, prefix, visitor, policy }, call);
-    } finally {
-      const left = (unfinished.get(key) ?? 1) - 1;
-      if (left > 0) unfinished.set(key, left);
-      else unfinished.delete(key);
-    }
+    const last = unfinished.get(key);
+    // If `leave` passed the visitor's own `enter`, that call would take a new place. On etcd, each
+    // such pair in one batch would also need its own commit.
+    const before = last?.action === action ? last.before : last?.end;
+    const why = "for an earlier call of the same visitor";
+    const sending = before ? withinLimits(object, [before], call, why).then(send) : send(call);
+    const end: Promise<unknown> = Promise.allSettled([last?.end, sending]).then(
+      () => unfinished.get(key)?.end === end && unfinished.delete(key),
+    );
+    UNFINISHED.set(keyspace, unfinished.set(key, { action, before, end }));
+    return await sending;
   };
 
   const explain = async (call?: CallOptions): Promise<WaitingRoomExplanation> => {

@@ -12,6 +12,7 @@ import { Backoff, retry } from "../../../base/ports/backoff.ts";
 import { idle } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { bulkOf, uploadMs } from "../../../contract/send-window.ts";
 import { attemptMs } from "../../kit/call-time.ts";
 import {
   Claim,
@@ -212,7 +213,8 @@ function keepRenewing(
     // More frequent renewals would add load to a backend that is already slow.
     const grownMs = Math.min(GROWTH_MAX * claimMs, claimMs + reconnectMs(slowestMs));
     const forMs = claimed.mayGrow ? grownMs : claimMs;
-    const step = { do: "extend", claimMs: forMs, isResolvable: attempt.isResolvable } as const;
+    const { isResolvable } = attempt;
+    const step = { do: "extend", claimMs: forMs, isAutomatic: true, isResolvable } as const;
     const timeoutMs = renewalTimeoutMs(on, forMs, claimMs);
     const isMine = await send(on, claimed, step, timeoutMs).catch(() => undefined);
     if (isMine === false) return claim.lose("its claim was taken over");
@@ -272,17 +274,20 @@ async function report(on: PrimitiveObject, claimed: ClaimOf, step: Step): Promis
   const { layer } = on;
   const ends = [layer.trackCallback(`an outcome of ${on.object}`), layer.keepProcessAlive()];
   const warnOf = waitWarner(on, "an outcome");
+  let timeoutMs = step.do === "finish" ? attemptMs(claimed.claimMs) : undefined;
   const canRetry = (error: unknown): boolean => {
     if (!QuorateError.is(error) || ["CLOSED", "TOO_LARGE", "LAYOUT"].includes(error.code))
       return false;
     // A closed store may open again, but one that has moved does not.
     if (error.code === "MOVED" && error.details["phase"] === "moved") return false;
     if (error.retry === "never") warnOf(error);
+    // On a slow link, a large result would otherwise time out for ever.
+    if (timeoutMs !== undefined && error.code === "TIMEOUT" && timeoutMs < uploadMs(bulkOf(step)))
+      timeoutMs *= 2;
     return true;
   };
   try {
     const ports = { clock: idle(layer.clock), entropy: layer.entropy };
-    const timeoutMs = step.do === "finish" ? attemptMs(claimed.claimMs) : undefined;
     return await retry(ports, () => send(on, claimed, step, timeoutMs), { canRetry });
   } finally {
     for (const end of ends) end();

@@ -40,7 +40,12 @@ export type OnceStep = {
       /** The salt to store if the namespace has none. */
       readonly salt?: string | undefined;
     }
-  | { readonly do: "extend"; readonly claimMs: number; readonly isResolvable?: boolean | undefined }
+  | {
+      readonly do: "extend";
+      readonly claimMs: number;
+      readonly isAutomatic?: boolean | undefined;
+      readonly isResolvable?: boolean | undefined;
+    }
   | { readonly do: "finish"; readonly result?: unknown; readonly problem?: string | undefined }
   /** The work threw, so its outcome becomes unknown. */
   | { readonly do: "fail"; readonly error?: string | undefined }
@@ -78,7 +83,11 @@ export const onceStep = is.variants<OnceStep, "do", "key" | "claim" | "marginMs"
       hold: is.flag,
       salt: is.optional(is.shortText),
     },
-    extend: { claimMs: is.durationMs, isResolvable: is.optional(is.flag) },
+    extend: {
+      claimMs: is.durationMs,
+      isAutomatic: is.optional(is.flag),
+      isResolvable: is.optional(is.flag),
+    },
     finish: { result: is.optional(is.json), problem: is.optional(is.shortText) },
     fail: { error: is.optional(is.shortText) },
     forget: {},
@@ -179,7 +188,11 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     }
     return { is: "applied", until: found.until };
   },
-  { keysOf: ({ key }) => [key], isRenewal: (step) => step.do === "extend" },
+  {
+    keysOf: ({ key }) => [key],
+    renewalOf: (step) =>
+      step.do !== "extend" ? undefined : step.isAutomatic ? "automatic" : "manual",
+  },
 );
 
 /**
