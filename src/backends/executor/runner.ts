@@ -34,6 +34,8 @@ const CALLS_MAX = 128;
 const ARGS_BYTES_MAX = 1 << 20;
 /** A full batch of small steps stays below this size. */
 const LARGE_ARGS_BYTES = 64 << 10;
+/** On the slowest link, a larger call needs most of the default timeout. */
+const SLOW_ARGS_BYTES = 256 << 10;
 /** An idle executor renews its term this often. Without `announcesPosts`, it polls sooner. */
 const LOOK_MS_MAX = 64;
 /** The longest pause of an executor that gets no notifications. */
@@ -334,7 +336,12 @@ function fitting(calls: readonly OwnCall[]): readonly OwnCall[] {
   // A renewal must not wait for the upload of a later call.
   const large = calls.findIndex(({ args }) => args.length > LARGE_ARGS_BYTES);
   const small = calls.slice(0, Math.max(0, large));
-  return (small.some(({ isUrgent }) => isUrgent) ? small : calls).filter((call, at) => {
+  // A message expires with its first call. So an upload that may take long goes alone.
+  const slow = calls.findIndex(
+    ({ args, timeoutMs }) => args.length > SLOW_ARGS_BYTES && timeoutMs > TIMEOUT_MS,
+  );
+  const first = slow < 0 ? calls : calls.slice(0, Math.max(1, slow));
+  return (small.some(({ isUrgent }) => isUrgent) ? small : first).filter((call, at) => {
     bytes += call.args.length;
     count += call.count;
     return at === 0 || (bytes <= ARGS_BYTES_MAX && count <= CALLS_MAX);
