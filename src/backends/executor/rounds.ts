@@ -43,8 +43,8 @@ import type { Role } from "./role.ts";
 import type { RunnerOptions } from "./runner.ts";
 
 /**
- * A round above these sizes sends no read conditions and relies on no guesses. An occasional retry
- * costs less than checking so many reads.
+ * A round above these sizes relies on no guesses. With more reads, it also sends no read conditions,
+ * because an occasional retry costs less than checking them.
  */
 const SMALL_READS = 256;
 const SMALL_BYTES = 64 << 10;
@@ -321,8 +321,9 @@ export class Rounds {
     // read-only round: its answers are valid at the mirror's revision if the mirror is newer than
     // the posts.
     const onlyReadsFresh = this.#areListed && writes.length + needs.size + misses.length === 0;
+    // Large values must not prevent a shift. On a slow link, the store would move during every retry.
     const canShift =
-      (posts.length === 0 || onlyReadsFresh) && !hasSeenOwnRevision && isSmall(evaluation);
+      (posts.length === 0 || onlyReadsFresh) && !hasSeenOwnRevision && reads.length <= SMALL_READS;
     const listsReads = headroom > 0 ? isSmall(evaluation, HEADROOM_SIZES) : canShift;
     return {
       sequence,

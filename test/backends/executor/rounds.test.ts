@@ -121,3 +121,39 @@ test("[EXE-7] a call that reads two large values ends although they change in tu
   assert.ok((await scene.call(client, steps)).reply);
   assert.deepEqual(locks, [false, false, false], "three requests, without the commit lock");
 });
+
+const upload = procedure(
+  "test/key/upload@1",
+  (tx, value: string) => tx.put("large" as Bytes, value as Bytes),
+  () => "",
+);
+
+test("[EXE-7] a large write commits at once although other keys keep changing", async () => {
+  const scene = new Scene();
+  const client = scene.addClient(NEVER);
+  await scene.finish(client.runner.run(upload, "small"));
+  scene.delayMs = () => 10;
+  client.requests.length = 0;
+  let isDone = false;
+  void client.runner.run(upload, "x".repeat(1 << 20)).then(() => (isDone = true));
+  for (let ms = 0; ms < 200 && !isDone; ms++) {
+    scene.store.write("other" as Bytes, `${ms}` as Bytes);
+    await scene.run(1);
+  }
+  assert.ok(isDone);
+  assert.deepEqual(client.requests, ["commit"]);
+});
+
+test("[EXE-29] a slow upload does not expire with a later call that has less time", async () => {
+  const scene = new Scene();
+  const client = scene.addClient(NEVER);
+  await scene.finish(client.runner.run(upload, "small"));
+  scene.delayMs = () => 100;
+  client.requests.length = 0;
+  void client.runner.run(upload, "in flight");
+  await scene.run(10);
+  const large = client.runner.run(upload, "x".repeat(300 << 10), { timeoutMs: 30_000 });
+  client.runner.run(upload, "later", { timeoutMs: 250 }).catch(() => {});
+  await scene.finish(large);
+  assert.equal(client.requests.filter((kind) => kind === "commit").length, 2);
+});
