@@ -349,7 +349,7 @@ test("[PROC-URGENT] overlapping enter and leave calls keep each visitor's order,
   const calls = Array.from({ length: 50 }, (_, at) => [
     room.enter(`${at}`),
     room.leave(`${at}`),
-    at < 10 ? room.enter(`${at}`) : undefined,
+    ...(at < 10 ? [room.enter(`${at}`)] : []),
   ]);
   await world.clock.runUntil(Promise.all(calls.flat()));
   assert.deepEqual(

@@ -153,7 +153,7 @@ test("[EXE-29] a slow upload does not expire with a later call that has less tim
   void client.runner.run(upload, "in flight");
   await scene.run(10);
   const large = client.runner.run(upload, "x".repeat(300 << 10), { timeoutMs: 30_000 });
-  client.runner.run(upload, "later", { timeoutMs: 250 }).catch(() => {});
+  client.runner.run(upload, "later", { timeoutMs: 250, isUrgent: true }).catch(() => {});
   await scene.finish(large);
   assert.equal(client.requests.filter((kind) => kind === "commit").length, 2);
 });
