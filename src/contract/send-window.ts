@@ -10,6 +10,7 @@
  *
  * Source: Shalunov et al., LEDBAT (RFC 6817).
  */
+import { utf8 } from "../base/bytes.ts";
 import type { Clock } from "../base/ports/clock.ts";
 import { DATA_DEPTH_MAX } from "./json-data.ts";
 
@@ -33,6 +34,9 @@ const BATCH_PLUS_MS = 300;
 const SLOWEST_BYTES_PER_SECOND = 32 << 10;
 /** The baseline before a batch has measured it. */
 const ASSUMED = { bulk: Infinity, ms: 1_000 };
+
+/** A large result is given up after so many timeouts and this long, if small requests succeed between them. */
+export const UNSENDABLE = { repeats: 4, afterMs: 120_000 };
 
 export interface WindowCall {
   readonly bytes: number;
@@ -186,6 +190,11 @@ export function bulkOf(data: unknown): number {
 /** Returns the time that `bytes` need on the slowest link that is supported, in whole seconds. */
 export function uploadMs(bytes: number): number {
   return 1_000 * Math.floor(bytes / SLOWEST_BYTES_PER_SECOND);
+}
+
+/** Like `uploadMs`, for JSON data. `bulkOf` is too low for text that is escaped or not ASCII. */
+export function uploadMsOf(data: unknown): number {
+  return bulkOf(data) === 0 ? 0 : uploadMs(utf8(JSON.stringify(data)).length);
 }
 
 export function totalBulk(items: readonly Bulky[]): number {

@@ -59,12 +59,12 @@ test("[PG-32] with the default TTL, a connection that dies in an upload is left 
   assert.equal(await world.clock.runUntil(start(world, 10_000).giveUp({ sentBytes: 1 << 20 })), 3);
 });
 
-test("[PG-32] an upload that keeps being cut off gets more time, until one is quick", async () => {
+test("[PG-32] an upload that keeps being cut off gets half of the TTL, until one is quick", async () => {
   await using world = await virtual();
   const [{ clock }, { timer, giveUp }] = [world, start(world, 10_000)];
   const quick = (sentBytes: number) =>
     timer.wait(Promise.resolve(), { socket: {}, sentBytes, limitMs: 0 });
-  for (const seconds of [3, 6, 12]) {
+  for (const seconds of [3, 5, 5]) {
     assert.equal(await clock.runUntil(giveUp({ sentBytes: 1 << 20 })), seconds);
     await quick(64 << 10);
     assert.equal(await clock.runUntil(giveUp()), 3);

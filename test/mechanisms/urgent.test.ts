@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { optimistic } from "../../src/backends/optimistic/pump.ts";
 import type { Bytes } from "../../src/base/bytes.ts";
 import { fail } from "../../src/base/errors.ts";
+import { sleep } from "../../src/base/ports/clock.ts";
 import { Limiter } from "../../src/base/limiter.ts";
 import type { CallOptions, Keyspace } from "../../src/contract/keyspace.ts";
 import { procedure } from "../../src/contract/procedure.ts";
@@ -198,8 +199,8 @@ test("[PROC-URGENT] a flood of an inventory's extend delays neither a sale nor a
   await direct.stock(3);
   const [busy, other] = [await direct.hold(1, { for: "a" }), await direct.hold(1, { for: "b" })];
   assert.ok(busy.ok && other.ok);
-  const [seats, soon] = [inventory(distant(world, 200), "seats"), { timeoutMs: 1_000 }];
-  const flood = Array.from({ length: 1_500 }, () => seats.extend(busy.id));
+  const [seats, soon] = [inventory(distant(world, 200), "seats"), { timeoutMs: 1_500 }];
+  const flood = Array.from({ length: 3_000 }, () => seats.extend(busy.id));
   const sale = async (): Promise<boolean[]> => [
     (await seats.extend(other.id, soon)).ok,
     (await seats.confirm(other.id, { key: "payment", ...soon })).ok,
@@ -210,24 +211,79 @@ test("[PROC-URGENT] a flood of an inventory's extend delays neither a sale nor a
 });
 
 /** Returns a connection on which a request takes 1 ms for every `bytesPerMs`, or times out. */
-function thin({ q, clock }: Virtual, bytesPerMs: number) {
+function thin({ q }: Virtual, bytesPerMs: number) {
   return wrapped(q, (inner) => ({
     run: async (...all) => {
-      const { timeoutMs = 10_000 } = all[2] ?? {};
-      const needsMs = Math.floor(JSON.stringify(all[1]).length / 10_000) * (10_000 / bytesPerMs);
-      if (needsMs > 0) await clock.sleep(Math.min(needsMs, timeoutMs));
-      if (needsMs <= timeoutMs) return await inner.run(...all);
+      const { signal, timeoutMs = 10_000 } = all[2] ?? {};
+      const needsMs =
+        Math.floor(Buffer.byteLength(JSON.stringify(all[1])) / 10_000) * (10_000 / bytesPerMs);
+      if (needsMs > 0) await sleep(q.commitment.clock, Math.min(needsMs, timeoutMs), signal);
+      if (needsMs <= timeoutMs && signal?.aborted !== true) return await inner.run(...all);
       throw fail("TIMEOUT", { object: "x", what: "is slow", remedy: "" });
     },
   }));
 }
 
+test("[PROC-URGENT] the extensions of an inventory fill whole batches", async () => {
+  await using world = await virtual();
+  const seats = inventory(distant(world, 200), "seats");
+  await world.q.inventory("seats").stock(1);
+  const hold = await world.q.inventory("seats").hold(1, { for: "a" });
+  assert.ok(hold.ok);
+  const calls = Array.from({ length: 1_280 }, () => seats.extend(hold.id, { timeoutMs: 3_000 }));
+  assert.ok((await world.clock.runUntil(Promise.all(calls))).every(({ ok }) => ok));
+});
+
 test("[PROC-URGENT] once stores a result that needs more than the usual timeout to arrive", async () => {
   await using world = await virtual();
-  const running = once(thin(world, 64), "pay", ONCE).run("k", () => "x".repeat(1_000_000));
+  const running = once(thin(world, 64), "pay", ONCE).run("k", () => "漢".repeat(330_000));
   running.catch(() => {});
   await world.clock.advance(45_000);
   assert.equal((await world.q.once("pay", ONCE).get("k"))?.state, "done");
+});
+
+test("[PROC-URGENT] once ends with an error if only its result keeps timing out, and does not run again", async () => {
+  await using world = await virtual();
+  let runs = 0;
+  const work = (): string => (runs++, "x".repeat(1_000_000));
+  const running = once(thin(world, 1), "pay", ONCE).run("k", work, { timeoutMs: 600_000 });
+  const refused = assert.rejects(running, { code: "INVALID", outcome: "indefinite" });
+  await world.clock.advance(300_000);
+  await assert.rejects(world.q.once("pay", ONCE).run("k", work, { waitMs: 0 }), /too large/);
+  await refused;
+  assert.equal(runs, 1);
+});
+
+test("[PROC-URGENT] once keeps a large result while only renewals get through", async () => {
+  await using world = await virtual();
+  const { clock } = world;
+  let isDown = false;
+  const on = wrapped(world.q, (inner) => ({
+    run: async (...all) => {
+      if (!isDown || all[2]?.renewal !== undefined) return await inner.run(...all);
+      await clock.sleep(all[2]?.timeoutMs ?? 10_000);
+      throw fail("TIMEOUT", { object: "x", what: "is away", remedy: "" });
+    },
+  }));
+  const large = "x".repeat(1_000_000);
+  once(on, "pay", ONCE)
+    .run("k", () => ((isDown = true), large))
+    .catch(() => {});
+  await clock.advance(400_000);
+  isDown = false;
+  await clock.advance(60_000);
+  const again = await world.q.once("pay", ONCE).run("k", () => "again");
+  assert.ok(again.ok && again.value === large);
+});
+
+test("[PROC-URGENT] a flood of releaseLease on many locks delays no extension", async () => {
+  await using world = await virtual();
+  const [{ clock }, on] = [world, narrow(world)];
+  const lease = await world.q.lock("a").lease({ ttlMs: 2_500 });
+  assert.ok(lease.ok);
+  const flood = Array.from({ length: 4_000 }, (_, at) => lock(on, `${at}`).releaseLease("id"));
+  assert.ok((await clock.runUntil(lock(on, "a").extendLease(lease.id, 5_000))).ok);
+  await clock.runUntil(Promise.all(flood));
 });
 
 for (const [what, bytesPerMs, isStored] of [
@@ -247,11 +303,12 @@ for (const [what, bytesPerMs, isStored] of [
     queue(thin(world, bytesPerMs), "jobs", options).work(
       ({ payload, signal }) =>
         payload === "large"
-          ? "x".repeat(1_000_000)
+          ? "漢".repeat(330_000)
           : clock.sleep(100_000).then(() => void lost.push(signal.aborted)),
       { concurrency: 2, signal: stop.signal, onError: () => {} },
     );
-    await clock.advance(150_000);
+    await clock.advance(600_000);
+    assert.equal((await jobs.get(large.id))?.state, isStored ? "done" : "failed");
     const results = [large, long].map(({ id }) => jobs.result(id, { waitMs: 0 }));
     assert.deepEqual(
       (await Promise.all(results)).map(({ ok }) => ok),
@@ -261,6 +318,23 @@ for (const [what, bytesPerMs, isStored] of [
     stop.abort();
     await clock.advance(60_000);
   });
+
+test("[PROC-URGENT] a result that cannot be sent costs a stopped worker no other outcome", async () => {
+  await using world = await virtual();
+  const [{ clock }, stop, options] = [world, new AbortController(), { keepResultMs: 600_000 }];
+  const jobs = world.q.queue("jobs", options);
+  await jobs.add("large");
+  const { id } = await jobs.add("small");
+  queue(thin(world, 1), "jobs", options).work(
+    ({ payload }) => (payload === "large" ? "x".repeat(3_000_000) : clock.sleep(30_000)),
+    { concurrency: 2, signal: stop.signal, onError: () => {} },
+  );
+  await clock.advance(35_000);
+  stop.abort();
+  await clock.advance(5_000);
+  assert.ok((await jobs.result(id, { waitMs: 0 })).ok);
+  await clock.advance(60_000);
+});
 
 test("[PROC-URGENT] the turns of many busy workers starve no outcome", async () => {
   await using world = await virtual();

@@ -6,7 +6,7 @@
  * - I1 A request gets extra time only if it is large, if bytes keep arriving, or if the previous
  *   request was slow.
  * - I2 Extra time ends at `TTL_SHARE` of the session's TTL, to leave time for a new connection.
- *   But a large request gets twice the time of a slow one before it, or it might never arrive.
+ *   But a large request gets twice the time of a slow one before it, up to `UPLOAD_TTL_SHARE`.
  * - I3 A request behind a large one gets at least until that one's deadline.
  */
 import type { Clock } from "../../base/ports/clock.ts";
@@ -16,6 +16,8 @@ import { SILENCE_MS } from "./dialect.ts";
 const CHECK_MS = 1_000;
 /** With the default TTL, this share is `SILENCE_MS`. So only a longer TTL gives extra time. */
 const TTL_SHARE = 0.3;
+/** A heartbeat waits behind an upload. After a longer wait, the session would expire. */
+const UPLOAD_TTL_SHARE = 0.5;
 
 interface Transfer {
   readonly socket: { bytesRead?(): number };
@@ -27,6 +29,7 @@ interface Transfer {
 export class ReplyTimer {
   readonly #clock: Clock;
   readonly #extendedMsMax: number;
+  readonly #uploadMsMax: number;
   /** The large requests in flight, with their deadlines. */
   readonly #uploads = new Map<Transfer, number>();
   /** How long the previous request has waited. */
@@ -34,10 +37,11 @@ export class ReplyTimer {
   /** The size and the wait of a recent large request. A much smaller, quick one does not replace it. */
   #upload = { sentBytes: 0, ms: 0 };
 
-  /** Without `sessionTtlMs`, only an upload on a slow link gets extra time. */
+  /** Without `sessionTtlMs`, no request gets extra time. */
   constructor(clock: Clock, sessionTtlMs = 0) {
     this.#clock = clock;
     this.#extendedMsMax = sessionTtlMs * TTL_SHARE;
+    this.#uploadMsMax = sessionTtlMs * UPLOAD_TTL_SHARE;
   }
 
   /** Settles like `reply`, or rejects with a plain error when the time is up. */
@@ -86,7 +90,7 @@ export class ReplyTimer {
     const wholeMs = usualMs + uploadMs(sentBytes);
     const neededMs = Math.max(wholeMs, 2 * this.#previousMs);
     const extendedMs = Math.min(neededMs, this.#extendedMsMax);
-    const slowLinkMs = Math.min(wholeMs, 2 * this.#upload.ms);
+    const slowLinkMs = Math.min(wholeMs, 2 * this.#upload.ms, this.#uploadMsMax);
     return Math.max(now + Math.max(usualMs, extendedMs, slowLinkMs), ...this.#uploads.values());
   }
 }

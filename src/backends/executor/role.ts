@@ -213,7 +213,7 @@ export class Role {
     if (durationMs >= IDLE_MS) this.#steadyAt = this.#clock.monotonicMs() + STEADY_MS;
   }
 
-  /** Makes the executor resign, because its round has failed and would fail again. */
+  /** Makes the executor resign, because its round has failed or was too slow, and would do so again. */
   noteError(): void {
     this.#restsUntil = this.#clock.monotonicMs() + REST_MS;
   }

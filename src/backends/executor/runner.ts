@@ -36,6 +36,7 @@ const ARGS_BYTES_MAX = 1 << 20;
 const LARGE_ARGS_BYTES = 64 << 10;
 /** On the slowest link, a larger call needs most of the default timeout. */
 const SLOW_ARGS_BYTES = 256 << 10;
+const SLOW_ATTEMPT_MS = 1_000;
 /** An idle executor renews its term this often. Without `announcesPosts`, it polls sooner. */
 const LOOK_MS_MAX = 64;
 /** The longest pause of an executor that gets no notifications. */
@@ -284,13 +285,28 @@ export class Runner {
         this.#shedding.noteBatch(taken.length, clock.monotonicMs() - beganAt);
       if (isBypassing) this.#bypass.noteRound(taken, beganAt);
       else this.#noteSurvivors(taken);
-      if (taken.some((call) => call.isOver && firesDeadline(call))) this.#requeueDeadlines();
+      // Deadlines have had their share of a round, so the other calls go first.
+      if (taken.some((call) => call.isOver && firesDeadline(call))) this.#requeue(firesDeadline);
+      if (clock.monotonicMs() - beganAt > SLOW_ATTEMPT_MS) this.#yieldAfterUpload(taken);
     }
   }
 
-  /** Deadlines have had their share of a round, so the other calls go first. */
-  #requeueDeadlines(): void {
-    for (const call of [...this.#calls].filter(firesDeadline)) {
+  /**
+   * Lets the other calls pass a large outcome before it is sent again. The client also gives up the
+   * role, because a round that answers posts could not commit after such a delay.
+   */
+  #yieldAfterUpload(taken: readonly OwnCall[]): void {
+    const large = taken.filter(
+      ({ isOver, isUrgent, args }) => !isOver && isUrgent && args.length > LARGE_ARGS_BYTES,
+    );
+    if (large.length === 0) return;
+    this.#requeue((call) => large.includes(call));
+    this.#survivors = undefined;
+    this.#role.noteError();
+  }
+
+  #requeue(matches: (call: OwnCall) => boolean): void {
+    for (const call of [...this.#calls].filter(matches)) {
       this.#calls.delete(call);
       this.#calls.add(call);
     }

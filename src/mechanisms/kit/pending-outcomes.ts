@@ -10,7 +10,7 @@
  * - I4 A refused turn renews no claim. So if a renewal is due, a turn without outcomes follows it.
  * - I5 A proxy or a slow link can fail large requests with the errors of an outage. So after a
  *   second failure, turns are empty until one succeeds. The largest item is then sent alone,
- *   with the time that a slow link needs.
+ *   with the time that a slow link needs. If only its turns keep timing out, it can never be stored.
  * - I6 An outcome ends its claim, so it is never sent before the progress of its attempt.
  *   Progress that holds back an outcome is dropped sooner, because a late outcome can repeat work.
  */
@@ -23,7 +23,8 @@ import {
   type Bulky,
   SendWindow,
   totalBulk,
-  uploadMs,
+  UNSENDABLE,
+  uploadMsOf,
   type WindowCall,
 } from "../../contract/send-window.ts";
 import { exceedsLimit } from "./batch.ts";
@@ -50,6 +51,9 @@ interface Refusal {
   /** The number of successful turns before it. */
   readonly successes: number;
   readonly repeats: number;
+  /** The timeouts in a row with successful turns between them, and when that series began. */
+  readonly timeouts: number;
+  readonly since: number;
 }
 
 /** One turn claims at most this many tasks, and carries at most this many outcomes. */
@@ -149,8 +153,8 @@ export class PendingOutcomes<A extends Reporter> {
 
   /** The time that this turn gets in addition to its usual timeout (I5). */
   get extraMs(): number {
-    const hasOutcome = this.limit === 1 && this.#sent[0]?.hasOutcome === true;
-    return hasOutcome ? uploadMs(totalBulk(this.#sent.map(sizeOfItem))) : 0;
+    const [item] = this.limit === 1 ? this.#sent : [];
+    return item?.hasOutcome ? uploadMsOf(item.attempt.outcome) : 0;
   }
 
   /** How many tasks this turn may claim. On a slow link, more would pile up outcomes. */
@@ -182,6 +186,11 @@ export class PendingOutcomes<A extends Reporter> {
     if (bytes <= SMALL_BULK) return;
     const place = { bytes, count, send, isWanted: (): boolean => this.#place === place };
     this.#window.add((this.#place = place), this.#clock.monotonicMs());
+  }
+
+  /** Makes the deferred items due soon, because a stopped worker has little time left. */
+  endRest(): void {
+    this.#deferredUntil = Math.min(this.#deferredUntil, this.#clock.monotonicMs() + DEFER_MS);
   }
 
   release(hasReply = false): void {
@@ -263,7 +272,7 @@ export class PendingOutcomes<A extends Reporter> {
       return isRefused;
     }
     if (first === undefined || !(isRefused || mayBeLarge)) return false;
-    const goesOn = this.#blame(first, error);
+    const goesOn = this.#blame(first, error, isStopping);
     if (isStopping && !first.hasOutcome && !first.attempt.progress) this.#muteEnded(error);
     return goesOn;
   }
@@ -279,7 +288,7 @@ export class PendingOutcomes<A extends Reporter> {
   }
 
   /** Gives up an item that can never be stored, and returns true. Defers any other. */
-  #blame({ attempt, hasOutcome }: Item<A>, error: QuorateError): boolean {
+  #blame({ attempt, hasOutcome }: Item<A>, error: QuorateError, isStopping: boolean): boolean {
     const [{ code, failure }, isLarge] = [error, exceedsLimit(error)];
     const hasData = attempt.outcome?.is === "done" && attempt.outcome.data !== undefined;
     // If other turns succeed between its failures, the item itself is the cause.
@@ -287,6 +296,13 @@ export class PendingOutcomes<A extends Reporter> {
     const isRepeat = last !== undefined && successes > last.successes;
     const repeats = (last?.repeats ?? 0) + Number(isRepeat);
     const isCause = isRepeat && (isTransient(error) ? repeats === REPEATS_MAX : code === last.code);
+    const now = this.#clock.monotonicMs();
+    const since = isRepeat ? last.since : now;
+    const timeouts = code === "TIMEOUT" ? 1 + (isRepeat ? last.timeouts : 0) : 0;
+    const isUnsendable =
+      timeouts >= UNSENDABLE.repeats &&
+      now >= since + UNSENDABLE.afterMs &&
+      uploadMsOf(attempt.outcome) > 0;
     // An item that fails alone says nothing about how many others fit.
     if (attempt === this.#suspect?.attempt) this.#limit = this.#suspect.limit;
     const holdsBack =
@@ -296,17 +312,19 @@ export class PendingOutcomes<A extends Reporter> {
       attempt.muteProgress(error);
     } else if (hasOutcome && hasData && (isLarge || (isCause && code === "PERMISSION_DENIED")))
       attempt.fail(unstorableResult(isLarge ? "it is too large" : failure.what));
+    else if (hasOutcome && hasData && isUnsendable)
+      attempt.fail(unstorableResult("it is too large for the link to the backend"));
     else {
       if (isCause && isTransient(error) && code !== "QUOTA") attempt.warnOfUnsent(error);
       // An empty turn shows whether the backend refuses everything.
       if (!hasOutcome && !this.#hasMuted) this.#renewsFirst = "always";
-      const now = this.#clock.monotonicMs();
-      // An item that keeps timing out leaves half of the time to the others.
-      const restMs = Math.max(DEFER_MS, repeats >= REPEATS_MAX ? now - this.#sentAt : 0);
+      // An item that keeps timing out leaves most of the time to the others.
+      const share = isStopping ? 0 : 1 + Math.min(repeats, REPEATS_MAX);
+      const restMs = Math.max(DEFER_MS, share * (now - this.#sentAt));
       // A stream of new refusals must not postpone the older ones.
       if (last !== undefined || this.#deferred.size === 0) this.#deferredUntil = now + restMs;
       this.#remove(attempt);
-      this.#deferred.set(attempt, { code, successes, repeats });
+      this.#deferred.set(attempt, { code, successes, repeats, timeouts, since });
       return !hasOutcome && last === undefined && !isTransient(error);
     }
     this.#requeue(attempt);

@@ -66,6 +66,8 @@ export interface TurnRequest<T, D> {
   readonly leaves: boolean;
   /** The timeout of each request, in ms. */
   readonly timeoutMs: number;
+  /** Ends a long turn early. Only a source that has `renew` gets one. */
+  readonly signal: AbortSignal | undefined;
   /** A source that has `renew` passes this as the `HEARTBEAT` of its turn. */
   readonly heartbeat: (mayHaveCommitted: boolean) => Promise<boolean>;
 }
@@ -120,8 +122,11 @@ export interface WorkSource<T extends Task, J, D> {
   readonly shortClaimMs?: number;
   /** Stores outcomes, renews claims and claims new work. The worker takes one turn at a time. */
   turn(request: TurnRequest<T, D>): Promise<TurnReply<T>>;
-  /** Renews the claims while a turn is slow or waits for other writers. Returns false if they have ended. */
-  renew?(timeoutMs: number): Promise<boolean>;
+  /**
+   * Renews the claims while a turn waits for other writers, or for `longMs` before a long turn. No
+   * turn shortens them afterwards. Returns false if they have ended.
+   */
+  renew?(timeoutMs: number, longMs?: number): Promise<boolean>;
   /** The start of this worker's keys in `IdleWorkers`. When one is deleted, it takes a turn. */
   readonly idleKey?: Bytes | undefined;
   /** Each function watches the backend until `signal` aborts. It is restarted if it throws. */

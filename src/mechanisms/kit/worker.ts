@@ -11,7 +11,7 @@
  */
 import { fail, QuorateError } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
-import { type Clock, idle, sleep } from "../../base/ports/clock.ts";
+import { type Clock, idle } from "../../base/ports/clock.ts";
 import {
   requireCallback,
   requireKnownOptions,
@@ -144,12 +144,12 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #renewAt = Infinity;
   /** Unlike `#renewAt`, this changes only after a successful turn. */
   #renewalDueAt = Infinity;
-  /** When the last successful renewal beside a turn was sent. That turn can be older. */
-  #renewedAt = -Infinity;
   /** An estimate of how many tasks can start within `START_MS`. */
   #startLimit = Infinity;
   /** From this monotonic time on, outcomes do not wait for room. */
   #hurriesAt = Infinity;
+  /** Aborts the last turn that got extra time for a large outcome. */
+  #longTurn: AbortController | undefined;
   #hasWorked = false;
   /** True if the latest turn has waited for other writers, and has not succeeded. */
   #isContended = false;
@@ -311,7 +311,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   async #turn(leaves: boolean): Promise<void> {
     const { source } = this.#context;
     const items = this.#pending.take(this.#renewalDueAt);
-    const { limit, bulkMax, claimsMax } = this.#pending;
+    const timeoutMs = renewalTimeoutMs(this.#on, source.claimMs, source.shortClaimMs);
+    const { limit, bulkMax, claimsMax, extraMs } = this.#pending;
+    const long = extraMs > 0 ? await this.#prepareLongTurn(timeoutMs, extraMs) : undefined;
     const sent = items.filter((item) => item.hasOutcome).map((item) => item.attempt);
     const progress = items.map((item) => item.progress).filter((each) => each !== undefined);
     const reports = sent.map(({ task, outcome }) => ({ task, outcome: outcome as Outcome<D> }));
@@ -323,9 +325,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const room = isStarved || (limit === 1 && items.length > 0) ? 0 : limit;
     const want =
       sentAt < this.#claimsFrom ? 0 : Math.min(this.#capacity, room, claimsMax, this.#startLimit);
-    const timeoutMs = renewalTimeoutMs(this.#on, source.claimMs, source.shortClaimMs);
     const starvedMs = isStarved ? Math.min(source.claimMs * RENEW_SHARE, STARVED_MS) : 0;
-    const extraMs = source.renew === undefined ? 0 : this.#pending.extraMs;
     this.#pollAt = this.#renewAt = Infinity;
     this.#wakeUps.turnBegins();
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
@@ -342,11 +342,13 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       busyMs,
       leaves,
       timeoutMs: Math.max(
-        timeoutMs + extraMs,
+        timeoutMs + (long ? extraMs : 0),
         this.#isContended ? CONTENDED_TURN_MS : 0,
         starvedMs,
       ),
+      signal: long?.signal,
       heartbeat: (mayHaveCommitted: boolean) => {
+        if (long !== undefined) return Promise.resolve(false);
         const now = this.#clock.monotonicMs();
         // The turn is sent again after this, so its claims begin no earlier.
         if (!mayHaveCommitted) sentAt = now;
@@ -354,11 +356,12 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       },
     };
     this.#isContended = false;
-    const turn = source.turn(request);
-    const reply = await (extraMs === 0 ? turn : turn.finally(this.#keepRenewing(timeoutMs)));
+    const reply = await source.turn(request);
     [this.#isContended, this.#starvedAt] = [false, undefined];
     this.#hasWorked = true;
     if (reply.is === "lost") return this.#loseAll();
+    // A long turn takes no work, and the claims last as if they were renewed at its end.
+    if (long) sentAt = Math.max(sentAt, Math.min(long.coversUntil, this.#clock.monotonicMs()));
     this.#pending.stored(reply.tasks);
     for (const attempt of sent) this.#attempts.delete(attempt.task.key);
     this.#accept(reply, sentAt);
@@ -379,40 +382,46 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
   }
 
+  /**
+   * Renews the claims for all of a long turn in advance. A renewal could not pass its upload, or would
+   * conflict with it. Returns undefined if the turn must not be long.
+   */
+  async #prepareLongTurn(
+    timeoutMs: number,
+    extraMs: number,
+  ): Promise<{ readonly signal: AbortSignal; readonly coversUntil: number } | undefined> {
+    const [{ source }, sentAt] = [this.#context, this.#clock.monotonicMs()];
+    if (this.#mustHurry) return undefined;
+    const { signal } = (this.#longTurn = new AbortController());
+    const longMs = Math.ceil(timeoutMs + extraMs + source.claimMs);
+    const isRenewed = await source.renew?.(timeoutMs, longMs).catch(() => undefined);
+    if (isRenewed === undefined) return undefined;
+    if (isRenewed) this.#claim?.renewed(sentAt, longMs);
+    return { signal, coversUntil: isRenewed ? sentAt + timeoutMs + extraMs : 0 };
+  }
+
+  /** A stopped worker has too little time to let one large outcome delay the others. */
+  get #mustHurry(): boolean {
+    return this.#stopping.signal.aborted && this.#attempts.size > 1;
+  }
+
   /** Without `hasReply`, the backend may be away. Such a wait does not count towards `STARVED_MS`. */
   async #heartbeat(now: number, timeoutMs: number, hasReply: boolean): Promise<boolean> {
+    const [{ source }, claim] = [this.#context, this.#claim];
     this.#isContended = true;
     const hasOutcomes = this.#pending.size > 0;
     if (hasOutcomes && hasReply) this.#starvedAt ??= now;
     if (hasOutcomes && now - (this.#starvedAt ?? now) > STARVED_MS) return false;
-    const isRenewed = await this.#renewIfDue(now, timeoutMs);
-    if (isRenewed === true && hasOutcomes) this.#starvedAt ??= now;
-    return isRenewed !== undefined;
-  }
-
-  /** Renews the claims beside a long turn, until the returned function is called. */
-  #keepRenewing(timeoutMs: number): () => void {
-    const [clock, ended] = [idle(this.#clock), new AbortController()];
-    void (async () => {
-      while (!ended.signal.aborted) {
-        await this.#renewIfDue(clock.monotonicMs(), timeoutMs);
-        await sleep(clock, Math.min(PAUSE_MS_MIN, this.#context.source.claimMs / 10), ended.signal);
-      }
-    })();
-    return () => ended.abort();
-  }
-
-  /** Returns whether it has renewed the claims, or undefined if it has not tried. */
-  async #renewIfDue(now: number, timeoutMs: number): Promise<boolean | undefined> {
-    const [{ source }, claim] = [this.#context, this.#claim];
-    if (now < this.#renewalDueAt || claim?.isHeld() !== true) return undefined;
+    if (now < this.#renewalDueAt || claim?.isHeld() !== true) return false;
     const { claimMs } = source;
     // The turn meets the same error or loss, and handles it.
     const isRenewed = await source.renew?.(timeoutMs).catch(() => false);
     // After a timeout, the next turn may have renewed the claim meanwhile.
-    if (isRenewed !== true || now < this.#renewalDueAt) return false;
-    claim.renewed((this.#renewedAt = now), claimMs);
-    this.#renewalDueAt = now + claimMs * RENEW_SHARE;
+    if (isRenewed && now >= this.#renewalDueAt) {
+      if (hasOutcomes) this.#starvedAt ??= now;
+      claim.renewed(now, claimMs);
+      this.#renewalDueAt = now + claimMs * RENEW_SHARE;
+    }
     return true;
   }
 
@@ -427,7 +436,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #accept(reply: TurnReply<T> & { readonly is: "ok" }, sentAt: number): void {
     const { tasks, isPaused, isFinished } = reply;
     // Settle the old claim first, so that its loss does not abort the new attempts.
-    this.#claim?.renewed(Math.max(sentAt, this.#renewedAt), this.#context.source.claimMs);
+    this.#claim?.renewed(sentAt, this.#context.source.claimMs);
     const now = this.#clock.monotonicMs();
     for (const task of tasks) {
       let attempt = this.#attempts.get(task.key);
@@ -486,7 +495,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   }
 
   #stop(): void {
+    if (!this.#stopping.signal.aborted) this.#pending.endRest();
     this.#stopping.abort();
+    if (this.#mustHurry) this.#longTurn?.abort();
     this.#releaseWaiting();
     this.#wake();
   }

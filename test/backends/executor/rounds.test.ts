@@ -157,3 +157,26 @@ test("[EXE-29] a slow upload does not expire with a later call that has less tim
   await scene.finish(large);
   assert.equal(client.requests.filter((kind) => kind === "commit").length, 2);
 });
+
+test("[EXE-29] other calls pass a large outcome whose slow round was refused", async () => {
+  const scene = new Scene();
+  const client = scene.addClient(NEVER);
+  const append = procedure(
+    "test/key/append@1",
+    (tx, value: string) =>
+      tx.put("log" as Bytes, `${tx.get("log" as Bytes)?.version}${value}` as Bytes),
+    () => "",
+  );
+  await scene.finish(client.runner.run(append, "small"));
+  await scene.finish(client.runner.run(upload, "small"));
+  scene.delayMs = () => 600;
+  const patient = { timeoutMs: 60_000, isUrgent: true };
+  let isDone = false;
+  client.runner.run(append, "x".repeat(300 << 10), patient).catch(() => {});
+  void client.runner.run(upload, "renewal", patient).then(() => (isDone = true));
+  for (let at = 0; at < 40 && !isDone; at++) {
+    scene.store.write("log" as Bytes, `${at}` as Bytes);
+    await scene.run(100);
+  }
+  assert.ok(isDone);
+});

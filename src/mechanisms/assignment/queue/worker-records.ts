@@ -74,17 +74,21 @@ export const heartbeatSchema = is.shape({
   prefix: is.prefix,
   worker: workerId,
   claimMs: is.durationMs,
+  /** Set before a long turn. The deadline then moves too, or it could fire and conflict with that turn. */
+  isLong: is.optional(is.flag),
   /** Set if the worker is a claim by id. */
   token: is.optional(is.count),
 });
 export type Heartbeat = is.Read<typeof heartbeatSchema>;
 
 /** Renews all claims of a worker. Returns false if they have ended. */
-export function renewWorker(jobs: Jobs, { worker, claimMs }: Heartbeat): boolean {
+export function renewWorker(jobs: Jobs, { worker, claimMs, isLong }: Heartbeat): boolean {
   const record = workerOf(jobs.get(keys.worker(worker)));
   if (record === undefined) return false;
   const until = Math.max(record.until, Math.ceil(jobs.tx.now + claimMs));
-  storeWorker(jobs, worker, { ...record, until, graceMs: outageGraceMs(claimMs) }, record.dueAt);
+  if (isLong) jobs.tx.cancelDeadline(record.dueAt, jobs.prefix + keys.worker(worker));
+  const dueAt = isLong ? undefined : record.dueAt;
+  storeWorker(jobs, worker, { ...record, until, graceMs: outageGraceMs(claimMs) }, dueAt);
   return true;
 }
 

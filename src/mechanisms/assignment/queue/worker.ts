@@ -163,8 +163,10 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     return { is: "ok", tasks, failures, idleSince, isPaused, mustDrain, awaitsRoom, pollInMs };
   }
 
-  renew(timeoutMs: number): Promise<boolean> {
-    const step = { prefix: this.#on.prefix, worker: this.#name, claimMs: this.claimMs };
+  renew(timeoutMs: number, longMs?: number): Promise<boolean> {
+    const claim =
+      longMs === undefined ? { claimMs: this.claimMs } : { claimMs: longMs, isLong: true };
+    const step = { prefix: this.#on.prefix, worker: this.#name, ...claim };
     return this.#on.unordered.urgent.step(heartbeats, step, { timeoutMs });
   }
 
@@ -190,7 +192,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const notices = { told: request.told, wantsFailures: request.wantsFailures && !isFull };
     const [turn, reports] = [++this.#turn, [...progress, ...outcomes]];
     const whole = { do: "turn", ...step, ...notices, turn, reports, payloadMax } as const;
-    const options = { timeoutMs, [HEARTBEAT]: { send: request.heartbeat, mayPause: true } };
+    const { signal, heartbeat: send } = request;
+    const options = { signal, timeoutMs, [HEARTBEAT]: { send, mayPause: true } };
     const reply = await this.call(whole, options).catch((error: unknown) => {
       this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
       // The backend registers a worker only in turn 1.

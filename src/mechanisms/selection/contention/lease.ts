@@ -194,7 +194,9 @@ async function extendLease(
 ): Promise<ExtendLeaseResult> {
   requireTtl(on, ttlMs);
   requireCallOptions(on.object, options, {});
-  const { expiresAt } = await byId(on, id, options, (ticket, left) => ticket.extend(ttlMs, left));
+  const { expiresAt } = await byId(on, "extend", id, options, (ticket, left) =>
+    ticket.extend(ttlMs, left),
+  );
   return expiresAt === undefined ? notFound(id) : { ok: true, expiresAt: dateOf(expiresAt) };
 }
 
@@ -205,19 +207,22 @@ async function releaseLease(
 ): Promise<ReleaseLeaseResult> {
   requireCallOptions(on.object, options, {});
   // The id comes from a grant, so this request cannot pass the join of its lease.
-  const leaving = byId(on, id, options, (ticket, left) => ticket.leave("lease", asUrgent(left)));
+  const leaving = byId(on, "release", id, options, (ticket, left) =>
+    ticket.leave("lease", asUrgent(left)),
+  );
   const { left } = await finishBeforeClose(on, leaving);
   return left ? { ok: true } : notFound(id);
 }
 
-/** Sends a call for the lease `id`. Namespaces, primitives, objects and leases take turns. */
+/** Sends a call for the lease `id`. Actions, namespaces, primitives, objects and leases take turns. */
 function byId<R>(
   on: Queues,
+  action: "extend" | "release",
   id: string,
   options: CallOptions | undefined,
   send: (ticket: Ticket, left: CallOptions) => Promise<R>,
 ): Promise<R> {
-  const path = [on.layer.prefix, on.primitive, on.prefix, String(id)];
+  const path = [action, on.layer.prefix, on.primitive, on.prefix, String(id)];
   const place = { queue: "leases", inFlightMax: CALLS_BY_ID_MAX, path };
   return inTurn(on, place, options, (left) => send(new Ticket(on, utf8(String(id))), left));
 }

@@ -52,8 +52,8 @@ export const INVENTORY: Kind = {
 
 /** How many chunks of unit names `stock()` sends per round trip. */
 const STEPS_AT_ONCE = 8;
-/** Customers can repeat `extend` without limit. So many leave half of each batch to other calls. */
-const EXTENSIONS_MAX = 64;
+/** Customers can repeat `extend` without limit. So many fill two batches, and delay `confirm` no longer. */
+const EXTENSIONS_MAX = 256;
 const DUPLICATE_NOTE =
   "this hold already existed, so no more stock was taken; for a second hold, give another line";
 

@@ -12,7 +12,7 @@ import { Backoff, retry } from "../../../base/ports/backoff.ts";
 import { idle } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
-import { bulkOf, uploadMs } from "../../../contract/send-window.ts";
+import { UNSENDABLE, uploadMsOf } from "../../../contract/send-window.ts";
 import { attemptMs } from "../../kit/call-time.ts";
 import {
   Claim,
@@ -104,6 +104,8 @@ export type Step = OnceStep extends infer S
 /** A default claim grows by at most this factor. */
 export const GROWTH_MAX = 2;
 const TOO_LARGE = "result is too large";
+/** This is less than the timeout of a result, and outlasts an upload that is being cut off. */
+const PROBE_MS = 7_000;
 /** The longest pause after a failed renewal, as a share of `claimMs`. */
 const RETRY_SHARE = 1 / 15;
 /** With each renewal, an earlier slow reply counts this much less. */
@@ -274,24 +276,44 @@ async function report(on: PrimitiveObject, claimed: ClaimOf, step: Step): Promis
   const { layer } = on;
   const ends = [layer.trackCallback(`an outcome of ${on.object}`), layer.keepProcessAlive()];
   const warnOf = waitWarner(on, "an outcome");
-  let timeoutMs = step.do === "finish" ? attemptMs(claimed.claimMs) : undefined;
   const canRetry = (error: unknown): boolean => {
     if (!QuorateError.is(error) || ["CLOSED", "TOO_LARGE", "LAYOUT"].includes(error.code))
       return false;
     // A closed store may open again, but one that has moved does not.
     if (error.code === "MOVED" && error.details["phase"] === "moved") return false;
     if (error.retry === "never") warnOf(error);
-    // On a slow link, a large result would otherwise time out for ever.
-    if (timeoutMs !== undefined && error.code === "TIMEOUT" && timeoutMs < uploadMs(bulkOf(step)))
-      timeoutMs *= 2;
     return true;
   };
   try {
     const ports = { clock: idle(layer.clock), entropy: layer.entropy };
-    return await retry(ports, () => send(on, claimed, step, timeoutMs), { canRetry });
+    const attempt =
+      step.do === "finish" ? resultSender(on, claimed, step) : () => send(on, claimed, step);
+    return await retry(ports, attempt, { canRetry });
   } finally {
     for (const end of ends) end();
   }
+}
+
+/**
+ * Returns a function that makes one attempt to store a result. After a timeout, a large result gets
+ * more time. The function throws TOO_LARGE if only that result keeps timing out.
+ */
+function resultSender(on: PrimitiveObject, claimed: ClaimOf, step: Step): () => Promise<boolean> {
+  const { clock } = on.layer;
+  let [timeoutMs, repeats, since] = [attemptMs(claimed.claimMs), 0, clock.monotonicMs()];
+  const onTimeout = async (error: unknown): Promise<never> => {
+    const neededMs = QuorateError.is(error, "TIMEOUT") ? uploadMsOf(step) : 0;
+    if (neededMs === 0) throw error;
+    if (timeoutMs < neededMs) timeoutMs *= 2;
+    // This changes nothing, and waits in the same queue. So it fails in an outage or an overload.
+    const probe = send(on, { ...claimed, claim: `${claimed.claim}0` }, { do: "release" }, PROBE_MS);
+    if ((await probe.catch(() => undefined)) !== undefined) repeats++;
+    else [repeats, since] = [0, clock.monotonicMs()];
+    if (repeats < UNSENDABLE.repeats || clock.monotonicMs() < since + UNSENDABLE.afterMs)
+      throw error;
+    throw fail("TOO_LARGE", { object: on.object, what: TOO_LARGE, remedy: "Return less." }, error);
+  };
+  return () => send(on, claimed, step, timeoutMs).catch(onTimeout);
 }
 
 /** Returns false if another call has taken over the key. */
@@ -312,7 +334,7 @@ export function unstorableError(on: PrimitiveObject, name: string, problem: stri
     what: `the work for ${name} is done and does not run again, but its ${problem}`,
     remedy:
       problem === TOO_LARGE
-        ? "Return less than 4 MiB, and less than any proxy allows."
+        ? "Return less than 4 MiB, and less than any proxy allows. On a slow link, raise sessionTtlMs."
         : JSON_REMEDY,
     outcome: "indefinite",
   });
