@@ -254,6 +254,22 @@ test("[PROC-URGENT] once ends with an error if only its result keeps timing out,
   assert.equal(runs, 1);
 });
 
+test("[PROC-URGENT] a renewal of once does not wait for the batch of a very large result", async () => {
+  await using world = await virtual();
+  const on = wrapped(thin(world, 1), (inner) => ({
+    batchesCalls: undefined,
+    run: (...all) => inner.run(...all),
+  }));
+  const [{ clock }, pay] = [world, once(on, "pay", { ...ONCE, claimMs: 9_000 })];
+  pay.run("long", () => clock.sleep(5_000)).catch(() => {});
+  pay.run("large", () => clock.sleep(2_900).then(() => "x".repeat(1_000_000))).catch(() => {});
+  await clock.advance(2_950);
+  const before = await world.q.once("pay", ONCE).get("long");
+  await clock.advance(200);
+  assert.notDeepEqual(await world.q.once("pay", ONCE).get("long"), before);
+  await clock.advance(300_000);
+});
+
 test("[PROC-URGENT] once keeps a large result while only renewals get through", async () => {
   await using world = await virtual();
   const { clock } = world;

@@ -20,6 +20,7 @@ import { Admission, type SendRequest } from "../../contract/admission.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import { TIMEOUT_MS, type ProcedureResult, type RunOptions } from "../../contract/keyspace.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
+import { SLOW_UPLOAD_BYTES } from "../../contract/send-window.ts";
 import { Shedding, shedFailure } from "../../contract/shedding.ts";
 import { Bypass } from "./bypass.ts";
 import { firesDeadline, type OwnCall } from "./calls.ts";
@@ -34,8 +35,6 @@ const CALLS_MAX = 128;
 const ARGS_BYTES_MAX = 1 << 20;
 /** A full batch of small steps stays below this size. */
 const LARGE_ARGS_BYTES = 64 << 10;
-/** On the slowest link, a larger call needs most of the default timeout. */
-const SLOW_ARGS_BYTES = 256 << 10;
 const SLOW_ATTEMPT_MS = 1_000;
 /** An idle executor renews its term this often. Without `announcesPosts`, it polls sooner. */
 const LOOK_MS_MAX = 64;
@@ -354,7 +353,7 @@ function fitting(calls: readonly OwnCall[]): readonly OwnCall[] {
   const small = calls.slice(0, Math.max(0, large));
   // A message expires with its first call. So an upload that may take long goes alone.
   const slow = calls.findIndex(
-    ({ args, timeoutMs }) => args.length > SLOW_ARGS_BYTES && timeoutMs > TIMEOUT_MS,
+    ({ args, timeoutMs }) => args.length > SLOW_UPLOAD_BYTES && timeoutMs > TIMEOUT_MS,
   );
   const first = slow < 0 ? calls : calls.slice(0, Math.max(1, slow));
   return (small.some(({ isUrgent }) => isUrgent) ? small : first).filter((call, at) => {

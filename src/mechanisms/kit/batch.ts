@@ -10,7 +10,7 @@
  * - I3 A step that throws changes nothing, and the other steps of its batch still commit.
  * - I4 A batcher is kept only while it has steps, so an idle namespace takes no memory.
  * - I5 Before a batch with a large step, the renewals get a batch of their own.
- * - I6 Renewals bypass a stalled batch through a second batcher. They then keep no order with other steps.
+ * - I6 Renewals bypass a stalled or very large batch through a second batcher. They then keep no order with other steps.
  *
  * Cost: one round trip and one flush per batch.
  */
@@ -24,7 +24,7 @@ import {
 } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { BATCH_KEYS_MAX, type Procedure, type Tx } from "../../contract/procedure.ts";
-import { bulkOf } from "../../contract/send-window.ts";
+import { bulkOf, SLOW_UPLOAD_BYTES, totalBulk } from "../../contract/send-window.ts";
 import { bypassesBatch, renewalsBefore } from "../../contract/shedding.ts";
 import { deferCall, type DeferredCall } from "../../contract/sql.ts";
 import { Batcher, type Call, OVERLAP_CALLS_MIN } from "./batcher.ts";
@@ -178,8 +178,9 @@ class StepBatcher<S, R> extends Batcher<S, R> {
 
   #batcherOf(options: RunOptions): StepBatcher<S, R> {
     const oldest = options.renewal && this.inFlight[0];
-    if (!oldest || !bypassesBatch(options, this.layer.clock.monotonicMs() - oldest.sentAt))
-      return this;
+    if (!oldest) return this;
+    const ageMs = this.layer.clock.monotonicMs() - oldest.sentAt;
+    if (!bypassesBatch(options, ageMs) && totalBulk(oldest.calls) <= SLOW_UPLOAD_BYTES) return this;
     return (this.#bypass ??= new StepBatcher(this.layer, this.#procedure, new Map()));
   }
 
