@@ -37,8 +37,6 @@ const ASSUMED = { bulk: Infinity, ms: 1_000 };
 
 /** On the slowest link, a larger request needs most of the default timeout. */
 export const SLOW_UPLOAD_BYTES: number = 256 << 10;
-/** A large result is given up after so many timeouts and this long, if small requests succeed between them. */
-export const UNSENDABLE = { repeats: 4, afterMs: 120_000 };
 
 export interface WindowCall {
   readonly bytes: number;

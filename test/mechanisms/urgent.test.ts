@@ -242,16 +242,22 @@ test("[PROC-URGENT] once stores a result that needs more than the usual timeout 
   assert.equal((await world.q.once("pay", ONCE).get("k"))?.state, "done");
 });
 
-test("[PROC-URGENT] once ends with an error if only its result keeps timing out, and does not run again", async () => {
+test("[PROC-URGENT] a result of once that cannot be sent leaves time to the other calls", async () => {
   await using world = await virtual();
-  let runs = 0;
-  const work = (): string => (runs++, "x".repeat(1_000_000));
-  const running = once(thin(world, 1), "pay", ONCE).run("k", work, { timeoutMs: 600_000 });
-  const refused = assert.rejects(running, { code: "INVALID", outcome: "indefinite" });
-  await world.clock.advance(300_000);
-  await assert.rejects(world.q.once("pay", ONCE).run("k", work, { waitMs: 0 }), /too large/);
-  await refused;
-  assert.equal(runs, 1);
+  const on = wrapped(thin(world, 1), (inner) => ({
+    batchesCalls: undefined,
+    run: (...all) => inner.run(...all),
+  }));
+  const pay = once(on, "pay", ONCE);
+  pay.run("large", () => "x".repeat(1_000_000)).catch(() => {});
+  await world.clock.advance(100_000);
+  let done = 0;
+  for (let at = 0; at < 160; at++) {
+    pay.run(`${at}`, () => void done++, { timeoutMs: 500 }).catch(() => {});
+    await world.clock.advance(1_000);
+  }
+  assert.ok(done >= 70, `${done} of 160 calls ran`);
+  assert.equal((await world.q.once("pay", ONCE).get("large"))?.state, "running");
 });
 
 test("[PROC-URGENT] a renewal of once does not wait for the batch of a very large result", async () => {
@@ -268,28 +274,6 @@ test("[PROC-URGENT] a renewal of once does not wait for the batch of a very larg
   await clock.advance(200);
   assert.notDeepEqual(await world.q.once("pay", ONCE).get("long"), before);
   await clock.advance(300_000);
-});
-
-test("[PROC-URGENT] once keeps a large result while only renewals get through", async () => {
-  await using world = await virtual();
-  const { clock } = world;
-  let isDown = false;
-  const on = wrapped(world.q, (inner) => ({
-    run: async (...all) => {
-      if (!isDown || all[2]?.renewal !== undefined) return await inner.run(...all);
-      await clock.sleep(all[2]?.timeoutMs ?? 10_000);
-      throw fail("TIMEOUT", { object: "x", what: "is away", remedy: "" });
-    },
-  }));
-  const large = "x".repeat(1_000_000);
-  once(on, "pay", ONCE)
-    .run("k", () => ((isDown = true), large))
-    .catch(() => {});
-  await clock.advance(400_000);
-  isDown = false;
-  await clock.advance(60_000);
-  const again = await world.q.once("pay", ONCE).run("k", () => "again");
-  assert.ok(again.ok && again.value === large);
 });
 
 test("[PROC-URGENT] a flood of releaseLease on many locks delays no extension", async () => {
@@ -311,7 +295,7 @@ for (const [what, bytesPerMs, isStored] of [
     const [{ clock }, stop, options] = [
       world,
       new AbortController(),
-      { claimMs: 10_000, keepResultMs: 600_000 },
+      { claimMs: 2_000, keepResultMs: 600_000 },
     ];
     const jobs = world.q.queue("jobs", options);
     const [large, long] = [await jobs.add("large"), await jobs.add("long")];
@@ -323,8 +307,8 @@ for (const [what, bytesPerMs, isStored] of [
           : clock.sleep(100_000).then(() => void lost.push(signal.aborted)),
       { concurrency: 2, signal: stop.signal, onError: () => {} },
     );
-    await clock.advance(600_000);
-    assert.equal((await jobs.get(large.id))?.state, isStored ? "done" : "failed");
+    await clock.advance(150_000);
+    assert.equal((await jobs.get(large.id))?.state, isStored ? "done" : "running");
     const results = [large, long].map(({ id }) => jobs.result(id, { waitMs: 0 }));
     assert.deepEqual(
       (await Promise.all(results)).map(({ ok }) => ok),

@@ -26,6 +26,8 @@ export interface OwnCall extends Call {
   /** The monotonic time at which the call times out. */
   readonly deadline: number;
   readonly isUrgent?: boolean;
+  /** True once its upload has been slow. It then shares no message. */
+  goesAlone?: boolean;
   readonly state: CallState;
   /** How often the call may still be posted. With 0, only this process runs it. */
   postsLeft: number;

@@ -8,7 +8,8 @@
  *
  * Invariants:
  * - I1 A call takes effect at most once. A call that fails with a definite error has no effect.
- * - I2 Calls of one procedure run in the order in which they were made.
+ * - I2 Calls of one procedure run in the order in which they were made. Only a large urgent call that
+ *   was slow gives way. Its batcher sends nothing meanwhile that must follow it.
  * - I3 An executor without work does not keep the process alive.
  */
 import type { Bytes } from "../../base/bytes.ts";
@@ -300,6 +301,7 @@ export class Runner {
     );
     if (large.length === 0) return;
     this.#requeue((call) => large.includes(call));
+    for (const call of large) call.goesAlone = true;
     this.#survivors = undefined;
     this.#role.noteError();
   }
@@ -353,7 +355,8 @@ function fitting(calls: readonly OwnCall[]): readonly OwnCall[] {
   const small = calls.slice(0, Math.max(0, large));
   // A message expires with its first call. So an upload that may take long goes alone.
   const slow = calls.findIndex(
-    ({ args, timeoutMs }) => args.length > SLOW_UPLOAD_BYTES && timeoutMs > TIMEOUT_MS,
+    ({ args, timeoutMs, goesAlone }) =>
+      goesAlone === true || (args.length > SLOW_UPLOAD_BYTES && timeoutMs > TIMEOUT_MS),
   );
   const first = slow < 0 ? calls : calls.slice(0, Math.max(1, slow));
   return (small.some(({ isUrgent }) => isUrgent) ? small : first).filter((call, at) => {

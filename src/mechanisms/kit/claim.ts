@@ -20,7 +20,7 @@ export const WORKER_CLAIM_MS = 30_000;
 /** A claim is renewed after this share of `claimMs`. */
 export const RENEW_SHARE: number = 1 / 3;
 /** The holder may rely on a renewal for this share of `claimMs`. */
-const SAFE_SHARE = 0.9;
+export const SAFE_SHARE = 0.9;
 /** The minimum request timeout. On a slow backend, a short `claimMs` would fail every request. */
 const REQUEST_MS_MIN = 1_000;
 

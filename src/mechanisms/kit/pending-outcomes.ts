@@ -10,7 +10,7 @@
  * - I4 A refused turn renews no claim. So if a renewal is due, a turn without outcomes follows it.
  * - I5 A proxy or a slow link can fail large requests with the errors of an outage. So after a
  *   second failure, turns are empty until one succeeds. The largest item is then sent alone,
- *   with the time that a slow link needs. If only its turns keep timing out, it can never be stored.
+ *   with the time that a slow link needs.
  * - I6 An outcome ends its claim, so it is never sent before the progress of its attempt.
  *   Progress that holds back an outcome is dropped sooner, because a late outcome can repeat work.
  */
@@ -23,7 +23,6 @@ import {
   type Bulky,
   SendWindow,
   totalBulk,
-  UNSENDABLE,
   uploadMsOf,
   type WindowCall,
 } from "../../contract/send-window.ts";
@@ -51,9 +50,6 @@ interface Refusal {
   /** The number of successful turns before it. */
   readonly successes: number;
   readonly repeats: number;
-  /** The timeouts in a row with successful turns between them, and when that series began. */
-  readonly timeouts: number;
-  readonly since: number;
 }
 
 /** One turn claims at most this many tasks, and carries at most this many outcomes. */
@@ -297,12 +293,6 @@ export class PendingOutcomes<A extends Reporter> {
     const repeats = (last?.repeats ?? 0) + Number(isRepeat);
     const isCause = isRepeat && (isTransient(error) ? repeats === REPEATS_MAX : code === last.code);
     const now = this.#clock.monotonicMs();
-    const since = isRepeat ? last.since : now;
-    const timeouts = code === "TIMEOUT" ? 1 + (isRepeat ? last.timeouts : 0) : 0;
-    const isUnsendable =
-      timeouts >= UNSENDABLE.repeats &&
-      now >= since + UNSENDABLE.afterMs &&
-      uploadMsOf(attempt.outcome) > 0;
     // An item that fails alone says nothing about how many others fit.
     if (attempt === this.#suspect?.attempt) this.#limit = this.#suspect.limit;
     const holdsBack =
@@ -312,8 +302,6 @@ export class PendingOutcomes<A extends Reporter> {
       attempt.muteProgress(error);
     } else if (hasOutcome && hasData && (isLarge || (isCause && code === "PERMISSION_DENIED")))
       attempt.fail(unstorableResult(isLarge ? "it is too large" : failure.what));
-    else if (hasOutcome && hasData && isUnsendable)
-      attempt.fail(unstorableResult("it is too large for the link to the backend"));
     else {
       if (isCause && isTransient(error) && code !== "QUOTA") attempt.warnOfUnsent(error);
       // An empty turn shows whether the backend refuses everything.
@@ -324,7 +312,7 @@ export class PendingOutcomes<A extends Reporter> {
       // A stream of new refusals must not postpone the older ones.
       if (last !== undefined || this.#deferred.size === 0) this.#deferredUntil = now + restMs;
       this.#remove(attempt);
-      this.#deferred.set(attempt, { code, successes, repeats, timeouts, since });
+      this.#deferred.set(attempt, { code, successes, repeats });
       return !hasOutcome && last === undefined && !isTransient(error);
     }
     this.#requeue(attempt);

@@ -21,7 +21,7 @@ import { isStoreReplaced } from "../../contract/gone.ts";
 import { Attempt, type AttemptContext, type ErrorListener } from "./attempt.ts";
 import { AttemptBatches, type Batching } from "./attempt-batches.ts";
 import { outageGraceMs } from "./attempt-history.ts";
-import { Claim, RENEW_SHARE, renewalTimeoutMs } from "./claim.ts";
+import { Claim, RENEW_SHARE, renewalTimeoutMs, SAFE_SHARE } from "./claim.ts";
 import { waitWarner, warn } from "./warn.ts";
 import { FinalFailures } from "./final-failures.ts";
 import type { PrimitiveObject } from "./object.ts";
@@ -393,7 +393,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const [{ source }, sentAt] = [this.#context, this.#clock.monotonicMs()];
     if (this.#mustHurry) return undefined;
     const { signal } = (this.#longTurn = new AbortController());
-    const longMs = Math.ceil(timeoutMs + extraMs + source.claimMs);
+    const longMs = Math.ceil((timeoutMs + extraMs) / SAFE_SHARE + source.claimMs);
     const isRenewed = await source.renew?.(timeoutMs, longMs).catch(() => undefined);
     if (isRenewed === undefined) return undefined;
     if (isRenewed) this.#claim?.renewed(sentAt, longMs);

@@ -180,3 +180,21 @@ test("[EXE-29] other calls pass a large outcome whose slow round was refused", a
   }
   assert.ok(isDone);
 });
+
+test("[EXE-29] a stream of calls that time out on their way starves no large outcome", async () => {
+  const scene = new Scene();
+  const client = scene.addClient(NEVER);
+  await scene.finish(client.runner.run(upload, "small"));
+  scene.delayMs = () => 600;
+  let isDone = false;
+  for (let at = 0; at < 90 && !isDone; at++) {
+    if (at === 3)
+      client.runner.run(upload, "x".repeat(100 << 10), { isUrgent: true }).then(
+        () => (isDone = true),
+        () => {},
+      );
+    client.runner.run(upload, "hasty", { timeoutMs: 500, isUrgent: at >= 3 }).catch(() => {});
+    await scene.run(100);
+  }
+  assert.ok(isDone);
+});

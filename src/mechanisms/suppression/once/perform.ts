@@ -9,10 +9,10 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { Backoff, retry } from "../../../base/ports/backoff.ts";
-import { idle } from "../../../base/ports/clock.ts";
+import { idle, sleep } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
-import { UNSENDABLE, uploadMsOf } from "../../../contract/send-window.ts";
+import { uploadMsOf } from "../../../contract/send-window.ts";
 import { attemptMs } from "../../kit/call-time.ts";
 import {
   Claim,
@@ -23,7 +23,7 @@ import {
   renewalTimeoutMs,
 } from "../../kit/claim.ts";
 import { errorText } from "../../kit/error-text.ts";
-import { waitWarner } from "../../kit/warn.ts";
+import { waitWarner, warn } from "../../kit/warn.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { waitBounded } from "../../kit/retry-release.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
@@ -106,6 +106,8 @@ export const GROWTH_MAX = 2;
 const TOO_LARGE = "result is too large";
 /** This is less than the timeout of a result, and outlasts an upload that is being cut off. */
 const PROBE_MS = 7_000;
+/** A result counts as the cause of its timeouts after this many, with successful probes between. */
+const REPEATS_MAX = 3;
 /** The longest pause after a failed renewal, as a share of `claimMs`. */
 const RETRY_SHARE = 1 / 15;
 /** With each renewal, an earlier slow reply counts this much less. */
@@ -296,22 +298,26 @@ async function report(on: PrimitiveObject, claimed: ClaimOf, step: Step): Promis
 
 /**
  * Returns a function that makes one attempt to store a result. After a timeout, a large result gets
- * more time. The function throws TOO_LARGE if only that result keeps timing out.
+ * more time. If only that result keeps timing out, it leaves half of the time to the other calls.
  */
 function resultSender(on: PrimitiveObject, claimed: ClaimOf, step: Step): () => Promise<boolean> {
-  const { clock } = on.layer;
-  let [timeoutMs, repeats, since] = [attemptMs(claimed.claimMs), 0, clock.monotonicMs()];
+  const { clock, closing } = on.layer;
+  let [timeoutMs, repeats] = [attemptMs(claimed.claimMs), 0];
   const onTimeout = async (error: unknown): Promise<never> => {
     const neededMs = QuorateError.is(error, "TIMEOUT") ? uploadMsOf(step) : 0;
     if (neededMs === 0) throw error;
     if (timeoutMs < neededMs) timeoutMs *= 2;
     // This changes nothing, and waits in the same queue. So it fails in an outage or an overload.
     const probe = send(on, { ...claimed, claim: `${claimed.claim}0` }, { do: "release" }, PROBE_MS);
-    if ((await probe.catch(() => undefined)) !== undefined) repeats++;
-    else [repeats, since] = [0, clock.monotonicMs()];
-    if (repeats < UNSENDABLE.repeats || clock.monotonicMs() < since + UNSENDABLE.afterMs)
-      throw error;
-    throw fail("TOO_LARGE", { object: on.object, what: TOO_LARGE, remedy: "Return less." }, error);
+    repeats = (await probe.catch(() => undefined)) === undefined ? 0 : repeats + 1;
+    if (repeats === REPEATS_MAX)
+      warn(
+        on,
+        "a large result cannot be sent",
+        "It keeps timing out. Return less, or raise sessionTtlMs.",
+      );
+    if (repeats >= REPEATS_MAX) await sleep(idle(clock), timeoutMs, closing);
+    throw error;
   };
   return () => send(on, claimed, step, timeoutMs).catch(onTimeout);
 }
@@ -334,7 +340,7 @@ export function unstorableError(on: PrimitiveObject, name: string, problem: stri
     what: `the work for ${name} is done and does not run again, but its ${problem}`,
     remedy:
       problem === TOO_LARGE
-        ? "Return less than 4 MiB, and less than any proxy allows. On a slow link, raise sessionTtlMs."
+        ? "Return less than 4 MiB, and less than any proxy allows."
         : JSON_REMEDY,
     outcome: "indefinite",
   });
