@@ -242,6 +242,33 @@ test("[PROC-URGENT] once stores a result that needs more than the usual timeout 
   assert.equal((await world.q.once("pay", ONCE).get("k"))?.state, "done");
 });
 
+test("[PROC-URGENT] once keeps its claim while its result fills the link, and outlasts a very slow one", async () => {
+  for (const [bytesPerMs, forMs] of [
+    [105, 14_000],
+    [20, 150_000],
+  ] as const) {
+    await using world = await virtual();
+    const [{ clock }, link] = [world, new Limiter(1, world.q.commitment.clock)];
+    const on = wrapped(thin(world, bytesPerMs), (inner) => ({
+      run: (...all) => link.run("x", { timeoutMs: 1_000 }, () => inner.run(...all)),
+    }));
+    // While a result is on its way, the link carries nothing else. The probe is lost too.
+    const lossy = wrapped(on, (inner) => ({
+      run: (...all) =>
+        JSON.stringify(all[1]).includes('"release"') ? Promise.reject(REFUSAL) : inner.run(...all),
+    }));
+    const work = () => clock.sleep(3_000).then(() => "x".repeat(1_000_000));
+    once(lossy, "pay", { ...ONCE, claimMs: 10_000 })
+      .run("k", work)
+      .catch(() => {});
+    const state = async () => (await world.q.once("pay", ONCE).get("k"))?.state;
+    await clock.advance(12_000);
+    assert.equal(await state(), "running");
+    await clock.advance(forMs);
+    assert.equal(await state(), "done");
+  }
+});
+
 test("[PROC-URGENT] a result of once that cannot be sent leaves time to the other calls", async () => {
   await using world = await virtual();
   const on = wrapped(thin(world, 1), (inner) => ({

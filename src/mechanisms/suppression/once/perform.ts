@@ -12,7 +12,7 @@ import { Backoff, retry } from "../../../base/ports/backoff.ts";
 import { idle, sleep } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
-import { uploadMsOf } from "../../../contract/send-window.ts";
+import { bulkOf, SLOW_UPLOAD_BYTES, uploadMsOf } from "../../../contract/send-window.ts";
 import { attemptMs } from "../../kit/call-time.ts";
 import {
   Claim,
@@ -108,6 +108,7 @@ const TOO_LARGE = "result is too large";
 const PROBE_MS = 7_000;
 /** A result counts as the cause of its timeouts after this many, with successful probes between. */
 const REPEATS_MAX = 3;
+const SLOWER_MAX = 4;
 /** The longest pause after a failed renewal, as a share of `claimMs`. */
 const RETRY_SHARE = 1 / 15;
 /** With each renewal, an earlier slow reply counts this much less. */
@@ -306,10 +307,11 @@ function resultSender(on: PrimitiveObject, claimed: ClaimOf, step: Step): () => 
   const onTimeout = async (error: unknown): Promise<never> => {
     const neededMs = QuorateError.is(error, "TIMEOUT") ? uploadMsOf(step) : 0;
     if (neededMs === 0) throw error;
-    if (timeoutMs < neededMs) timeoutMs *= 2;
     // This changes nothing, and waits in the same queue. So it fails in an outage or an overload.
     const probe = send(on, { ...claimed, claim: `${claimed.claim}0` }, { do: "release" }, PROBE_MS);
     repeats = (await probe.catch(() => undefined)) === undefined ? 0 : repeats + 1;
+    // If the probe fails too, the result may be filling a link that is even slower.
+    if (timeoutMs < neededMs * (repeats === 0 ? SLOWER_MAX : 1)) timeoutMs *= 2;
     if (repeats === REPEATS_MAX)
       warn(
         on,
@@ -319,7 +321,16 @@ function resultSender(on: PrimitiveObject, claimed: ClaimOf, step: Step): () => 
     if (repeats >= REPEATS_MAX) await sleep(idle(clock), timeoutMs, closing);
     throw error;
   };
-  return () => send(on, claimed, step, timeoutMs).catch(onTimeout);
+  const attempt = (): Promise<boolean> => send(on, claimed, step, timeoutMs).catch(onTimeout);
+  if (bulkOf(step) <= SLOW_UPLOAD_BYTES) return attempt;
+  // A renewal may not pass the upload, so the claim must cover it in advance.
+  return () => {
+    const claimMs = claimed.claimMs + timeoutMs;
+    return send(on, claimed, { do: "extend", claimMs, isAutomatic: true }, PROBE_MS).then(
+      attempt,
+      attempt,
+    );
+  };
 }
 
 /** Returns false if another call has taken over the key. */
