@@ -441,6 +441,7 @@ test("[PROC-URGENT] overlapping enter and leave calls keep each visitor's order,
   await using world = await virtual();
   const actions: string[] = [];
   const slow = wrapped(distant(world, 100), (inner) => ({
+    batchesCalls: true,
     run: (...all) => {
       for (const step of all[1] as { do: string }[]) actions.push(step.do);
       return inner.run(...all);
@@ -459,6 +460,15 @@ test("[PROC-URGENT] overlapping enter and leave calls keep each visitor's order,
   );
   const { admitted, waiting } = await world.clock.runUntil(room.explain());
   assert.equal(admitted + waiting, 10);
+});
+
+test("[PROC-URGENT] alternating calls of one visitor share a batch", async () => {
+  await using world = await virtual();
+  const room = waitingRoom(distant(world, 100), "sale", { inside: 1, admit: "100000/s" });
+  const soon = { timeoutMs: 500 };
+  const calls = Array.from({ length: 50 }, () => [room.enter("a", soon), room.leave("a", soon)]);
+  await world.clock.runUntil(Promise.all(calls.flat()));
+  assert.equal((await world.clock.runUntil(room.explain())).admitted, 0);
 });
 
 test("[PROC-URGENT] a lock's lease is extended and released, but a new one is refused", async () => {

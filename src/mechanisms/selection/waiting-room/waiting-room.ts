@@ -156,18 +156,20 @@ export function waitingRoom(
     requireCallOptions(object.object, call, {});
     requireId(object, "the visitor", visitor);
     const { keyspace, prefix: namespace } = object.layer;
-    const via = action === "leave" ? object.urgent : object;
-    const send = (left: CallOptions): Promise<RoomReply> =>
-      via.step(roomSteps, { do: action, prefix, visitor, policy }, left);
-    if (keyspace.spansRequests === true) return await send(call);
     const unfinished = UNFINISHED.get(keyspace) ?? new Map<string, VisitorCalls>();
     const key = namespace + prefix + visitor;
     const last = unfinished.get(key);
-    // If `leave` passed the visitor's own `enter`, that call would take a new place. On etcd, each
-    // such pair in one batch would also need its own commit.
-    const before = last?.action === action ? last.before : last?.end;
+    // On etcd, each `enter` and `leave` of one visitor in a batch would need its own commit.
+    const waits = keyspace.batchesCalls === true;
+    const before = !waits ? undefined : last?.action === action ? last.before : last?.end;
+    // If `leave` passed the visitor's own `enter`, that call would take a new place.
+    const via = action === "leave" && (waits || last === undefined) ? object.urgent : object;
+    const send = (left: CallOptions): Promise<RoomReply> =>
+      via.step(roomSteps, { do: action, prefix, visitor, policy }, left);
     const why = "for an earlier call of the same visitor";
     const sending = before ? withinLimits(object, [before], call, why).then(send) : send(call);
+    // An edge runtime may drop a call, which then never ends.
+    if (keyspace.spansRequests === true) return await sending;
     const end: Promise<unknown> = Promise.allSettled([last?.end, sending]).then(
       () => unfinished.get(key)?.end === end && unfinished.delete(key),
     );
