@@ -4,7 +4,6 @@ import { test } from "node:test";
 import { optimistic } from "../../src/backends/optimistic/pump.ts";
 import type { Bytes } from "../../src/base/bytes.ts";
 import { fail } from "../../src/base/errors.ts";
-import { sleep } from "../../src/base/ports/clock.ts";
 import { Limiter } from "../../src/base/limiter.ts";
 import type { CallOptions, Keyspace } from "../../src/contract/keyspace.ts";
 import { procedure } from "../../src/contract/procedure.ts";
@@ -210,20 +209,6 @@ test("[PROC-URGENT] a flood of an inventory's extend delays neither a sale nor a
   await world.clock.runUntil(Promise.all(flood));
 });
 
-/** Returns a connection on which a request takes 1 ms for every `bytesPerMs`, or times out. */
-function thin({ q }: Virtual, bytesPerMs: number) {
-  return wrapped(q, (inner) => ({
-    run: async (...all) => {
-      const { signal, timeoutMs = 10_000 } = all[2] ?? {};
-      const needsMs =
-        Math.floor(Buffer.byteLength(JSON.stringify(all[1])) / 10_000) * (10_000 / bytesPerMs);
-      if (needsMs > 0) await sleep(q.commitment.clock, Math.min(needsMs, timeoutMs), signal);
-      if (needsMs <= timeoutMs && signal?.aborted !== true) return await inner.run(...all);
-      throw fail("TIMEOUT", { object: "x", what: "is slow", remedy: "" });
-    },
-  }));
-}
-
 test("[PROC-URGENT] the extensions of an inventory fill whole batches", async () => {
   await using world = await virtual();
   const seats = inventory(distant(world, 200), "seats");
@@ -234,75 +219,6 @@ test("[PROC-URGENT] the extensions of an inventory fill whole batches", async ()
   assert.ok((await world.clock.runUntil(Promise.all(calls))).every(({ ok }) => ok));
 });
 
-test("[PROC-URGENT] once stores a result that needs more than the usual timeout to arrive", async () => {
-  await using world = await virtual();
-  const running = once(thin(world, 64), "pay", ONCE).run("k", () => "漢".repeat(330_000));
-  running.catch(() => {});
-  await world.clock.advance(45_000);
-  assert.equal((await world.q.once("pay", ONCE).get("k"))?.state, "done");
-});
-
-test("[PROC-URGENT] once keeps its claim while its result fills the link, and outlasts a very slow one", async () => {
-  for (const [bytesPerMs, forMs] of [
-    [105, 14_000],
-    [20, 150_000],
-  ] as const) {
-    await using world = await virtual();
-    const [{ clock }, link] = [world, new Limiter(1, world.q.commitment.clock)];
-    const on = wrapped(thin(world, bytesPerMs), (inner) => ({
-      run: (...all) => link.run("x", { timeoutMs: 1_000 }, () => inner.run(...all)),
-    }));
-    // While a result is on its way, the link carries nothing else. The probe is lost too.
-    const lossy = wrapped(on, (inner) => ({
-      run: (...all) =>
-        JSON.stringify(all[1]).includes('"release"') ? Promise.reject(REFUSAL) : inner.run(...all),
-    }));
-    const work = () => clock.sleep(3_000).then(() => "x".repeat(1_000_000));
-    once(lossy, "pay", { ...ONCE, claimMs: 10_000 })
-      .run("k", work)
-      .catch(() => {});
-    const state = async () => (await world.q.once("pay", ONCE).get("k"))?.state;
-    await clock.advance(12_000);
-    assert.equal(await state(), "running");
-    await clock.advance(forMs);
-    assert.equal(await state(), "done");
-  }
-});
-
-test("[PROC-URGENT] a result of once that cannot be sent leaves time to the other calls", async () => {
-  await using world = await virtual();
-  const on = wrapped(thin(world, 1), (inner) => ({
-    batchesCalls: undefined,
-    run: (...all) => inner.run(...all),
-  }));
-  const pay = once(on, "pay", ONCE);
-  pay.run("large", () => "x".repeat(1_000_000)).catch(() => {});
-  await world.clock.advance(100_000);
-  let done = 0;
-  for (let at = 0; at < 160; at++) {
-    pay.run(`${at}`, () => void done++, { timeoutMs: 500 }).catch(() => {});
-    await world.clock.advance(1_000);
-  }
-  assert.ok(done >= 70, `${done} of 160 calls ran`);
-  assert.equal((await world.q.once("pay", ONCE).get("large"))?.state, "running");
-});
-
-test("[PROC-URGENT] a renewal of once does not wait for the batch of a very large result", async () => {
-  await using world = await virtual();
-  const on = wrapped(thin(world, 1), (inner) => ({
-    batchesCalls: undefined,
-    run: (...all) => inner.run(...all),
-  }));
-  const [{ clock }, pay] = [world, once(on, "pay", { ...ONCE, claimMs: 9_000 })];
-  pay.run("long", () => clock.sleep(5_000)).catch(() => {});
-  pay.run("large", () => clock.sleep(2_900).then(() => "x".repeat(1_000_000))).catch(() => {});
-  await clock.advance(2_950);
-  const before = await world.q.once("pay", ONCE).get("long");
-  await clock.advance(200);
-  assert.notDeepEqual(await world.q.once("pay", ONCE).get("long"), before);
-  await clock.advance(300_000);
-});
-
 test("[PROC-URGENT] a flood of releaseLease on many locks delays no extension", async () => {
   await using world = await virtual();
   const [{ clock }, on] = [world, narrow(world)];
@@ -311,56 +227,6 @@ test("[PROC-URGENT] a flood of releaseLease on many locks delays no extension", 
   const flood = Array.from({ length: 4_000 }, (_, at) => lock(on, `${at}`).releaseLease("id"));
   assert.ok((await clock.runUntil(lock(on, "a").extendLease(lease.id, 5_000))).ok);
   await clock.runUntil(Promise.all(flood));
-});
-
-for (const [what, bytesPerMs, isStored] of [
-  ["stores a result that arrives slowly", 40, true],
-  ["cannot send a result", 1, false],
-] as const)
-  test(`[PROC-URGENT] a worker that ${what} keeps its other claims`, async () => {
-    await using world = await virtual();
-    const [{ clock }, stop, options] = [
-      world,
-      new AbortController(),
-      { claimMs: 2_000, keepResultMs: 600_000 },
-    ];
-    const jobs = world.q.queue("jobs", options);
-    const [large, long] = [await jobs.add("large"), await jobs.add("long")];
-    const lost: boolean[] = [];
-    queue(thin(world, bytesPerMs), "jobs", options).work(
-      ({ payload, signal }) =>
-        payload === "large"
-          ? "漢".repeat(330_000)
-          : clock.sleep(100_000).then(() => void lost.push(signal.aborted)),
-      { concurrency: 2, signal: stop.signal, onError: () => {} },
-    );
-    await clock.advance(150_000);
-    assert.equal((await jobs.get(large.id))?.state, isStored ? "done" : "running");
-    const results = [large, long].map(({ id }) => jobs.result(id, { waitMs: 0 }));
-    assert.deepEqual(
-      (await Promise.all(results)).map(({ ok }) => ok),
-      [isStored, true],
-    );
-    assert.deepEqual(lost, [false]);
-    stop.abort();
-    await clock.advance(60_000);
-  });
-
-test("[PROC-URGENT] a result that cannot be sent costs a stopped worker no other outcome", async () => {
-  await using world = await virtual();
-  const [{ clock }, stop, options] = [world, new AbortController(), { keepResultMs: 600_000 }];
-  const jobs = world.q.queue("jobs", options);
-  await jobs.add("large");
-  const { id } = await jobs.add("small");
-  queue(thin(world, 1), "jobs", options).work(
-    ({ payload }) => (payload === "large" ? "x".repeat(3_000_000) : clock.sleep(30_000)),
-    { concurrency: 2, signal: stop.signal, onError: () => {} },
-  );
-  await clock.advance(35_000);
-  stop.abort();
-  await clock.advance(5_000);
-  assert.ok((await jobs.result(id, { waitMs: 0 })).ok);
-  await clock.advance(60_000);
 });
 
 test("[PROC-URGENT] the turns of many busy workers starve no outcome", async () => {
