@@ -194,7 +194,8 @@ export function uploadMs(bytes: number): number {
 
 /** Like `uploadMs`, for JSON data. `bulkOf` is too low for text that is escaped or not ASCII. */
 export function uploadMsOf(data: unknown): number {
-  return bulkOf(data) === 0 ? 0 : uploadMs(utf8(JSON.stringify(data)).length);
+  // A character takes at most 6 bytes.
+  return uploadMs(6 * bulkOf(data)) === 0 ? 0 : uploadMs(utf8(JSON.stringify(data)).length);
 }
 
 export function totalBulk(items: readonly Bulky[]): number {

@@ -144,3 +144,25 @@ test("[PROC-URGENT] a result that cannot be sent costs a stopped worker no other
   assert.ok((await jobs.result(id, { waitMs: 0 })).ok);
   await clock.advance(60_000);
 });
+
+for (const [what, result, claimMs, forMs] of [
+  ["is not ASCII", "漢".repeat(250_000), 10_000, 20_000],
+  ["is large for its claim", "x".repeat(200_000), 3_000, 9_000],
+  ["keeps timing out", "x".repeat(3_000_000), 10_000, 20_000],
+] as const)
+  test(`[PROC-URGENT] once extends its claim to ${forMs} ms before a result that ${what}`, async () => {
+    await using world = await virtual();
+    const lengths = new Set<number>();
+    const on = wrapped(thin(world, 1), (inner) => ({
+      run: (...all) => {
+        for (const step of all[1] as { do: string; claimMs: number }[])
+          if (step.do === "extend") lengths.add(step.claimMs);
+        return inner.run(...all);
+      },
+    }));
+    once(on, "pay", { ...ONCE, claimMs })
+      .run("k", () => result)
+      .catch(() => {});
+    await world.clock.advance(100_000);
+    assert.equal(Math.max(...lengths), forMs);
+  });

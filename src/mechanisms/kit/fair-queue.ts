@@ -15,6 +15,9 @@ import { shedFailure } from "../../contract/shedding.ts";
 import { withinLimits } from "./call-order.ts";
 import type { PrimitiveObject } from "./object.ts";
 
+/** A call that has waited needs this multiple of the time that the last call took. */
+const MARGIN = 1.25;
+
 export interface Place {
   /** The calls of one connection with this name share `inFlightMax`. */
   readonly queue: string;
@@ -91,7 +94,7 @@ export async function inTurn<R>(
       const turn = new Promise<void>((resolve) => queue.waiting.add(path, (start = resolve)));
       left = await withinLimits(on, [turn], left, "behind other calls of this client");
       // Under lasting overload, every call would otherwise time out in flight.
-      if ((left.timeoutMs ?? 0) < Math.min(queue.lastMs, timeoutMs / 2))
+      if ((left.timeoutMs ?? 0) < Math.min(MARGIN * queue.lastMs, timeoutMs / 2))
         throw new QuorateError(shedFailure(on.object));
     }
     const sentAt = clock.monotonicMs();

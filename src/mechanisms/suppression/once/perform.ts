@@ -12,7 +12,7 @@ import { Backoff, retry } from "../../../base/ports/backoff.ts";
 import { idle, sleep } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
-import { bulkOf, SLOW_UPLOAD_BYTES, uploadMsOf } from "../../../contract/send-window.ts";
+import { uploadMsOf } from "../../../contract/send-window.ts";
 import { attemptMs } from "../../kit/call-time.ts";
 import {
   Claim,
@@ -304,9 +304,9 @@ async function report(on: PrimitiveObject, claimed: ClaimOf, step: Step): Promis
 function resultSender(on: PrimitiveObject, claimed: ClaimOf, step: Step): () => Promise<boolean> {
   const { clock, closing } = on.layer;
   let [timeoutMs, repeats] = [attemptMs(claimed.claimMs), 0];
+  const neededMs = uploadMsOf(step);
   const onTimeout = async (error: unknown): Promise<never> => {
-    const neededMs = QuorateError.is(error, "TIMEOUT") ? uploadMsOf(step) : 0;
-    if (neededMs === 0) throw error;
+    if (neededMs === 0 || !QuorateError.is(error, "TIMEOUT")) throw error;
     // This changes nothing, and waits in the same queue. So it fails in an outage or an overload.
     const probe = send(on, { ...claimed, claim: `${claimed.claim}0` }, { do: "release" }, PROBE_MS);
     repeats = (await probe.catch(() => undefined)) === undefined ? 0 : repeats + 1;
@@ -322,15 +322,12 @@ function resultSender(on: PrimitiveObject, claimed: ClaimOf, step: Step): () => 
     throw error;
   };
   const attempt = (): Promise<boolean> => send(on, claimed, step, timeoutMs).catch(onTimeout);
-  if (bulkOf(step) <= SLOW_UPLOAD_BYTES) return attempt;
-  // A renewal may not pass the upload, so the claim must cover it in advance.
-  return () => {
-    const claimMs = claimed.claimMs + timeoutMs;
-    return send(on, claimed, { do: "extend", claimMs, isAutomatic: true }, PROBE_MS).then(
-      attempt,
-      attempt,
-    );
-  };
+  if (neededMs < claimed.claimMs * (1 - RENEW_SHARE)) return attempt;
+  // A renewal may not pass the upload, so the claim must cover it in advance. The time does not
+  // grow, because it also delays the recovery from a crash.
+  const claimMs = claimed.claimMs + Math.min(neededMs, timeoutMs);
+  const renewal = { do: "extend", claimMs, isAutomatic: true } as const;
+  return () => send(on, claimed, renewal, PROBE_MS).then(attempt, attempt);
 }
 
 /** Returns false if another call has taken over the key. */
