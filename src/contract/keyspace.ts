@@ -138,6 +138,11 @@ export interface Keyspace {
   isReadOnly?(): boolean;
   /** True while calls wait in one queue for a slow link. A retry then only loses its place. */
   hasSlowQueue?(): boolean;
+  /**
+   * Returns a client for renewals while a large transfer blocks this one. Its requests keep no order
+   * with those of this client. See `spare.ts`.
+   */
+  spare?(): Keyspace | undefined;
   /** How many keys a commit should touch. Defined while a larger commit would delay renewals. */
   keysMax?(): number | undefined;
   /** How long a closing connection waits to end its session, in ms. Default: 1,000. */

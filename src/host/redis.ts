@@ -68,13 +68,16 @@ async function loadIoredis() {
   }
 }
 
-let shared: OpenNode | undefined;
+const shared: Partial<Record<"main" | "spare", OpenNode>> = {};
 
-/** Returns the function that opens connections. Errors: BACKEND_MISSING (definite). */
-export async function loadRedisDriver(): Promise<OpenNode> {
+/**
+ * Returns the function that opens connections. Only connections with the same `use` share sockets.
+ * Errors: BACKEND_MISSING (definite).
+ */
+export async function loadRedisDriver(use: keyof typeof shared = "main"): Promise<OpenNode> {
   const { default: Redis } = await loadIoredis();
   const create = Redis as unknown as new (options: NodeOptions) => Client;
-  return (shared ??= shareSockets((options, events) => {
+  return (shared[use] ??= shareSockets((options, events) => {
     const connectionName = options["connectionName"] ?? "quorate";
     // If its own SELECT fails, `ioredis` goes on in database 0.
     const client = new create({ ...options, ...PLAIN, db: 0, connectionName });

@@ -80,6 +80,7 @@ export async function withBackgroundWork(
     closeTimeoutMs: () => keyspace.closeTimeoutMs?.(),
     keysMax: () => keyspace.keysMax?.(),
     hasSlowQueue: () => keyspace.hasSlowQueue?.() ?? false,
+    spare: () => keyspace.spare?.(),
     isReadOnly: () => keyspace.isReadOnly?.() ?? false,
     endsUnusedSessions: () => keyspace.endsUnusedSessions?.() ?? false,
     checkHealth: async () => (await keyspace.checkHealth?.()) ?? false,

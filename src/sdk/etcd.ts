@@ -57,9 +57,10 @@ export function etcd(options: EtcdOptions = {}): Backend {
         import("../backends/etcd/etcd.ts"),
         import("../backends/etcd/compaction-check.ts"),
       ]);
-      const client = await grpcClient(endpoints, options.tls);
+      const create = () => grpcClient(endpoints, options.tls);
+      const client = await create();
       const opened = await openEtcd(
-        { client, clock: hostClock, entropy: hostEntropy, label },
+        { client, spareClient: create, clock: hostClock, entropy: hostEntropy, label },
         signal,
       );
       if (logger !== undefined)

@@ -112,6 +112,7 @@ function statusOf(opened: () => Keyspace | undefined): Partial<Keyspace> {
     closeTimeoutMs: () => opened()?.closeTimeoutMs?.(),
     keysMax: () => opened()?.keysMax?.(),
     hasSlowQueue: () => opened()?.hasSlowQueue?.() ?? false,
+    spare: () => opened()?.spare?.(),
     isReadOnly: () => opened()?.isReadOnly?.() ?? false,
     endsUnusedSessions: () => opened()?.endsUnusedSessions?.() ?? false,
     checkHealth: async () => (await opened()?.checkHealth?.()) ?? false,

@@ -17,16 +17,13 @@ export function postgresBackend(
   policy: RolePolicy,
 ): Backend {
   const { label, id, schema, database, driver } = postgresTarget(options);
+  const besidePool: SqlConnect = async (events) => await (await driver("outside the pool"))(events);
   return {
     label,
     id,
     foreign: true,
     joinEarly: (keyspace) => {
-      const connect: SqlConnect = async (events) =>
-        await (
-          await driver("outside the pool")
-        )(events);
-      const given = { keyspace, connect, database, schema, createsSchema };
+      const given = { keyspace, connect: besidePool, database, schema, createsSchema };
       const join = import("../backends/postgres/transactions/early.ts").then(({ earlyJoin }) =>
         earlyJoin({ ...given, clock: hostClock, entropy: hostEntropy }),
       );
@@ -44,7 +41,7 @@ export function postgresBackend(
         ? `${identity.service}@${identity.host} (pid ${identity.pid})`
         : "unnamed";
       const given = { connect, schema, createsSchema, label, logger, policy, clientName };
-      const ports = { clock: hostClock, entropy: hostEntropy };
+      const ports = { clock: hostClock, entropy: hostEntropy, connectSpare: besidePool };
       const procedures = procedureSet([...allProcedures, ...pollerProcedures]);
       return await openPostgres({ ...given, ...ports, procedures, sessionTtlMs }, signal);
     },

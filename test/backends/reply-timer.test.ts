@@ -7,13 +7,21 @@ import { type Virtual, virtual } from "../../src/testing/index.ts";
 
 const NEVER = new Promise<never>(() => {});
 
-function start({ q, clock }: Virtual, sessionTtlMs = 50_000) {
-  const timer = new ReplyTimer(q.commitment.clock, sessionTtlMs);
+function start({ q, clock }: Virtual, sessionTtlMs = 50_000, mayBlock = () => false) {
+  const timer = new ReplyTimer(q.commitment.clock, { sessionTtlMs, mayBlock });
   /** Resolves with the seconds after which an unanswered request fails. */
-  const giveUp = async ({ sentBytes = 100, limitMs = 0, arrivesMs = 0 } = {}): Promise<number> => {
+  const giveUp = async ({
+    sentBytes = 100,
+    limitMs = 0,
+    arrivesMs = 0,
+    holdsLock = false,
+  } = {}): Promise<number> => {
     const sentAt = clock.elapsedMs;
     const socket = { bytesRead: () => Math.min(clock.elapsedMs - sentAt, arrivesMs) };
-    await assert.rejects(timer.wait(NEVER, { socket, sentBytes, limitMs }), /no reply within/);
+    await assert.rejects(
+      timer.wait(NEVER, { socket, sentBytes, limitMs, holdsLock }),
+      /no reply within/,
+    );
     return Math.round((clock.elapsedMs - sentAt) / 1_000);
   };
   return { timer, giveUp };
@@ -72,6 +80,36 @@ test("[PG-32] an upload that keeps being cut off gets half of the TTL, until one
   await quick(1 << 20);
   assert.equal(await clock.runUntil(giveUp({ sentBytes: 1 << 20 })), 3);
 });
+
+for (const [what, mayBlockMs, holdsLock, seconds] of [
+  ["as long as the slowest link needs", Infinity, false, 37],
+  ["until renewals no longer pass it", 12_500, false, 10],
+  ["half of the TTL under the commit lock", Infinity, true, 5],
+] as const)
+  test(`[PG-32] the second attempt of a slow upload may take ${what}`, async () => {
+    await using world = await virtual();
+    const { clock } = world;
+    const { giveUp } = start(world, 10_000, () => clock.elapsedMs < mayBlockMs);
+    const upload = { sentBytes: 1 << 20, holdsLock };
+    assert.equal(await clock.runUntil(giveUp(upload)), 3);
+    assert.equal(await clock.runUntil(giveUp(upload)), seconds);
+  });
+
+for (const [what, sentBytes, readBytes, isBlocked] of [
+  ["a slow upload", 1 << 20, 0, true],
+  ["a slow download", 100, 1 << 20, true],
+  ["a slow backend", 100, 100, false],
+] as const)
+  test(`[PROC-SPARE] ${what} ${isBlocked ? "blocks" : "does not block"} its connection`, async () => {
+    await using world = await virtual();
+    const [{ clock }, { timer }] = [world, start(world)];
+    const socket = { bytesRead: () => (clock.elapsedMs > 0 ? readBytes : 0) };
+    void timer.wait(clock.sleep(2_000), { socket, sentBytes, limitMs: 0 });
+    const seen = [];
+    for (const ms of [900, 200, 1_000])
+      seen.push(await clock.advance(ms).then(() => timer.isBlocked));
+    assert.deepEqual(seen, [false, isBlocked, false]);
+  });
 
 test("[PG-32] a pause between a timer and its check does not drop a waiting reply", async () => {
   let nowMs = 0;

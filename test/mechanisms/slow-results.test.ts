@@ -145,10 +145,41 @@ test("[PROC-URGENT] a result that cannot be sent costs a stopped worker no other
   await clock.advance(60_000);
 });
 
-for (const [what, result, claimMs, forMs] of [
-  ["is not ASCII", "漢".repeat(250_000), 10_000, 20_000],
-  ["is large for its claim", "x".repeat(200_000), 3_000, 9_000],
-  ["keeps timing out", "x".repeat(3_000_000), 10_000, 20_000],
+test("[PROC-URGENT] a stopped worker stores a slow result while another handler still runs", async () => {
+  await using world = await virtual();
+  const [{ clock }, stop, options] = [world, new AbortController(), { keepResultMs: 600_000 }];
+  const jobs = world.q.queue("jobs", options);
+  const added = [await jobs.add("large"), await jobs.add("small")];
+  const { done } = queue(thin(world, 80), "jobs", options).work(
+    ({ payload }) => (payload === "large" ? "x".repeat(1_000_000) : clock.sleep(30_000)),
+    { concurrency: 2, signal: stop.signal, onError: () => {} },
+  );
+  await clock.advance(10_000);
+  stop.abort();
+  await clock.runUntil(done);
+  for (const { id } of added) assert.ok((await jobs.result(id, { waitMs: 0 })).ok);
+});
+
+test("[PROC-URGENT] once sends no renewal that would conflict with the upload of its result", async () => {
+  await using world = await virtual();
+  let [uploads, conflicts] = [0, 0];
+  const on = wrapped(thin(world, 64), (inner) => ({
+    run: (...all) => {
+      const [step] = all[1] as { do: string }[];
+      if (step?.do === "extend") conflicts += uploads;
+      if (step?.do !== "finish") return inner.run(...all);
+      uploads++;
+      return inner.run(...all).finally(() => uploads--);
+    },
+  }));
+  await world.clock.runUntil(once(on, "pay", ONCE).run("k", () => "x".repeat(1_000_000)));
+  assert.equal(conflicts, 0);
+});
+
+for (const [what, result, claimMs, forMs, afterMs] of [
+  ["is not ASCII", "漢".repeat(250_000), 10_000, 20_000, 9_000],
+  ["is large for its claim", "x".repeat(200_000), 3_000, 9_000, 9_000],
+  ["keeps timing out", "x".repeat(3_000_000), 10_000, 50_000, 100_000],
 ] as const)
   test(`[PROC-URGENT] once extends its claim to ${forMs} ms before a result that ${what}`, async () => {
     await using world = await virtual();
@@ -163,6 +194,6 @@ for (const [what, result, claimMs, forMs] of [
     once(on, "pay", { ...ONCE, claimMs })
       .run("k", () => result)
       .catch(() => {});
-    await world.clock.advance(100_000);
+    await world.clock.advance(afterMs);
     assert.equal(Math.max(...lengths), forMs);
   });

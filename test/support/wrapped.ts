@@ -6,7 +6,7 @@ import type { OnCommitment } from "../../src/contract/layer.ts";
 /** Returns replacements for some methods of `inner`. */
 export type Wrap = (
   inner: Keyspace,
-) => Partial<Pick<Keyspace, "call" | "run" | "watch" | "sql" | "hasSlowQueue">>;
+) => Partial<Pick<Keyspace, "call" | "run" | "watch" | "sql" | "hasSlowQueue" | "spare">>;
 
 export function wrapped({ commitment }: OnCommitment, wrap: Wrap = () => ({})): OnCommitment {
   const inner = commitment.keyspace;

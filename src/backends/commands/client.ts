@@ -24,6 +24,7 @@ import { TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { MoveRequest, MoveResponse } from "../../contract/move.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
+import type { Spare } from "../../contract/spare.ts";
 import { requestBytes, validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { PollDelay } from "../executor/poll-delay.ts";
@@ -85,6 +86,8 @@ export abstract class CommandClient implements keyspace.Keyspace {
   protected abstract readonly listener: Subscriber;
   protected abstract readonly runner: Runner;
   protected abstract readonly moves: MoveLink;
+  /** Undefined in the client that is the spare of another. */
+  protected abstract readonly renewals: Spare | undefined;
   protected readonly watches: Watches;
   protected readonly time: StoreTime;
   protected readonly losses: Epoch = new Epoch(() => {
@@ -119,6 +122,8 @@ export abstract class CommandClient implements keyspace.Keyspace {
 
   /** Reports whether notifications arrive without delay. */
   protected abstract isNotified(): boolean;
+  /** Reports whether a large transfer holds up the commits. */
+  protected abstract isBlocked(): boolean;
   /** Closes the connections for good. */
   protected abstract disconnect(): void;
 
@@ -128,6 +133,15 @@ export abstract class CommandClient implements keyspace.Keyspace {
 
   hasSlowQueue(): boolean {
     return this.runner.hasSlowLink;
+  }
+
+  spare(): keyspace.Keyspace | undefined {
+    return this.renewals?.get(this.isBlocked());
+  }
+
+  /** Implements `TimerOptions.mayBlock`. */
+  protected mayBlock(): boolean {
+    return this.renewals?.works === true && (this.runner.isAwaited || this.commits.isAwaited);
   }
 
   epoch(): number {
@@ -243,6 +257,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
     this.#setState("closed");
     this.closing.abort();
     void this.setPolling(false);
+    const spareClosed = this.renewals?.close();
     this.watches.end(closedError(this.label).failure);
     this.#admission.flush();
     const drained = new AbortController();
@@ -254,6 +269,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
     await sleep(this.#options.clock, CLOSE_MS, drained.signal);
     for (const each of [this.runner, ...lanes]) each.end(closedError(this.label).failure);
     this.disconnect();
+    await spareClosed;
   }
 
   protected submit<R extends contract.Request>(

@@ -103,6 +103,11 @@ export class Lane {
     return this.#running !== undefined;
   }
 
+  /** True if a caller waits for the batch in flight. */
+  get isAwaited(): boolean {
+    return this.#sent.some((entry) => entry.isWanted);
+  }
+
   /** How long the current borrower and its following batch have taken so far. */
   get turnMs(): number {
     return Math.max(0, this.#options.clock.monotonicMs() - this.#turnBeganAt);
@@ -202,7 +207,7 @@ export class Lane {
     for (;;) {
       const isRepeated = send !== undefined;
       const beganAt = clock.monotonicMs();
-      if (isRepeated ? !this.#sent.some((entry) => entry.isWanted) : !this.#prune()) return;
+      if (isRepeated ? !this.isAwaited : !this.#prune()) return;
       try {
         await connection.open();
         if (!isRepeated && !this.#take()) return;

@@ -8,9 +8,12 @@
  * - I2 Extra time ends at `TTL_SHARE` of the session's TTL, to leave time for a new connection.
  *   But a large request gets twice the time of a slow one before it, up to `UPLOAD_TTL_SHARE`.
  * - I3 A request behind a large one gets at least until that one's deadline.
+ * - I4 A large request that follows a slow one may take as long as on the slowest link, but only
+ *   while `mayBlock` allows it.
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import { uploadMs } from "../../contract/send-window.ts";
+import { BLOCKED_MS, LARGE_BYTES } from "../../contract/spare.ts";
 import { SILENCE_MS } from "./dialect.ts";
 
 const CHECK_MS = 1_000;
@@ -24,10 +27,28 @@ interface Transfer {
   readonly sentBytes: number;
   /** The time limit without extra time. It is raised to `SILENCE_MS`. */
   readonly limitMs: number;
+  /** True if other clients wait for this request. I4 then does not apply. */
+  readonly holdsLock?: boolean;
+}
+
+export interface TimerOptions {
+  /** Without it, no request gets extra time. */
+  readonly sessionTtlMs?: number | undefined;
+  /** Reports whether a caller still waits for the upload, and renewals can pass it. */
+  readonly mayBlock?: () => boolean;
+}
+
+interface Flight {
+  readonly sentAt: number;
+  readonly bytesReadBefore: number;
+  /** The deadline of I4. */
+  readonly blocksUntil: number;
 }
 
 export class ReplyTimer {
   readonly #clock: Clock;
+  readonly #mayBlock: TimerOptions["mayBlock"];
+  readonly #flights = new Map<Transfer, Flight>();
   readonly #extendedMsMax: number;
   readonly #uploadMsMax: number;
   /** The large requests in flight, with their deadlines. */
@@ -37,11 +58,21 @@ export class ReplyTimer {
   /** The size and the wait of a recent large request. A much smaller, quick one does not replace it. */
   #upload = { sentBytes: 0, ms: 0 };
 
-  /** Without `sessionTtlMs`, no request gets extra time. */
-  constructor(clock: Clock, sessionTtlMs = 0) {
+  constructor(clock: Clock, { sessionTtlMs = 0, mayBlock }: TimerOptions = {}) {
     this.#clock = clock;
+    this.#mayBlock = mayBlock;
     this.#extendedMsMax = sessionTtlMs * TTL_SHARE;
     this.#uploadMsMax = sessionTtlMs * UPLOAD_TTL_SHARE;
+  }
+
+  /** True if a large request or reply has been on its way for `BLOCKED_MS`. */
+  get isBlocked(): boolean {
+    const sentBy = this.#clock.monotonicMs() - BLOCKED_MS;
+    for (const [{ socket, sentBytes }, { sentAt, bytesReadBefore }] of this.#flights) {
+      const readBytes = (socket.bytesRead?.() ?? 0) - bytesReadBefore;
+      if (sentAt <= sentBy && Math.max(sentBytes, readBytes) >= LARGE_BYTES) return true;
+    }
+    return false;
   }
 
   /** Settles like `reply`, or rejects with a plain error when the time is up. */
@@ -50,12 +81,21 @@ export class ReplyTimer {
     const sentAt = clock.monotonicMs();
     let deadline = this.#deadlineOf(transfer, sentAt);
     if (uploadMs(transfer.sentBytes) > 0) this.#uploads.set(transfer, deadline);
+    const mayBeSlow =
+      this.#upload.ms >= SILENCE_MS && transfer.sentBytes >= LARGE_BYTES && !transfer.holdsLock;
+    const blocksUntil = mayBeSlow ? deadline + uploadMs(transfer.sentBytes) : 0;
+    this.#flights.set(transfer, {
+      sentAt,
+      bytesReadBefore: socket.bytesRead?.() ?? 0,
+      blocksUntil,
+    });
     return new Promise((resolve, reject) => {
       let [bytesRead, hasEnded] = [socket.bytesRead?.(), false];
       const end = (): void => {
         if (hasEnded) return;
         hasEnded = true;
         cancel();
+        this.#flights.delete(transfer);
         const ms = (this.#previousMs = clock.monotonicMs() - sentAt);
         const { sentBytes } = transfer;
         const isAlike = 2 * sentBytes >= this.#upload.sentBytes;
@@ -68,6 +108,7 @@ export class ReplyTimer {
         bytesRead = socket.bytesRead?.();
         if (bytesRead !== before)
           deadline = Math.max(deadline, Math.min(now + 2 * CHECK_MS, sentAt + this.#extendedMsMax));
+        if (now >= deadline && this.#mayGoOn(now)) deadline = now + CHECK_MS;
         if (now < deadline) return void (cancel = checkIn(Math.min(CHECK_MS, deadline - now)));
         end();
         reject(new Error(`no reply within ${Math.round(deadline - sentAt)} ms`));
@@ -82,6 +123,11 @@ export class ReplyTimer {
       reply.then(end, end);
       reply.then(resolve, reject);
     });
+  }
+
+  #mayGoOn(now: number): boolean {
+    const isSlow = [...this.#flights.values()].some(({ blocksUntil }) => now < blocksUntil);
+    return isSlow && this.#mayBlock?.() === true;
   }
 
   #deadlineOf({ sentBytes, limitMs }: Transfer, now: number): number {

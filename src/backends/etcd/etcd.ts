@@ -42,6 +42,7 @@ import type { Init } from "../../wire/protobuf.ts";
 import { optimistic, type Evaluator } from "../optimistic/pump.ts";
 import { Admission } from "../../contract/admission.ts";
 import { changesState, closedError, connectStep } from "../../contract/await-reply.ts";
+import { BLOCKED_MS, LARGE_BYTES, Spare } from "../../contract/spare.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import * as convert from "./convert.ts";
 import { failureOf, decodeReply } from "./errors.ts";
@@ -75,6 +76,8 @@ const GATE_POLL_MS = 1_000;
 
 export interface EtcdOptions {
   readonly client: GrpcClient;
+  /** Creates a client for renewals. It must share no socket with `client`. */
+  readonly spareClient?: (() => Promise<GrpcClient>) | undefined;
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly label: string;
@@ -85,6 +88,10 @@ export interface EtcdOptions {
  * `signal` aborts first.
  */
 export async function openEtcd(options: EtcdOptions, signal?: AbortSignal): Promise<Keyspace> {
+  return await open(options, signal);
+}
+
+async function open(options: EtcdOptions, signal?: AbortSignal): Promise<Etcd> {
   try {
     await connectStep(options.label, signal, () => options.client.ready(CONNECT_MS));
   } catch (error) {
@@ -122,6 +129,9 @@ class Etcd implements Keyspace {
   /** True from a broken connection until the token base was read. etcd may have been restored. */
   #wasAway = false;
   #epoch = 0;
+  readonly #spare: Spare | undefined;
+  /** The large requests. A cancelled one can fill the socket's buffer until a later one is answered. */
+  readonly #uploads = new Map<{ readonly sentAt: number }, "sent" | "cancelled">();
 
   constructor(options: EtcdOptions) {
     this.label = options.label;
@@ -129,6 +139,23 @@ class Etcd implements Keyspace {
     this.#admission = new Admission(options.clock, options.label, IN_FLIGHT_MAX);
     this.#gate = new Gate((request, signal) => this.#send(request, signal), this.label);
     this.#evaluate = this.#newEvaluator();
+    const { spareClient, ...shared } = options;
+    this.#spare =
+      spareClient &&
+      new Spare(this, options.clock, async (signal) => {
+        const spare = await open({ ...shared, client: await spareClient() }, signal);
+        // Without the token base, its lineage differs. `Spare` then closes it.
+        await spare.loadTokenBase().catch(() => {});
+        return spare;
+      });
+  }
+
+  /** Only an upload blocks the connection, because etcd sends parts of its replies in turn. */
+  spare(): Keyspace | undefined {
+    const [oldest] = this.#uploads.keys();
+    const sentBy = this.#options.clock.monotonicMs() - BLOCKED_MS;
+    const isBlocked = oldest !== undefined && oldest.sentAt <= sentBy;
+    return this.#spare?.get(isBlocked && this.#state === "connected");
   }
 
   /** An evaluator caches its reads, so each epoch needs a new evaluator. */
@@ -288,7 +315,7 @@ class Etcd implements Keyspace {
     for (const watch of [...this.#watches]) watch.end(reason);
     this.#admission.flush();
     this.#options.client.close();
-    return Promise.resolve();
+    return this.#spare?.close() ?? Promise.resolve();
   }
 
   #setState(state: WireState): void {
@@ -487,8 +514,17 @@ class Etcd implements Keyspace {
     signal: AbortSignal,
     kind?: GrpcCallKind,
   ): Promise<S> {
-    const { client } = this.#options;
-    const bytes = await client.unary(method.path, method.request.encode(request), signal, kind);
+    const { client, clock } = this.#options;
+    const [encoded, flight] = [method.request.encode(request), { sentAt: clock.monotonicMs() }];
+    if (encoded.length >= LARGE_BYTES) this.#uploads.set(flight, "sent");
+    const bytes = await client.unary(method.path, encoded, signal, kind).catch((error: unknown) => {
+      if (this.#uploads.has(flight)) this.#uploads.set(flight, "cancelled");
+      throw error;
+    });
+    this.#uploads.delete(flight);
+    for (const [each, state] of this.#uploads)
+      if (state === "cancelled" && each.sentAt <= flight.sentAt && kind?.isBulk !== true)
+        this.#uploads.delete(each);
     return this.#decode(method, bytes);
   }
 

@@ -7,6 +7,7 @@ import { asciiJson } from "../../contract/json-data.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type { Reply, RunResponse } from "../../contract/requests.ts";
 import { pack, unpack } from "../commands/escape.ts";
+import { LARGE_BYTES } from "../../contract/spare.ts";
 
 export interface Call {
   readonly name: string;
@@ -79,4 +80,8 @@ export function decodeAnswer(text: string): readonly Reply[] {
       ? { ok: true, response: { revision: each[0], result: unpack(each[1]) ?? each[1] } }
       : { ok: false, failure: each },
   );
+}
+
+export function isLarge({ args }: Call): boolean {
+  return args.length > LARGE_BYTES;
 }

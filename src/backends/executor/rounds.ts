@@ -9,6 +9,8 @@
  *   does not depend on who the executor is, or on the commit lock.
  * - I3 A round whose outcome is unknown is withdrawn before its calls run again.
  * - I4 A round that is sent has no call that has timed out or was aborted.
+ * - I5 After a slow upload, contention makes no large call take the commit lock. All clients would
+ *   wait for its upload.
  *
  * Cost: one round trip if the mirror has the reads, or if its guesses are right. Otherwise one more
  * for each level of dependent reads. Under the commit lock, a round takes two.
@@ -19,8 +21,9 @@
 import { asFailure } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import type { Reply } from "../../contract/requests.ts";
+import { BLOCKED_MS } from "../../contract/spare.ts";
 import type { Bypass } from "./bypass.ts";
-import { decodeCalls, encodeAnswer, type Call, type OwnCall } from "./calls.ts";
+import { decodeCalls, encodeAnswer, isLarge, type Call, type OwnCall } from "./calls.ts";
 import { Evaluation, type Outcome, type Read } from "./evaluation.ts";
 import { GoneRows } from "./gone-rows.ts";
 import { Headroom } from "./headroom.ts";
@@ -115,6 +118,8 @@ export class Rounds {
   #roundMs = 0;
   /** True while the attempt bypasses the executor. It then takes neither the role nor the lock. */
   #isBypassing = false;
+  /** True if the last round with a large call was slow, although it did not wait for the lock. */
+  #uploadsSlowly = false;
 
   constructor(options: RunnerOptions, role: Role, messages: Messages, bypass: Bypass) {
     this.#bypass = bypass;
@@ -179,7 +184,8 @@ export class Rounds {
       // The executor cannot renew its term under the lock. So it fetches first, or it would seem silent.
       const mayLock =
         !isBypassing && !(this.#role.isHeld && misses.length > 0 && fetches < FETCHES_MAX);
-      const isContended = plan.needsCommit && this.#lockedRounds > 0 && mayLock;
+      const isSlow = this.#uploadsSlowly && calls.some(isLarge);
+      const isContended = plan.needsCommit && this.#lockedRounds > 0 && mayLock && !isSlow;
       const takesLock: boolean = isLocked || resets >= RESETS_MAX || isContended;
       const mayGuess = fetches === 0 && !this.#wasRefused && isSmall(plan.evaluation);
       if (plan.needsCommit && takesLock === isLocked && (misses.length === 0 || mayGuess))
@@ -277,9 +283,14 @@ export class Rounds {
     for (const { state } of writers) state.sent = true;
     const sentAt = this.#options.clock.monotonicMs();
     let reply: Snapshot & { readonly verdict: Verdict };
+    const noteUpload = (hasWaited: boolean): void => {
+      const isSlow = this.#options.clock.monotonicMs() - sentAt >= BLOCKED_MS;
+      if (writers.some(isLarge)) this.#uploadsSlowly = isSlow && !hasWaited;
+    };
     try {
       reply = await this.#paced.fetch(request, false, (all) => link.commit(all, round));
     } catch (error) {
+      noteUpload(false);
       // This process may be too slow to keep the lock.
       this.#lockedRounds = 0;
       if (error instanceof Interrupted && error.mayTakeEffect && round.isAnswered)
@@ -290,6 +301,7 @@ export class Rounds {
       for (const call of writers) call.finish({ ok: false, failure });
       return undefined;
     }
+    noteUpload(reply.hasWaited);
     this.#role.noteCommit(this.#options.clock.monotonicMs() - sentAt);
     this.#roundMs = this.#options.clock.monotonicMs() - this.#attemptBeganAt;
     const moved = reply.revision - request.since;

@@ -24,7 +24,7 @@ import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import { SLOW_UPLOAD_BYTES } from "../../contract/send-window.ts";
 import { Shedding, shedFailure } from "../../contract/shedding.ts";
 import { Bypass } from "./bypass.ts";
-import { firesDeadline, type OwnCall } from "./calls.ts";
+import { firesDeadline, isLarge, type OwnCall } from "./calls.ts";
 import { inDoubt, Messages, PAUSES } from "./messages.ts";
 import { Interrupted, type ExecutorBackend, type Post } from "./port.ts";
 import { canPost, Posts, POSTS_MAX } from "./posts.ts";
@@ -34,8 +34,6 @@ import { Rounds } from "./rounds.ts";
 /** The maximum number of this client's calls in one message. A long round would delay heartbeats. */
 const CALLS_MAX = 128;
 const ARGS_BYTES_MAX = 1 << 20;
-/** A full batch of small steps stays below this size. */
-const LARGE_ARGS_BYTES = 64 << 10;
 const SLOW_ATTEMPT_MS = 1_000;
 /** An idle executor renews its term this often. Without `announcesPosts`, it polls sooner. */
 const LOOK_MS_MAX = 64;
@@ -94,6 +92,11 @@ export class Runner {
 
   get hasSlowLink(): boolean {
     return this.#role.hasSlowLink;
+  }
+
+  /** True if a caller waits for a large call that is being sent. */
+  get isAwaited(): boolean {
+    return [...this.#calls].some((call) => call.state.sent && isLarge(call));
   }
 
   /** Implements `Keyspace.run`. */
@@ -296,9 +299,7 @@ export class Runner {
    * role, because a round that answers posts could not commit after such a delay.
    */
   #yieldAfterUpload(taken: readonly OwnCall[]): void {
-    const large = taken.filter(
-      ({ isOver, isUrgent, args }) => !isOver && isUrgent && args.length > LARGE_ARGS_BYTES,
-    );
+    const large = taken.filter((call) => !call.isOver && call.isUrgent && isLarge(call));
     if (large.length === 0) return;
     this.#requeue((call) => large.includes(call));
     for (const call of large) call.goesAlone = true;
@@ -351,14 +352,19 @@ export class Runner {
 function fitting(calls: readonly OwnCall[]): readonly OwnCall[] {
   let [bytes, count] = [0, 0];
   // A renewal must not wait for the upload of a later call.
-  const large = calls.findIndex(({ args }) => args.length > LARGE_ARGS_BYTES);
+  const large = calls.findIndex(isLarge);
   const small = calls.slice(0, Math.max(0, large));
   // A message expires with its first call. So an upload that may take long goes alone.
   const slow = calls.findIndex(
     ({ args, timeoutMs, goesAlone }) =>
       goesAlone === true || (args.length > SLOW_UPLOAD_BYTES && timeoutMs > TIMEOUT_MS),
   );
-  const first = slow < 0 ? calls : calls.slice(0, Math.max(1, slow));
+  // A renewal on the spare connection would make a small urgent call conflict, and the upload too.
+  const urgent = calls.findIndex(
+    (call, at) => large >= 0 && at > large && call.isUrgent && !isLarge(call),
+  );
+  const ends = [slow === 0 ? 1 : slow, urgent].filter((at) => at > 0);
+  const first = calls.slice(0, Math.min(...ends));
   return (small.some(({ isUrgent }) => isUrgent) ? small : first).filter((call, at) => {
     bytes += call.args.length;
     count += call.count;

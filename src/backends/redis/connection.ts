@@ -21,7 +21,7 @@ import type { Reply } from "../commands/client.ts";
 import type { Dialer } from "../commands/dialer.ts";
 import type { Epoch } from "../commands/epoch.ts";
 import { parseNotice } from "../commands/notices.ts";
-import { ReplyTimer } from "../commands/reply-timer.ts";
+import { ReplyTimer, type TimerOptions } from "../commands/reply-timer.ts";
 import type { StoreTime } from "../commands/store-time.ts";
 import { codeOf, isTransient, Postponed } from "./errors.ts";
 import { LIMITS_BODY } from "./limits/script.ts";
@@ -54,7 +54,10 @@ export interface Store {
   readonly skipsText: string;
 }
 
-export interface ConnectionOptions {
+/** The hashes of both scripts, by variant. */
+export type Hashes = Readonly<Record<string, readonly string[]>>;
+
+export interface ConnectionOptions extends TimerOptions {
   readonly connect: RedisConnect;
   readonly prefix: string;
   readonly creates: boolean;
@@ -62,7 +65,7 @@ export interface ConnectionOptions {
   readonly entropy: Entropy;
   readonly dialer: Dialer;
   readonly time: StoreTime;
-  readonly sessionTtlMs?: number | undefined;
+  readonly hashes?: Hashes | undefined;
   readonly onReply: (reply: Reply) => void;
   /** If it returns false, a reply's notice is not decoded. */
   readonly usesNotices: () => boolean;
@@ -103,11 +106,11 @@ export class Connection {
   store: Store | undefined;
   /** True while the last reply showed an ended lease that still has keys. */
   hasEndedLease = false;
+  hashes: Hashes | undefined;
+  readonly timer: ReplyTimer;
   readonly #headers: typeof HEADERS;
   readonly #options: ConnectionOptions;
   readonly #keys: readonly string[];
-  readonly #timer: ReplyTimer;
-  #hashes: Readonly<Record<string, readonly string[]>> | undefined;
   #socket: PrimaryConnection | undefined;
   #isGreeted = false;
   #opening: Promise<void> | undefined;
@@ -117,7 +120,8 @@ export class Connection {
   constructor(options: ConnectionOptions) {
     this.client = String(id63(options.entropy));
     this.#options = options;
-    this.#timer = new ReplyTimer(options.clock, options.sessionTtlMs);
+    this.hashes = options.hashes;
+    this.timer = new ReplyTimer(options.clock, options);
     this.#keys = KEY_NAMES.map((name) => options.prefix + name);
     // An uncached `hello` script indicates a new server. The prefix gives each store its own
     // script. Otherwise only the first store on that server would notice the change.
@@ -172,16 +176,16 @@ export class Connection {
   }
 
   async #greet(socket: RedisConnection): Promise<void> {
-    this.#hashes ??= await this.#askHashes(socket);
+    this.hashes ??= await this.#askHashes(socket);
     const { creates, entropy } = this.#options;
     const hello = { op: "hello", newId: creates ? String(id63(entropy)) : undefined };
     await this.#run(socket, hello, { variant: "hello" });
   }
 
   /** Rejects on a replica. The scripts are large, so they are sent only for the first connection. */
-  async #askHashes(socket: RedisConnection): Promise<Record<string, readonly string[]>> {
+  async #askHashes(socket: RedisConnection): Promise<Hashes> {
     const variants = Object.keys(HEADERS);
-    const scripts = this.#hashes ? [] : [BODY, LIMITS_BODY, ...Object.values(this.#headers)];
+    const scripts = this.hashes ? [] : [BODY, LIMITS_BODY, ...Object.values(this.#headers)];
     const args = [HASHES_LUA, 1, this.#keys[0] as string, ...scripts];
     const hashes = (await this.#ask(socket, "EVAL", args)) as readonly List[];
     return Object.fromEntries(hashes.map((both, at) => [variants[at], both.map(bytesOf)]));
@@ -217,7 +221,7 @@ export class Connection {
       return [this.#keys.length, ...this.#keys, isAscii(json) ? json : toArray(json), text];
     };
     const [noteTime, checkEpoch] = [time.measure(), epoch.expectReply()];
-    const hash = this.#hashes?.[variant]?.[Number(isLimit)] as string;
+    const hash = this.hashes?.[variant]?.[Number(isLimit)] as string;
     const load = async (error: unknown): Promise<RedisReply> => {
       if (codeOf(error) !== "NOSCRIPT") throw error;
       // A replica must not cache `hello`, or its promotion could go unnoticed.
@@ -247,7 +251,7 @@ export class Connection {
   ): Promise<RedisReply> {
     let sentBytes = 0;
     for (const each of args) if (typeof each !== "number") sentBytes += each.length;
-    return this.#timer.wait(socket.send(command, args), { socket, sentBytes, limitMs });
+    return this.timer.wait(socket.send(command, args), { socket, sentBytes, limitMs });
   }
 
   /** Prepares the next attempt if `work` fails. */

@@ -45,6 +45,7 @@ import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Address, Network } from "../../base/ports/network.ts";
 import { Admission, isUrgent } from "../../contract/admission.ts";
 import { changesState, closedError, type CallState } from "../../contract/await-reply.ts";
+import { Spare } from "../../contract/spare.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { encodingError } from "../../wire/native/framing.ts";
 import {
@@ -151,6 +152,7 @@ class Remote implements Keyspace {
   readonly #watches: RemoteWatches;
   readonly #callers: CallerWindow;
   readonly #followerReads: FollowerReads;
+  readonly #spare: Spare;
   readonly #waiting = new Slots<PendingRequest>();
   #epoch = 0;
   /** The highest revision at which this client has seen keys in this epoch. */
@@ -201,6 +203,14 @@ class Remote implements Keyspace {
         openRemote({ ...options, addresses: first, cluster: this.#link.cluster }, signal),
       read: (request, limit) => this.#call(request, limit),
     });
+    this.#spare = new Spare(this, options.clock, (signal) =>
+      openRemote({ ...options, cluster: this.#link.cluster }, signal),
+    );
+  }
+
+  spare(): Keyspace | undefined {
+    const isBlocked = this.#link.transfer.blocks(this.#options.clock.monotonicMs());
+    return this.#spare.get(isBlocked && this.#waiting.size > 0);
   }
 
   lineage(): Lineage {
@@ -289,6 +299,7 @@ class Remote implements Keyspace {
   async #close(): Promise<void> {
     const reason = closedError(this.label).failure;
     this.#followerReads.close();
+    void this.#spare.close();
     this.#watches.endAll(reason);
     this.#failAll(reason);
     const { current } = this.#callers;

@@ -10,9 +10,10 @@
  * - I4 A refused turn renews no claim. So if a renewal is due, a turn without outcomes follows it.
  * - I5 A proxy or a slow link can fail large requests with the errors of an outage. So after a
  *   second failure, turns are empty until one succeeds. The largest item is then sent alone,
- *   with the time that a slow link needs.
+ *   with the time that a slow link needs. One failure is enough if a transfer blocked its turn.
  * - I6 An outcome ends its claim, so it is never sent before the progress of its attempt.
  *   Progress that holds back an outcome is dropped sooner, because a late outcome can repeat work.
+ * - I7 After a stop, very large outcomes go last, because they may use up the remaining time.
  */
 import type { QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -22,6 +23,7 @@ import {
   bulkOf,
   type Bulky,
   SendWindow,
+  SLOW_UPLOAD_BYTES,
   totalBulk,
   uploadMsOf,
   type WindowCall,
@@ -105,6 +107,7 @@ export class PendingOutcomes<A extends Reporter> {
   #sentBulk = 0;
   #sentAt = 0;
   #isBehind = false;
+  #isStopping = false;
   readonly #window: SendWindow;
   /** The place in the window for the first `count` fresh outcomes. */
   #place: (WindowCall & { readonly count: number }) | undefined;
@@ -131,7 +134,21 @@ export class PendingOutcomes<A extends Reporter> {
 
   get #sendable(): [A, Bulky][] {
     const all = [...this.#fresh];
-    return this.lacksRoom ? all.filter(([, { bulk }]) => bulk === 0) : all;
+    if (this.lacksRoom) return all.filter(([, { bulk }]) => bulk === 0);
+    return this.#mustHurry() ? all.filter(([, { bulk = 0 }]) => bulk <= SLOW_UPLOAD_BYTES) : all;
+  }
+
+  /** True if the turn in flight delays a small outcome of a stopped worker (I7). */
+  get delaysOthers(): boolean {
+    return this.#mustHurry(this.#sent[0]?.attempt);
+  }
+
+  #mustHurry(except?: A): boolean {
+    if (!this.#isStopping) return false;
+    return [...this.#fresh].some(
+      ([attempt, { bulk = 0 }]) =>
+        attempt !== except && attempt.outcome !== undefined && bulk <= SLOW_UPLOAD_BYTES,
+    );
   }
 
   /** An estimate of how many items fit into one request. */
@@ -185,7 +202,9 @@ export class PendingOutcomes<A extends Reporter> {
   }
 
   /** Makes the deferred items due soon, because a stopped worker has little time left. */
-  endRest(): void {
+  stop(): void {
+    if (this.#isStopping) return;
+    this.#isStopping = true;
     this.#deferredUntil = Math.min(this.#deferredUntil, this.#clock.monotonicMs() + DEFER_MS);
   }
 
@@ -205,7 +224,9 @@ export class PendingOutcomes<A extends Reporter> {
       return (this.#sent = []);
     }
     const isDue = this.#deferred.size > 0 && this.#sentAt >= this.#deferredUntil;
-    const [oldest] = isDue ? this.#deferred.keys() : [];
+    const [due] = isDue ? this.#deferred.keys() : [];
+    const oldest =
+      due && pendingBulk(due) > SLOW_UPLOAD_BYTES && this.#mustHurry() ? undefined : due;
     if (oldest !== undefined) this.#turnIs = "deferred";
     const fresh = oldest === undefined ? this.#sendable : [];
     const sizes = fresh.map(([, size]) => size);
@@ -244,7 +265,7 @@ export class PendingOutcomes<A extends Reporter> {
   }
 
   /** Returns true if the next turn is different, so that it can follow at once. */
-  refused(error: QuorateError, isStopping: boolean): boolean {
+  refused(error: QuorateError, wasBlocked: boolean): boolean {
     const [{ code }, { limit }, turnIs] = [error, this, this.#turnIs];
     this.#turnIs = "usual";
     if (turnIs !== "deferred") this.release();
@@ -256,7 +277,7 @@ export class PendingOutcomes<A extends Reporter> {
     }
     const [first, second] = this.#sent;
     const isBulky = totalBulk(this.#sent.map(sizeOfItem)) > SMALL_BULK;
-    const mayBeLarge = !isRefused && isBulky && (limit === 1 || this.#hasFailed);
+    const mayBeLarge = !isRefused && isBulky && (limit === 1 || this.#hasFailed || wasBlocked);
     this.#hasFailed ||= first !== undefined;
     this.#renewsFirst = mayBeLarge ? "always" : isRefused || isBulky ? "ifDue" : undefined;
     // On backends where each read is a round trip, a turn with many items may always time out.
@@ -268,8 +289,8 @@ export class PendingOutcomes<A extends Reporter> {
       return isRefused;
     }
     if (first === undefined || !(isRefused || mayBeLarge)) return false;
-    const goesOn = this.#blame(first, error, isStopping);
-    if (isStopping && !first.hasOutcome && !first.attempt.progress) this.#muteEnded(error);
+    const goesOn = this.#blame(first, error);
+    if (this.#isStopping && !first.hasOutcome && !first.attempt.progress) this.#muteEnded(error);
     return goesOn;
   }
 
@@ -284,7 +305,7 @@ export class PendingOutcomes<A extends Reporter> {
   }
 
   /** Gives up an item that can never be stored, and returns true. Defers any other. */
-  #blame({ attempt, hasOutcome }: Item<A>, error: QuorateError, isStopping: boolean): boolean {
+  #blame({ attempt, hasOutcome }: Item<A>, error: QuorateError): boolean {
     const [{ code, failure }, isLarge] = [error, exceedsLimit(error)];
     const hasData = attempt.outcome?.is === "done" && attempt.outcome.data !== undefined;
     // If other turns succeed between its failures, the item itself is the cause.
@@ -307,7 +328,7 @@ export class PendingOutcomes<A extends Reporter> {
       // An empty turn shows whether the backend refuses everything.
       if (!hasOutcome && !this.#hasMuted) this.#renewsFirst = "always";
       // An item that keeps timing out leaves most of the time to the others.
-      const share = isStopping ? 0 : 1 + Math.min(repeats, REPEATS_MAX);
+      const share = this.#isStopping ? 0 : 1 + Math.min(repeats, REPEATS_MAX);
       const restMs = Math.max(DEFER_MS, share * (now - this.#sentAt));
       // A stream of new refusals must not postpone the older ones.
       if (last !== undefined || this.#deferred.size === 0) this.#deferredUntil = now + restMs;

@@ -66,9 +66,9 @@ export interface TurnRequest<T, D> {
   readonly leaves: boolean;
   /** The timeout of each request, in ms. */
   readonly timeoutMs: number;
-  /** Ends a long turn early. Only a source that has `renew` gets one. */
+  /** Ends a long turn early. */
   readonly signal: AbortSignal | undefined;
-  /** A source that has `renew` passes this as the `HEARTBEAT` of its turn. */
+  /** A source whose turns can conflict with other workers passes this as their `HEARTBEAT`. */
   readonly heartbeat: (mayHaveCommitted: boolean) => Promise<boolean>;
 }
 
@@ -123,10 +123,10 @@ export interface WorkSource<T extends Task, J, D> {
   /** Stores outcomes, renews claims and claims new work. The worker takes one turn at a time. */
   turn(request: TurnRequest<T, D>): Promise<TurnReply<T>>;
   /**
-   * Renews the claims while a turn waits for other writers, or for `longMs` before a long turn. No
-   * turn shortens them afterwards. Returns false if they have ended.
+   * Renews the claims while a turn waits for other writers or behind a transfer. Before a long turn,
+   * it renews them for `longMs`, and no turn shortens them. Returns false if they have ended.
    */
-  renew?(timeoutMs: number, longMs?: number): Promise<boolean>;
+  renew(timeoutMs: number, longMs?: number): Promise<boolean>;
   /** The start of this worker's keys in `IdleWorkers`. When one is deleted, it takes a turn. */
   readonly idleKey?: Bytes | undefined;
   /** Each function watches the backend until `signal` aborts. It is restarted if it throws. */

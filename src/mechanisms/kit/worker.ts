@@ -18,6 +18,7 @@ import {
   type OptionNames,
 } from "../../contract/call-options.ts";
 import { isStoreReplaced } from "../../contract/gone.ts";
+import { whileBlocked } from "../../contract/spare.ts";
 import { Attempt, type AttemptContext, type ErrorListener } from "./attempt.ts";
 import { AttemptBatches, type Batching } from "./attempt-batches.ts";
 import { outageGraceMs } from "./attempt-history.ts";
@@ -150,6 +151,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #hurriesAt = Infinity;
   /** Aborts the last turn that got extra time for a large outcome. */
   #longTurn: AbortController | undefined;
+  /** True if a slow transfer has blocked the connection during the latest turn. */
+  #wasBlocked = false;
   #hasWorked = false;
   /** True if the latest turn has waited for other writers, and has not succeeded. */
   #isContended = false;
@@ -173,6 +176,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const onEnd = (attempt: Attempt<T, J, D>): void => {
       this.#waiting.delete(attempt);
       this.#pending.add(attempt);
+      this.#endLongTurnIfDue();
       this.#wake();
     };
     const onProgress = (attempt: Attempt<T, J, D>): void => {
@@ -256,7 +260,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         // A stopped worker that holds nothing does not wait for the backend.
         if (error.code === "CLOSED" || (stopping.aborted && this.#attempts.size === 0)) return;
         this.flush();
-        if (this.#pending.refused(error, stopping.aborted)) continue;
+        if (this.#pending.refused(error, this.#wasBlocked)) continue;
         const isOutage = isTransient(error) && error.code !== "QUOTA";
         if (!this.#hasWorked && !isOutage && error.code !== "QUOTA") throw error;
         // The connection logs an outage once for all of its workers.
@@ -355,8 +359,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         return this.#heartbeat(now, timeoutMs, !mayHaveCommitted);
       },
     };
-    this.#isContended = false;
-    const reply = await source.turn(request);
+    this.#isContended = this.#wasBlocked = false;
+    const turn = source.turn(request);
+    const reply = await (long ? turn : this.#renewWhileBlocked(turn, timeoutMs));
     [this.#isContended, this.#starvedAt] = [false, undefined];
     this.#hasWorked = true;
     if (reply.is === "lost") return this.#loseAll();
@@ -391,37 +396,53 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     extraMs: number,
   ): Promise<{ readonly signal: AbortSignal; readonly coversUntil: number } | undefined> {
     const [{ source }, sentAt] = [this.#context, this.#clock.monotonicMs()];
-    if (this.#mustHurry) return undefined;
+    if (this.#pending.delaysOthers) return undefined;
     const { signal } = (this.#longTurn = new AbortController());
     const longMs = Math.ceil((timeoutMs + extraMs) / SAFE_SHARE + source.claimMs);
-    const isRenewed = await source.renew?.(timeoutMs, longMs).catch(() => undefined);
+    const isRenewed = await source.renew(timeoutMs, longMs).catch(() => undefined);
     if (isRenewed === undefined) return undefined;
     if (isRenewed) this.#claim?.renewed(sentAt, longMs);
     return { signal, coversUntil: isRenewed ? sentAt + timeoutMs + extraMs : 0 };
   }
 
   /** A stopped worker has too little time to let one large outcome delay the others. */
-  get #mustHurry(): boolean {
-    return this.#stopping.signal.aborted && this.#attempts.size > 1;
+  #endLongTurnIfDue(): void {
+    if (this.#longTurn !== undefined && this.#pending.delaysOthers) this.#longTurn.abort();
   }
 
   /** Without `hasReply`, the backend may be away. Such a wait does not count towards `STARVED_MS`. */
   async #heartbeat(now: number, timeoutMs: number, hasReply: boolean): Promise<boolean> {
-    const [{ source }, claim] = [this.#context, this.#claim];
+    const claim = this.#claim;
     this.#isContended = true;
     const hasOutcomes = this.#pending.size > 0;
     if (hasOutcomes && hasReply) this.#starvedAt ??= now;
     if (hasOutcomes && now - (this.#starvedAt ?? now) > STARVED_MS) return false;
     if (now < this.#renewalDueAt || claim?.isHeld() !== true) return false;
+    if ((await this.#renew(claim, now, timeoutMs)) && hasOutcomes) this.#starvedAt ??= now;
+    return true;
+  }
+
+  /** Renews only after half of the claim has passed, because a renewal can make the turn conflict. */
+  #renewWhileBlocked<R>(turn: Promise<R>, timeoutMs: number): Promise<R> {
+    return whileBlocked(this.#on.layer, turn, async () => {
+      this.#wasBlocked = true;
+      const [claim, now] = [this.#claim, this.#clock.monotonicMs()];
+      const dueAt = this.#renewalDueAt + this.#context.source.claimMs * (1 / 2 - RENEW_SHARE);
+      if (now >= dueAt && claim?.isHeld() === true) await this.#renew(claim, now, timeoutMs);
+      return undefined;
+    });
+  }
+
+  /** Returns true if this has moved the end of the claim. */
+  async #renew(claim: Claim, now: number, timeoutMs: number): Promise<boolean> {
+    const { source } = this.#context;
     const { claimMs } = source;
     // The turn meets the same error or loss, and handles it.
-    const isRenewed = await source.renew?.(timeoutMs).catch(() => false);
+    const isRenewed = await source.renew(timeoutMs).catch(() => false);
     // After a timeout, the next turn may have renewed the claim meanwhile.
-    if (isRenewed && now >= this.#renewalDueAt) {
-      if (hasOutcomes) this.#starvedAt ??= now;
-      claim.renewed(now, claimMs);
-      this.#renewalDueAt = now + claimMs * RENEW_SHARE;
-    }
+    if (!isRenewed || now < this.#renewalDueAt) return false;
+    claim.renewed(now, claimMs);
+    this.#renewalDueAt = now + claimMs * RENEW_SHARE;
     return true;
   }
 
@@ -495,9 +516,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   }
 
   #stop(): void {
-    if (!this.#stopping.signal.aborted) this.#pending.endRest();
+    this.#pending.stop();
     this.#stopping.abort();
-    if (this.#mustHurry) this.#longTurn?.abort();
+    this.#endLongTurnIfDue();
     this.#releaseWaiting();
     this.#wake();
   }

@@ -1,5 +1,6 @@
 /** Creates the Redis backend, for `quorate/redis`, for URLs and for the CLI. */
 import { policyFor, type RolePolicy } from "../../backends/executor/role.ts";
+import type { RedisConnect } from "../../base/ports/redis.ts";
 import { procedureSet } from "../../contract/procedure.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
@@ -44,6 +45,8 @@ export function redisBackend(
         : "unnamed";
       const given = {
         connect: monitor.connect,
+        connectSpare: async (...all: Parameters<RedisConnect>) =>
+          (await new Locator(await loadRedisDriver("spare"), target).connect(...all)).connection,
         prefix,
         creates,
         label,

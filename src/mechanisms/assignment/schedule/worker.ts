@@ -79,6 +79,8 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   #reported: string | undefined;
   /** The id of the next claim. It lets the worker recognise its claim after a lost reply. */
   #claim: string | undefined;
+  /** The claim that the worker held at its latest turn. */
+  #running: string | undefined;
   /** The record on which the next turn acts, so that a lost reply repeats only the write. */
   #seen: ScheduleReply | undefined;
   #latest: ScheduleReply | undefined;
@@ -130,6 +132,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
 
   async #turn({ reports, held, want, timeoutMs }: kit.TurnRequest<RunTask, never>): Promise<Reply> {
     const [report, running] = [reports[0], held()[0]];
+    this.#running = running?.claim;
     if (report !== undefined) {
       const { task, outcome } = report;
       const how = outcome.is === "refused" ? "release" : outcome.is;
@@ -141,6 +144,13 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     if (running === undefined) return want === 0 ? waitFor(Infinity) : await this.#claimNext();
     const extend = { do: "extend", claim: running.claim, claimMs: this.claimMs } as const;
     return (await this.#step(extend, timeoutMs)).ok ? waitFor(Infinity) : { is: "lost" };
+  }
+
+  async renew(timeoutMs: number, claimMs: number = this.claimMs): Promise<boolean> {
+    const [claim, key] = [this.#running, this.#on.key("state")];
+    if (claim === undefined) return false;
+    const step = { do: "extend", key, claim, claimMs } as const;
+    return (await this.#on.urgent.step(scheduleSteps, step, { timeoutMs })).ok;
   }
 
   prepare(

@@ -72,8 +72,9 @@ export function runInOrder<A, R>(
   procedure: Procedure<A, R>,
   args: A,
   { signal, timeoutMs, isUrgent }: RunOptions = {},
+  keyspace: Keyspace = on.layer.keyspace,
 ): Promise<R> {
-  const { keyspace, prefix } = on.layer;
+  const { prefix } = on.layer;
   const traffic = trafficOf(on.layer);
   sendGathered(traffic.gathered);
   const reply = keyspace.run(procedure, args, { signal, timeoutMs, prefix, isUrgent });

@@ -267,7 +267,8 @@ export class Ticket {
   }
 
   extend(ttlMs: number, call?: CallOptions): Promise<Deadline> {
-    return this.#run(extend, { ...this.#named, ttlMs }, asUrgent(call));
+    const spare = this.on.layer.keyspace.spare?.();
+    return runInOrder(this.on, extend, { ...this.#named, ttlMs }, asUrgent(call), spare);
   }
 
   whyBlocked(position: QueuePosition): string {

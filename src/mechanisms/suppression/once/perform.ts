@@ -8,10 +8,12 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
+import { Limiter } from "../../../base/limiter.ts";
 import { Backoff, retry } from "../../../base/ports/backoff.ts";
 import { idle, sleep } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import type { Keyspace } from "../../../contract/keyspace.ts";
 import { uploadMsOf } from "../../../contract/send-window.ts";
 import { attemptMs } from "../../kit/call-time.ts";
 import {
@@ -81,7 +83,10 @@ export interface Claimed {
   readonly until: number;
 }
 
-type ClaimOf = Pick<Claimed, "key" | "claim" | "claimMs">;
+interface ClaimOf extends Pick<Claimed, "key" | "claim" | "claimMs"> {
+  /** Until this monotonic time, the claim is extended in advance and needs no renewal. */
+  coveredUntil?: number;
+}
 
 /** The result of the work, or why it cannot be stored. */
 export interface Finished {
@@ -109,6 +114,7 @@ const PROBE_MS = 7_000;
 /** A result counts as the cause of its timeouts after this many, with successful probes between. */
 const REPEATS_MAX = 3;
 const SLOWER_MAX = 4;
+const UPLOADS = new WeakMap<Keyspace, Limiter>();
 /** The longest pause after a failed renewal, as a share of `claimMs`. */
 const RETRY_SHARE = 1 / 15;
 /** With each renewal, an earlier slow reply counts this much less. */
@@ -202,7 +208,7 @@ export async function perform(
  */
 function keepRenewing(
   on: PrimitiveObject,
-  claimed: Claimed,
+  claimed: Claimed & ClaimOf,
   claim: Claim,
   attempt: Resolvable,
 ): () => void {
@@ -215,6 +221,8 @@ function keepRenewing(
   let slowestMs = ageMs;
   const renew = async (): Promise<void> => {
     const sentAt = clock.monotonicMs();
+    const { coveredUntil = 0 } = claimed;
+    if (sentAt < coveredUntil) return renewAfter((confirmedAt = coveredUntil), 0);
     // More frequent renewals would add load to a backend that is already slow.
     const grownMs = Math.min(GROWTH_MAX * claimMs, claimMs + reconnectMs(slowestMs));
     const forMs = claimed.mayGrow ? grownMs : claimMs;
@@ -299,35 +307,50 @@ async function report(on: PrimitiveObject, claimed: ClaimOf, step: Step): Promis
 
 /**
  * Returns a function that makes one attempt to store a result. After a timeout, a large result gets
- * more time. If only that result keeps timing out, it leaves half of the time to the other calls.
+ * more time, and waits for the other such results of its connection. If only that result keeps
+ * timing out, it leaves half of the time to the other calls.
  */
 function resultSender(on: PrimitiveObject, claimed: ClaimOf, step: Step): () => Promise<boolean> {
-  const { clock, closing } = on.layer;
-  let [timeoutMs, repeats] = [attemptMs(claimed.claimMs), 0];
+  const { clock, closing, keyspace } = on.layer;
   const neededMs = uploadMsOf(step);
+  let [timeoutMs, repeats, hasTimedOut] = [attemptMs(claimed.claimMs), 0, false];
+  if (neededMs === 0) return () => send(on, claimed, step, timeoutMs);
   const onTimeout = async (error: unknown): Promise<never> => {
-    if (neededMs === 0 || !QuorateError.is(error, "TIMEOUT")) throw error;
+    if (!QuorateError.is(error, "TIMEOUT")) throw error;
+    hasTimedOut = true;
     // This changes nothing, and waits in the same queue. So it fails in an outage or an overload.
     const probe = send(on, { ...claimed, claim: `${claimed.claim}0` }, { do: "release" }, PROBE_MS);
     repeats = (await probe.catch(() => undefined)) === undefined ? 0 : repeats + 1;
     // If the probe fails too, the result may be filling a link that is even slower.
     if (timeoutMs < neededMs * (repeats === 0 ? SLOWER_MAX : 1)) timeoutMs *= 2;
     if (repeats === REPEATS_MAX)
-      warn(
-        on,
-        "a large result cannot be sent",
-        "It keeps timing out. Return less, or raise sessionTtlMs.",
-      );
-    if (repeats >= REPEATS_MAX) await sleep(idle(clock), timeoutMs, closing);
+      warn(on, "a large result cannot be sent", "It keeps timing out. Return less.");
     throw error;
   };
-  const attempt = (): Promise<boolean> => send(on, claimed, step, timeoutMs).catch(onTimeout);
-  if (neededMs < claimed.claimMs * (1 - RENEW_SHARE)) return attempt;
-  // A renewal may not pass the upload, so the claim must cover it in advance. The time does not
-  // grow, because it also delays the recovery from a crash.
-  const claimMs = claimed.claimMs + Math.min(neededMs, timeoutMs);
-  const renewal = { do: "extend", claimMs, isAutomatic: true } as const;
-  return () => send(on, claimed, renewal, PROBE_MS).then(attempt, attempt);
+  const attempt = async (): Promise<boolean> => {
+    const coverMs = hasTimedOut ? timeoutMs : Math.min(neededMs, timeoutMs);
+    if (coverMs >= claimed.claimMs * RENEW_SHARE) await extendInAdvance(on, claimed, coverMs);
+    return await send(on, claimed, step, timeoutMs).catch(onTimeout);
+  };
+  return async () => {
+    if (repeats >= REPEATS_MAX) await sleep(idle(clock), timeoutMs, closing);
+    // An edge runtime may drop a call, which then never frees its slot.
+    if (!hasTimedOut || keyspace.spansRequests === true) return await attempt();
+    const uploads = UPLOADS.get(keyspace) ?? new Limiter(1, clock);
+    UPLOADS.set(keyspace, uploads);
+    return await uploads.run(on.object, {}, attempt);
+  };
+}
+
+/** Makes renewals unnecessary for `coverMs`, because they would make an upload conflict. Never rejects. */
+async function extendInAdvance(
+  on: PrimitiveObject,
+  claimed: ClaimOf,
+  coverMs: number,
+): Promise<void> {
+  const until = on.layer.clock.monotonicMs() + coverMs;
+  const step = { do: "extend", claimMs: claimed.claimMs + coverMs, isAutomatic: true } as const;
+  if (await send(on, claimed, step, PROBE_MS).catch(() => false)) claimed.coveredUntil = until;
 }
 
 /** Returns false if another call has taken over the key. */

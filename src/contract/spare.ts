@@ -1,0 +1,192 @@
+/**
+ * A second client for renewals. A renewal cannot pass a large value that is in a socket's buffer.
+ * But a slow link gives each of its connections a share, so the renewal goes on another one.
+ *
+ * Invariants:
+ * - I1 The second client is opened only while a transfer blocks the main one. It is closed when it
+ *   is unused or disconnected.
+ * - I2 A request goes to the main client if the second does not open in half of its timeout.
+ * - I3 A reply counts only if both clients know the same lineage. Otherwise a session could outlive
+ *   a failover that has lost its keys.
+ */
+import { fail, type Outcome, QuorateError } from "../base/errors.ts";
+import { type Clock, idle, sleep } from "../base/ports/clock.ts";
+import { onAbort } from "../base/ports/on-abort.ts";
+import { type CallOptions, type Keyspace, TIMEOUT_MS } from "./keyspace.ts";
+
+/** A full batch of small calls stays below this size. */
+export const LARGE_BYTES: number = 64 << 10;
+/** A large transfer blocks its connection after this long. */
+export const BLOCKED_MS = 1_000;
+/** How often a waiting renewal checks whether its connection is blocked. */
+const CHECK_MS = 250;
+/** The second client counts as stalled if it has a request and gets no reply for this long. */
+const STALLED_MS = 1_500;
+const REOPEN_MS = 3_000;
+const UNUSED_MS = 15_000;
+
+export class Spare {
+  /** Sends `call` and `run` through the second client. */
+  readonly #keyspace: Keyspace;
+  readonly #main: Keyspace;
+  readonly #clock: Clock;
+  readonly #open: (signal: AbortSignal) => Promise<Keyspace>;
+  readonly #closing = new AbortController();
+  #client: Keyspace | undefined;
+  /** Set while the second client opens. It aborts when that attempt ends. */
+  #opening: AbortSignal | undefined;
+  #failedAt = -Infinity;
+  #requests = 0;
+  /** When the requests last made progress. */
+  #movedAt = 0;
+  #cancelClose = (): void => {};
+
+  constructor(main: Keyspace, clock: Clock, open: (signal: AbortSignal) => Promise<Keyspace>) {
+    this.#main = main;
+    this.#clock = clock;
+    this.#open = open;
+    this.#keyspace = {
+      get guarantee() {
+        return main.guarantee;
+      },
+      label: main.label,
+      batchesCalls: main.batchesCalls,
+      call: (request, options) => this.#use(options, (each, left) => each.call(request, left)),
+      run: (procedure, args, options) =>
+        this.#use(options, (each, left) => each.run(procedure, args, left)),
+      watch: (request, options) => main.watch(request, options),
+      observe: (listener) => main.observe(listener),
+      close: () => this.close(),
+    };
+  }
+
+  /** False if renewals cannot pass a transfer at present. */
+  get works(): boolean {
+    const now = this.#clock.monotonicMs();
+    const isStalled = this.#requests > 0 && now - this.#movedAt >= STALLED_MS;
+    return !isStalled && this.#mayOpen;
+  }
+
+  get #mayOpen(): boolean {
+    return this.#clock.monotonicMs() >= this.#failedAt + REOPEN_MS && !this.#closing.signal.aborted;
+  }
+
+  /** Implements `Keyspace.spare`. */
+  get(isBlocked: boolean): Keyspace | undefined {
+    return isBlocked && this.#mayOpen ? this.#keyspace : undefined;
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort();
+    await this.#drop(this.#client);
+  }
+
+  async #use<O extends CallOptions, R>(
+    options: O | undefined,
+    send: (keyspace: Keyspace, left: O) => Promise<R>,
+  ): Promise<R> {
+    const { signal, timeoutMs = TIMEOUT_MS } = options ?? {};
+    const beganAt = this.#clock.monotonicMs();
+    if (this.#requests++ === 0) this.#movedAt = beganAt;
+    try {
+      const client = this.#client ?? (await this.#awaitOpen(timeoutMs / 2, signal));
+      const leftMs = Math.max(1, Math.ceil(beganAt + timeoutMs - this.#clock.monotonicMs()));
+      const reply = await send(client ?? this.#main, { ...options, timeoutMs: leftMs } as O);
+      if (client !== undefined) this.#requireSameLineage(client);
+      this.#movedAt = this.#clock.monotonicMs();
+      return reply;
+    } catch (error) {
+      // The caller's own connection is still open, so it must not get CLOSED.
+      if (!QuorateError.is(error, "CLOSED") || this.#closing.signal.aborted) throw error;
+      throw this.#unavailable("has lost its connection for renewals", error.outcome);
+    } finally {
+      this.#requests--;
+      this.#closeIfUnused();
+    }
+  }
+
+  async #awaitOpen(limitMs: number, signal?: AbortSignal): Promise<Keyspace | undefined> {
+    if (!this.#mayOpen) return undefined;
+    const over = new AbortController();
+    const opening = (this.#opening ??= this.#dial());
+    const stops = [signal, opening].map((each) => onAbort(each, () => over.abort()));
+    if (signal?.aborted !== true) await sleep(this.#clock, limitMs, over.signal);
+    for (const stop of stops) stop();
+    return this.#client;
+  }
+
+  #dial(): AbortSignal {
+    const [ended, { signal }] = [new AbortController(), this.#closing];
+    const adopt = (client: Keyspace): void => {
+      this.#client = client;
+      this.#movedAt = this.#clock.monotonicMs();
+      this.#closeIfUnused();
+      client.observe((state) => {
+        if (state !== "connected" || signal.aborted)
+          this.#clock.soon(() => void this.#drop(client));
+      });
+    };
+    void this.#open(signal)
+      .then(adopt, () => void (this.#failedAt = this.#clock.monotonicMs()))
+      .then(() => {
+        this.#opening = undefined;
+        ended.abort();
+      });
+    return ended.signal;
+  }
+
+  #requireSameLineage(client: Keyspace): void {
+    if (JSON.stringify(client.lineage?.()) === JSON.stringify(this.#main.lineage?.())) return;
+    this.#failedAt = this.#clock.monotonicMs();
+    void this.#drop(client);
+    throw this.#unavailable("has changed in a failover or a restore", "indefinite");
+  }
+
+  #unavailable(what: string, outcome: Outcome): QuorateError {
+    return fail("UNAVAILABLE", { object: this.#main.label, what, remedy: "Try again.", outcome });
+  }
+
+  #closeIfUnused(): void {
+    this.#cancelClose();
+    if (this.#client === undefined) return;
+    this.#cancelClose = idle(this.#clock).after(UNUSED_MS, () => {
+      if (this.#requests === 0) void this.#drop(this.#client);
+    });
+  }
+
+  async #drop(client: Keyspace | undefined): Promise<void> {
+    if (client === undefined || client !== this.#client) return;
+    this.#client = undefined;
+    this.#cancelClose();
+    await client.close();
+  }
+}
+
+/**
+ * Settles like `waiting`. Until then, it calls `send` whenever a transfer blocks `keyspace`, one
+ * call at a time. A result of `send` other than undefined ends the wait, and its errors are ignored.
+ */
+export function whileBlocked<R>(
+  { keyspace, clock }: { readonly keyspace: Keyspace; readonly clock: Clock },
+  waiting: Promise<R>,
+  send: (spare: Keyspace) => Promise<R | undefined>,
+): Promise<R> {
+  if (keyspace.spare === undefined) return waiting;
+  return new Promise((resolve, reject) => {
+    let isOver = false;
+    const check = async (): Promise<void> => {
+      const spare = keyspace.spare?.();
+      const result = spare && (await send(spare).catch(() => undefined));
+      if (result !== undefined) resolve(result);
+      else if (!isOver) cancel = checkLater();
+    };
+    const checkLater = () => clock.after(CHECK_MS, () => void check(), { idle: true });
+    let cancel = checkLater();
+    const end = (): void => {
+      isOver = true;
+      cancel();
+    };
+    waiting.then(end, end);
+    waiting.then(resolve, reject);
+  });
+}

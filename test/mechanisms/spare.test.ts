@@ -1,0 +1,159 @@
+/** Tests in virtual time that renewals pass a transfer which blocks their connection. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { sleep } from "../../src/base/ports/clock.ts";
+import { prng } from "../../src/base/prng.ts";
+import type { Lineage } from "../../src/contract/epoch.ts";
+import type { Keyspace } from "../../src/contract/keyspace.ts";
+import { Spare } from "../../src/contract/spare.ts";
+import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
+import { schedule } from "../../src/mechanisms/assignment/schedule/schedule.ts";
+import { openSession } from "../../src/mechanisms/membership/session/session.ts";
+import { lock } from "../../src/mechanisms/selection/lock/lock.ts";
+import { once } from "../../src/mechanisms/suppression/once/once.ts";
+import { type Virtual, virtual } from "../../src/testing/index.ts";
+import { wrapped } from "../support/wrapped.ts";
+
+const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
+const STATUS = { kind: "status" } as const;
+
+/** Returns a connection whose requests wait while `link.blockedUntil` is in the future. */
+function blockable({ q, clock }: Virtual) {
+  const link = {
+    blockedUntil: 0,
+    /** How long the second client takes to open. */
+    dialMs: 100,
+    dials: 0,
+    open: 0,
+    spareLineage: undefined as Lineage | undefined,
+    block: (ms: number) => void (link.blockedUntil = clock.elapsedMs + ms),
+  };
+  const isBlocked = (): boolean => clock.elapsedMs < link.blockedUntil;
+  const free = async (): Promise<void> => {
+    if (isBlocked()) await clock.sleep(link.blockedUntil - clock.elapsedMs);
+  };
+  const on = wrapped(q, (inner) => ({
+    batchesCalls: undefined,
+    call: (...all) => free().then(() => inner.call(...all)),
+    run: (...all) => free().then(() => inner.run(...all)),
+    spare: () => spare.get(isBlocked()),
+  }));
+  const open = async (signal: AbortSignal): Promise<Keyspace> => {
+    link.dials++;
+    await sleep(q.commitment.clock, link.dialMs, signal);
+    link.open++;
+    const close = async (): Promise<void> => void link.open--;
+    return { ...wrapped(q).commitment.keyspace, lineage: () => link.spareLineage, close };
+  };
+  const spare: Spare = new Spare(on.commitment.keyspace, q.commitment.clock, open);
+  const startSession = () =>
+    openSession(on.commitment.keyspace, q.commitment.clock, { ttlMs: 10_000, entropy: prng(1) });
+  return { on, link, spare, startSession };
+}
+
+test("[PROC-SPARE] a session outlasts a long transfer, and its second client is open only then", async () => {
+  await using world = await virtual();
+  const [{ clock }, { link, startSession }] = [world, blockable(world)];
+  const { signal } = await startSession();
+  await clock.advance(20_000);
+  assert.equal(link.dials, 0);
+  link.block(60_000);
+  await clock.advance(60_000);
+  assert.deepEqual([signal.aborted, link.dials, link.open], [false, 1, 1]);
+  await clock.advance(20_000);
+  assert.deepEqual([signal.aborted, link.open], [false, 0]);
+});
+
+test("[PROC-SPARE] a store with another lineage does not renew a session", async () => {
+  await using world = await virtual();
+  const { link, startSession } = blockable(world);
+  const { signal } = await startSession();
+  link.spareLineage = { store: 1, skips: [[5, 9]] };
+  link.block(20_000);
+  await world.clock.advance(10_000);
+  assert.ok(signal.aborted && link.dials > 0);
+  await world.clock.advance(20_000);
+});
+
+test("[PROC-SPARE] a request uses the main client if the second does not open", async () => {
+  await using world = await virtual();
+  const [{ clock }, { link, spare }] = [world, blockable(world)];
+  link.dialMs = 60_000;
+  link.block(3_000);
+  const reply = spare.get(true)?.call(STATUS, { timeoutMs: 4_000 });
+  await clock.advance(1_600);
+  assert.equal(spare.works, false);
+  assert.ok(reply && (await clock.runUntil(reply)));
+  assert.equal(clock.elapsedMs, 3_000);
+  await spare.close();
+  await clock.advance(1);
+  assert.equal(link.open, 0);
+});
+
+type Start = (
+  world: Virtual,
+  on: ReturnType<typeof blockable>["on"],
+  work: (attempt: { signal: AbortSignal }) => Promise<void>,
+  signal: AbortSignal,
+) => unknown;
+
+const WORK: Record<string, Start> = {
+  "a call of once": ({ q }, on, work) =>
+    Promise.all([on, q].map((each) => once(each, "o", ONCE).run("k", work, { waitMs: 600_000 }))),
+  "a job": async ({ q, clock }, on, work, signal) => {
+    await q.queue("q").add(0);
+    queue(on, "q").work(work, { signal });
+    await clock.sleep(500);
+    q.queue("q").work(work, { signal });
+  },
+  "a scheduled run": async ({ q, clock }, on, work, signal) => {
+    const plan = { at: new Date(q.commitment.clock.wallMs() + 100) };
+    schedule(on, "s", plan).work(work, { signal });
+    await clock.sleep(500);
+    q.schedule("s", plan).work(work, { signal });
+  },
+};
+
+for (const [what, start] of Object.entries(WORK))
+  for (const workMs of [5_000, 100_000])
+    test(`[PROC-SPARE] ${what} that takes ${workMs} ms runs once beside a transfer of 90 s`, async () => {
+      await using world = await virtual();
+      const [{ clock }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+      const lost: boolean[] = [];
+      let runs = 0;
+      const work = async ({ signal }: { signal: AbortSignal }): Promise<void> => {
+        runs++;
+        await clock.sleep(workMs);
+        lost.push(signal.aborted);
+      };
+      start(world, on, work, stop.signal);
+      await clock.advance(1_000);
+      link.block(90_000);
+      await clock.advance(250_000);
+      stop.abort();
+      await clock.advance(30_000);
+      assert.deepEqual([runs, lost], [1, [false]]);
+    });
+
+test("[PROC-SPARE] extend and extendLease pass a transfer", async () => {
+  await using world = await virtual();
+  const [{ clock }, { on, link }] = [world, blockable(world)];
+  const [jobs, pay, door] = [queue(on, "q"), once(on, "o", ONCE), lock(on, "l")];
+  await jobs.add(0);
+  const [
+    {
+      jobs: [job],
+    },
+    begun,
+    lease,
+  ] = [await jobs.claim(), await pay.begin("k"), await door.lease({ ttlMs: 9_000 })];
+  assert.ok(job && begun.ok && !begun.duplicate && lease.ok);
+  link.block(60_000);
+  const calls = [
+    jobs.extend(job.claimId),
+    pay.extend(begun.claimId),
+    door.extendLease(lease.id, 9_000),
+  ];
+  assert.ok((await clock.runUntil(Promise.all(calls))).every(({ ok }) => ok));
+  assert.ok(clock.elapsedMs < 1_000);
+});
