@@ -184,8 +184,9 @@ export interface Keyspace {
   close(): Promise<void>;
 }
 
-/** A symbol, so that the options of a public method cannot set it. */
+/** These are symbols, so that the options of a public method cannot set them. */
 export const HEARTBEAT: unique symbol = Symbol("heartbeat");
+export const SPARE: unique symbol = Symbol("spare");
 export interface RunOptions extends CallOptions {
   /** A prefix for every key that the procedure uses. */
   readonly prefix?: Bytes | undefined;
@@ -198,6 +199,8 @@ export interface RunOptions extends CallOptions {
   readonly renewal?: Renewal | undefined;
   /** The etcd backend sends it while the call conflicts or pauses, and then evaluates the call again. */
   readonly [HEARTBEAT]?: CallHeartbeat | undefined;
+  /** Makes a primitive send the call on this result of `Keyspace.spare`. */
+  readonly [SPARE]?: Keyspace | undefined;
 }
 /**
  * A worker's `turn` also takes new work. The other two are short. The library sends an `automatic`

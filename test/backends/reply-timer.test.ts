@@ -95,6 +95,15 @@ for (const [what, mayBlockMs, holdsLock, seconds] of [
     assert.equal(await clock.runUntil(giveUp(upload)), seconds);
   });
 
+test("[PG-32] a large reply may take as long as it keeps arriving, if renewals pass it", async () => {
+  await using world = await virtual();
+  const { clock } = world;
+  const { timer } = start(world, 10_000, () => true);
+  const socket = { bytesRead: () => 40 * Math.min(clock.elapsedMs, 20_000) };
+  await assert.rejects(clock.runUntil(timer.wait(NEVER, { socket, sentBytes: 100, limitMs: 0 })));
+  assert.equal(Math.round(clock.elapsedMs / 1_000), 22);
+});
+
 for (const [what, sentBytes, readBytes, isBlocked] of [
   ["a slow upload", 1 << 20, 0, true],
   ["a slow download", 100, 1 << 20, true],

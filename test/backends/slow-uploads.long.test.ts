@@ -77,6 +77,22 @@ async function check(url: string): Promise<void> {
   }
 }
 
+/** Without a session, the first request of the spare connection is a procedure. */
+async function checkLease(url: string): Promise<void> {
+  using link = await slowUplink(url);
+  await using near = await connect(url, QUIET);
+  await using far = await connect(link.url, QUIET);
+  const lease = await far.lock("leased").lease({ ttlMs: 4_000 });
+  assert.ok(lease.ok);
+  const timeoutMs = 60_000;
+  const upload = far.kv.put("k", RESULT.slice(0, 700_000), { timeoutMs });
+  await sleep(300);
+  const extended = far.lock("leased").extendLease(lease.id, 60_000, { timeoutMs });
+  await sleep(5_000);
+  assert.equal((await near.lock("leased").lease({ ttlMs: 1_000, waitMs: 0 })).ok, false);
+  assert.ok((await Promise.all([extended, upload]))[0].ok);
+}
+
 const BACKENDS = [
   ["PostgreSQL", postgresMissing, startPostgres],
   ["Redis", redisMissing, startRedis],
@@ -91,7 +107,9 @@ describe("slow uploads", { concurrency: true, timeout: 400_000 }, () => {
       async (t) => {
         const server = await start();
         t.after(() => server.stop());
-        await check("url" in server ? server.url : `etcd://${server.endpoint}`);
+        const url = "url" in server ? server.url : `etcd://${server.endpoint}`;
+        await checkLease(url);
+        await check(url);
       },
     );
 });

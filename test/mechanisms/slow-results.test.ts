@@ -160,6 +160,27 @@ test("[PROC-URGENT] a stopped worker stores a slow result while another handler 
   for (const { id } of added) assert.ok((await jobs.result(id, { waitMs: 0 })).ok);
 });
 
+test("[PROC-URGENT] a worker gets a payload whose download outlasts the usual timeout", async () => {
+  await using world = await virtual();
+  const [{ clock }, stop] = [world, new AbortController()];
+  await world.q.queue("jobs").add("x".repeat(1_000_000));
+  const on = wrapped(world.q, (inner) => ({
+    run: async (...all) => {
+      const [reply, { timeoutMs = 10_000 }] = [await inner.run(...all), all[2] ?? {}];
+      if (JSON.stringify(reply).length < 1_000_000) return reply;
+      await clock.sleep(Math.min(12_000, timeoutMs));
+      if (timeoutMs >= 12_000) return reply;
+      throw fail("TIMEOUT", { object: "x", what: "is slow", remedy: "", outcome: "indefinite" });
+    },
+  }));
+  let runs = 0;
+  queue(on, "jobs").work(() => void runs++, { signal: stop.signal });
+  await clock.advance(40_000);
+  stop.abort();
+  await clock.advance(30_000);
+  assert.equal(runs, 1);
+});
+
 test("[PROC-URGENT] once sends no renewal that would conflict with the upload of its result", async () => {
   await using world = await virtual();
   let [uploads, conflicts] = [0, 0];

@@ -6,6 +6,7 @@ import { prng } from "../../src/base/prng.ts";
 import type { Lineage } from "../../src/contract/epoch.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import { Spare } from "../../src/contract/spare.ts";
+import { group } from "../../src/mechanisms/assignment/group/group.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { schedule } from "../../src/mechanisms/assignment/schedule/schedule.ts";
 import { openSession } from "../../src/mechanisms/membership/session/session.ts";
@@ -25,6 +26,8 @@ function blockable({ q, clock }: Virtual) {
     dialMs: 100,
     dials: 0,
     open: 0,
+    /** The arguments of the procedures that the second client has run. */
+    passed: [] as string[],
     spareLineage: undefined as Lineage | undefined,
     block: (ms: number) => void (link.blockedUntil = clock.elapsedMs + ms),
   };
@@ -43,7 +46,10 @@ function blockable({ q, clock }: Virtual) {
     await sleep(q.commitment.clock, link.dialMs, signal);
     link.open++;
     const close = async (): Promise<void> => void link.open--;
-    return { ...wrapped(q).commitment.keyspace, lineage: () => link.spareLineage, close };
+    const { keyspace } = wrapped(q, (inner) => ({
+      run: (...all) => (link.passed.push(JSON.stringify(all[1])), inner.run(...all)),
+    })).commitment;
+    return { ...keyspace, lineage: () => link.spareLineage, close };
   };
   const spare: Spare = new Spare(on.commitment.keyspace, q.commitment.clock, open);
   const startSession = () =>
@@ -135,25 +141,67 @@ for (const [what, start] of Object.entries(WORK))
       assert.deepEqual([runs, lost], [1, [false]]);
     });
 
-test("[PROC-SPARE] extend and extendLease pass a transfer", async () => {
+test("[PROC-SPARE] manual renewals that a transfer holds up keep their claims and leases", async () => {
   await using world = await virtual();
   const [{ clock }, { on, link }] = [world, blockable(world)];
-  const [jobs, pay, door] = [queue(on, "q"), once(on, "o", ONCE), lock(on, "l")];
+  const [jobs, pay] = [
+    queue(on, "q", { claimMs: 9_000 }),
+    once(on, "o", { ...ONCE, claimMs: 9_000 }),
+  ];
+  const [door, team] = [lock(on, "l"), group(on, "g", { partitions: 1 })];
   await jobs.add(0);
-  const [
-    {
-      jobs: [job],
-    },
-    begun,
-    lease,
-  ] = [await jobs.claim(), await pay.begin("k"), await door.lease({ ttlMs: 9_000 })];
+  const [job] = (await jobs.claim()).jobs;
+  const [begun, lease] = [await pay.begin("k"), await door.lease({ ttlMs: 9_000 })];
+  const member = await clock.runUntil(team.lease({ ttlMs: 9_000 }));
   assert.ok(job && begun.ok && !begun.duplicate && lease.ok);
-  link.block(60_000);
-  const calls = [
-    jobs.extend(job.claimId),
+  await clock.advance(5_000);
+  link.block(8_000);
+  const calls = Promise.all([
+    jobs.extend(job.claimId, { progress: 1 }),
     pay.extend(begun.claimId),
     door.extendLease(lease.id, 9_000),
-  ];
-  assert.ok((await clock.runUntil(Promise.all(calls))).every(({ ok }) => ok));
-  assert.ok(clock.elapsedMs < 1_000);
+    team.extendLease(member.id, 9_000),
+  ]);
+  await clock.advance(7_000);
+  assert.equal((await world.q.once("o", ONCE).get("k"))?.state, "running");
+  assert.deepEqual((await world.q.queue("q", { claimMs: 9_000 }).claim({ waitMs: 0 })).jobs, []);
+  assert.ok((await clock.runUntil(calls)).every(({ ok }) => ok));
 });
+
+test("[PROC-SPARE] extendLease calls keep their order beside a transfer", async () => {
+  await using world = await virtual();
+  const [{ clock }, { on, link }] = [world, blockable(world)];
+  const lease = await lock(on, "l").lease({ ttlMs: 60_000 });
+  assert.ok(lease.ok);
+  link.block(8_000);
+  const short = lock(on, "l").extendLease(lease.id, 2_000);
+  await clock.advance(3_000);
+  await clock.runUntil(Promise.all([short, lock(on, "l").extendLease(lease.id, 60_000)]));
+  await clock.advance(30_000);
+  assert.equal((await world.q.lock("l").lease({ ttlMs: 1_000, waitMs: 0 })).ok, false);
+});
+
+test("[PROC-SPARE] an extend does not pass the large result of its own claim", async () => {
+  await using world = await virtual();
+  const [{ clock }, { on, link }] = [world, blockable(world)];
+  const pay = once(on, "o", ONCE);
+  const begun = await pay.begin("k");
+  assert.ok(begun.ok && !begun.duplicate);
+  link.block(2_000);
+  const calls = [pay.finish(begun.claimId, "x".repeat(100_000)), pay.extend(begun.claimId)];
+  await clock.runUntil(Promise.all(calls));
+  assert.equal(link.dials, 0);
+});
+
+for (const [what, start] of Object.entries(WORK))
+  test(`[PROC-SPARE] ${what} that ends after a stop does not wait for a transfer`, async () => {
+    await using world = await virtual();
+    const [{ clock }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+    start(world, on, () => clock.sleep(5_000), stop.signal);
+    await clock.advance(1_000);
+    link.block(60_000);
+    stop.abort();
+    await clock.advance(6_000);
+    assert.ok(link.passed.some((args) => /"finish"|"done"/.test(args)));
+    await clock.advance(90_000);
+  });

@@ -140,8 +140,9 @@ export abstract class CommandClient implements keyspace.Keyspace {
   }
 
   /** Implements `TimerOptions.mayBlock`. */
-  protected mayBlock(): boolean {
-    return this.renewals?.works === true && (this.runner.isAwaited || this.commits.isAwaited);
+  protected mayBlock(transfer: "upload" | "download"): boolean {
+    const isAwaited = transfer === "download" || this.runner.isAwaited || this.commits.isAwaited;
+    return isAwaited && this.renewals?.works === true;
   }
 
   epoch(): number {

@@ -9,7 +9,7 @@
  *   But a large request gets twice the time of a slow one before it, up to `UPLOAD_TTL_SHARE`.
  * - I3 A request behind a large one gets at least until that one's deadline.
  * - I4 A large request that follows a slow one may take as long as on the slowest link, but only
- *   while `mayBlock` allows it.
+ *   while `mayBlock` allows it. A large reply may then take as long as its bytes keep arriving.
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import { uploadMs } from "../../contract/send-window.ts";
@@ -34,8 +34,8 @@ interface Transfer {
 export interface TimerOptions {
   /** Without it, no request gets extra time. */
   readonly sessionTtlMs?: number | undefined;
-  /** Reports whether a caller still waits for the upload, and renewals can pass it. */
-  readonly mayBlock?: () => boolean;
+  /** Reports whether renewals can pass the transfer. For an upload, a caller must also still wait. */
+  readonly mayBlock?: (transfer: "upload" | "download") => boolean;
 }
 
 interface Flight {
@@ -84,11 +84,8 @@ export class ReplyTimer {
     const mayBeSlow =
       this.#upload.ms >= SILENCE_MS && transfer.sentBytes >= LARGE_BYTES && !transfer.holdsLock;
     const blocksUntil = mayBeSlow ? deadline + uploadMs(transfer.sentBytes) : 0;
-    this.#flights.set(transfer, {
-      sentAt,
-      bytesReadBefore: socket.bytesRead?.() ?? 0,
-      blocksUntil,
-    });
+    const bytesReadBefore = socket.bytesRead?.() ?? 0;
+    this.#flights.set(transfer, { sentAt, bytesReadBefore, blocksUntil });
     return new Promise((resolve, reject) => {
       let [bytesRead, hasEnded] = [socket.bytesRead?.(), false];
       const end = (): void => {
@@ -106,8 +103,11 @@ export class ReplyTimer {
         if (hasEnded) return;
         const before = bytesRead;
         bytesRead = socket.bytesRead?.();
-        if (bytesRead !== before)
-          deadline = Math.max(deadline, Math.min(now + 2 * CHECK_MS, sentAt + this.#extendedMsMax));
+        if (bytesRead !== before) {
+          const isLarge = (bytesRead ?? 0) - bytesReadBefore >= LARGE_BYTES && !transfer.holdsLock;
+          const extraMs = isLarge && this.#mayBlock?.("download") ? Infinity : this.#extendedMsMax;
+          deadline = Math.max(deadline, Math.min(now + 2 * CHECK_MS, sentAt + extraMs));
+        }
         if (now >= deadline && this.#mayGoOn(now)) deadline = now + CHECK_MS;
         if (now < deadline) return void (cancel = checkIn(Math.min(CHECK_MS, deadline - now)));
         end();
@@ -127,7 +127,7 @@ export class ReplyTimer {
 
   #mayGoOn(now: number): boolean {
     const isSlow = [...this.#flights.values()].some(({ blocksUntil }) => now < blocksUntil);
-    return isSlow && this.#mayBlock?.() === true;
+    return isSlow && this.#mayBlock?.("upload") === true;
   }
 
   #deadlineOf({ sentBytes, limitMs }: Transfer, now: number): number {

@@ -170,7 +170,8 @@ export class Rounds {
     // Claim the role before requesting the commit lock. Clients whose claim fails then post their
     // calls. If they queued for the lock, they would delay the new executor until it seemed silent.
     const bid = this.#options.backend.canUseExecutor && !isBypassing ? this.#role.bid : undefined;
-    if (bid !== undefined) {
+    // A new client first needs the store's time from a reply.
+    if (bid !== undefined || !Number.isFinite(this.#options.backend.now())) {
       this.#observe(await link.sync({ ...this.#request([], []), claim: bid }, false));
       if (this.#role.isHeld && this.#role.hasSlowLink) this.forgetRefusals();
       isFresh = true;

@@ -85,7 +85,8 @@ export class Connection {
     const timeoutMs = Math.ceil(lockMs + limitMs + NETWORK_MS);
     const rows = this.#last.then(async () => {
       const session = await this.open();
-      const [sentBytes, holdsLock] = [(json ?? text).length, this.#inTransaction];
+      const sentBytes = (json ?? text).length;
+      const holdsLock = this.#inTransaction || this.keepsTransaction;
       const transfer = { socket: session, sentBytes, limitMs: timeoutMs, holdsLock };
       try {
         if (json === undefined)

@@ -126,7 +126,9 @@ async function openOnce(options: PostgresOptions, signal?: AbortSignal): Promise
   let dial = connect;
   const redial: SqlConnect = (events) => dial(events);
   const dialer = new Dialer(options);
-  const reading = new Connection(redial, clock, options);
+  // No renewal waits behind a read.
+  const mayBlock = (transfer: string): boolean => transfer === "download";
+  const reading = new Connection(redial, clock, { ...options, mayBlock });
   let opened: Postgres | undefined;
   try {
     const find = options.createsSchema ? ensureStore : requireStore;
@@ -182,7 +184,10 @@ class Postgres extends CommandClient {
     this.#readConnection = reading;
     this.#commitConnection = options.isSpare
       ? reading
-      : new Connection(connect, clock, { ...options, mayBlock: () => this.mayBlock() });
+      : new Connection(connect, clock, {
+          ...options,
+          mayBlock: (transfer) => this.mayBlock(transfer),
+        });
     this.#messages = new Messages(
       schema,
       caller,

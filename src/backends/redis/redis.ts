@@ -143,7 +143,7 @@ class Redis extends CommandClient {
     const connection = (this.#connection = new Connection({
       ...shared,
       dialer,
-      mayBlock: () => this.mayBlock(),
+      mayBlock: (transfer) => this.mayBlock(transfer),
       onReply: (reply) => this.onReply(reply),
       usesNotices: () => this.listener.isSubscribed || this.needsNotices(),
       epoch: this.losses,

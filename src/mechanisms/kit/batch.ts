@@ -11,8 +11,8 @@
  * - I4 A batcher is kept only while it has steps, so an idle namespace takes no memory.
  * - I5 Before a batch with a large step, the renewals get a batch of their own.
  * - I6 Renewals bypass a stalled or very large batch through a second batcher. They then keep no order with other steps.
- * - I7 While a transfer blocks the connection, a manual renewal goes on the spare one. An automatic
- *   renewal goes on both, so it must be safe to repeat.
+ * - I7 While a transfer blocks the connection, an automatic renewal goes on the spare one too. So it
+ *   must be safe to repeat.
  *
  * Cost: one round trip and one flush per batch.
  */
@@ -23,12 +23,13 @@ import {
   type Keyspace,
   type Renewal,
   type RunOptions,
+  SPARE,
 } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { BATCH_KEYS_MAX, type Procedure, type Tx } from "../../contract/procedure.ts";
 import { bulkOf, SLOW_UPLOAD_BYTES, totalBulk } from "../../contract/send-window.ts";
 import { bypassesBatch, renewalsBefore } from "../../contract/shedding.ts";
-import { LARGE_BYTES, whileBlocked } from "../../contract/spare.ts";
+import { whileBlocked } from "../../contract/spare.ts";
 import { deferCall, type DeferredCall } from "../../contract/sql.ts";
 import { Batcher, type Call, OVERLAP_CALLS_MIN } from "./batcher.ts";
 import { readArguments } from "./procedure.ts";
@@ -154,13 +155,16 @@ class StepBatcher<S, R> extends Batcher<S, R> {
    */
   call(step: S, given: RunOptions): Promise<R> {
     const renewal = given.isUrgent ? this.#procedure.renewalOf?.(step) : undefined;
-    if (renewal === undefined) return this.#send(step, given);
-    const [{ layer }, options] = [this, { ...given, renewal }];
-    const sendOn = (keyspace: Keyspace): Promise<R> =>
-      batcherFor({ ...layer, keyspace }, this.#procedure).#send(step, options);
-    if (renewal === "automatic") return whileBlocked(layer, this.#send(step, options), sendOn);
-    const spare = renewal === "manual" ? layer.keyspace.spare?.() : undefined;
-    return spare && bulkOf(step) < LARGE_BYTES ? sendOn(spare) : this.#send(step, options);
+    const options = renewal === undefined ? given : { ...given, renewal };
+    const spare = given[SPARE];
+    if (spare !== undefined) return this.#sendOn(spare, step, options);
+    const sending = this.#send(step, options);
+    if (renewal !== "automatic") return sending;
+    return whileBlocked(this.layer, sending, (keyspace) => this.#sendOn(keyspace, step, options));
+  }
+
+  #sendOn(keyspace: Keyspace, step: S, options: RunOptions): Promise<R> {
+    return batcherFor({ ...this.layer, keyspace }, this.#procedure).#send(step, options);
   }
 
   #send(step: S, options: RunOptions): Promise<R> {

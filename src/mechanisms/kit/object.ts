@@ -11,6 +11,7 @@ import { formatValue, invalidValue, requireCallOptions } from "../../contract/ca
 import { unmetRequirements, type Requirement } from "../../contract/guarantee.ts";
 import {
   HEARTBEAT,
+  SPARE,
   type CallOptions,
   type ProcedureResult,
   type RunOptions,
@@ -271,8 +272,9 @@ export function asUrgent({
   signal,
   timeoutMs,
   [HEARTBEAT]: heartbeat,
+  [SPARE]: spare,
 }: RunOptions = {}): RunOptions {
-  return { signal, timeoutMs, isUrgent: true, [HEARTBEAT]: heartbeat };
+  return { signal, timeoutMs, isUrgent: true, [HEARTBEAT]: heartbeat, [SPARE]: spare };
 }
 
 type Named = Pick<PrimitiveObject, "object">;
@@ -285,8 +287,8 @@ export async function runProcedure<A, R>(
   options: CallOptions = {},
 ): Promise<ProcedureResult<R>> {
   requireCallOptions(on.object, options, {});
-  const { signal, timeoutMs } = options;
-  const { keyspace, prefix } = on.layer;
+  const { signal, timeoutMs, [SPARE]: spare }: RunOptions = options;
+  const [keyspace, { prefix }] = [spare ?? on.layer.keyspace, on.layer];
   const call = { signal, timeoutMs, prefix, isUrgent: on.isUrgent };
   return await withObjectName(on, keyspace.run(procedure, args, call));
 }

@@ -28,6 +28,7 @@ import {
   uploadMsOf,
   type WindowCall,
 } from "../../contract/send-window.ts";
+import { LARGE_BYTES } from "../../contract/spare.ts";
 import { exceedsLimit } from "./batch.ts";
 import { type Outcome, unstorableResult } from "./outcome.ts";
 import { isTransient } from "./transient.ts";
@@ -168,6 +169,10 @@ export class PendingOutcomes<A extends Reporter> {
   get extraMs(): number {
     const [item] = this.limit === 1 ? this.#sent : [];
     return item?.hasOutcome ? uploadMsOf(item.attempt.outcome) : 0;
+  }
+
+  get isSmall(): boolean {
+    return totalBulk(this.#sent.map(sizeOfItem)) < LARGE_BYTES;
   }
 
   /** How many tasks this turn may claim. On a slow link, more would pile up outcomes. */

@@ -4,6 +4,7 @@
  * data that a successful attempt stores.
  */
 import type { Bytes } from "../../base/bytes.ts";
+import type { Keyspace } from "../../contract/keyspace.ts";
 import type { Bulky } from "../../contract/send-window.ts";
 import type { Traceable } from "./diagnostics.ts";
 import type { Outcome } from "./outcome.ts";
@@ -66,8 +67,10 @@ export interface TurnRequest<T, D> {
   readonly leaves: boolean;
   /** The timeout of each request, in ms. */
   readonly timeoutMs: number;
-  /** Ends a long turn early. */
+  /** Ends the turn early, because it delays the outcomes of a stopped worker. */
   readonly signal: AbortSignal | undefined;
+  /** The `SPARE` of the turn's requests. */
+  readonly spare: Keyspace | undefined;
   /** A source whose turns can conflict with other workers passes this as their `HEARTBEAT`. */
   readonly heartbeat: (mayHaveCommitted: boolean) => Promise<boolean>;
 }

@@ -8,6 +8,7 @@
  * - I3 The worker yields to the event loop after starting each handler. After `SLICE_MS` of
  *   starting handlers, it takes any turn that is due.
  * - I4 Once a turn has succeeded, only a stop ends the worker.
+ * - I5 After a stop, a small turn passes a large transfer, which may outlast `drainMs`.
  */
 import { fail, QuorateError } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
@@ -316,7 +317,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const { source } = this.#context;
     const items = this.#pending.take(this.#renewalDueAt);
     const timeoutMs = renewalTimeoutMs(this.#on, source.claimMs, source.shortClaimMs);
-    const { limit, bulkMax, claimsMax, extraMs } = this.#pending;
+    const { limit, bulkMax, claimsMax } = this.#pending;
+    // More time than closing takes would only keep the tasks from other workers.
+    const extraMsMax = this.#on.layer.closing.aborted ? DRAIN_MS : Infinity;
+    const extraMs = Math.min(this.#pending.extraMs, extraMsMax);
     const long = extraMs > 0 ? await this.#prepareLongTurn(timeoutMs, extraMs) : undefined;
     const sent = items.filter((item) => item.hasOutcome).map((item) => item.attempt);
     const progress = items.map((item) => item.progress).filter((each) => each !== undefined);
@@ -335,6 +339,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
     const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
     const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
+    const mayPass = !isWorking && !long && this.#pending.isSmall;
+    const spare = mayPass ? this.#on.layer.keyspace.spare?.() : undefined;
+    const passing = mayPass && spare === undefined ? new AbortController() : undefined;
     const request = {
       reports,
       progress,
@@ -350,7 +357,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         this.#isContended ? CONTENDED_TURN_MS : 0,
         starvedMs,
       ),
-      signal: long?.signal,
+      signal: (long ?? passing)?.signal,
+      spare,
       heartbeat: (mayHaveCommitted: boolean) => {
         if (long !== undefined) return Promise.resolve(false);
         const now = this.#clock.monotonicMs();
@@ -361,7 +369,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     };
     this.#isContended = this.#wasBlocked = false;
     const turn = source.turn(request);
-    const reply = await (long ? turn : this.#renewWhileBlocked(turn, timeoutMs));
+    const [reply, renewedAt] = long
+      ? [await turn, 0]
+      : await this.#renewWhileBlocked(turn, sentAt, timeoutMs, passing);
+    sentAt = Math.max(sentAt, renewedAt);
     [this.#isContended, this.#starvedAt] = [false, undefined];
     this.#hasWorked = true;
     if (reply.is === "lost") return this.#loseAll();
@@ -412,37 +423,49 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
 
   /** Without `hasReply`, the backend may be away. Such a wait does not count towards `STARVED_MS`. */
   async #heartbeat(now: number, timeoutMs: number, hasReply: boolean): Promise<boolean> {
-    const claim = this.#claim;
+    const [{ source }, claim] = [this.#context, this.#claim];
     this.#isContended = true;
     const hasOutcomes = this.#pending.size > 0;
     if (hasOutcomes && hasReply) this.#starvedAt ??= now;
     if (hasOutcomes && now - (this.#starvedAt ?? now) > STARVED_MS) return false;
     if (now < this.#renewalDueAt || claim?.isHeld() !== true) return false;
-    if ((await this.#renew(claim, now, timeoutMs)) && hasOutcomes) this.#starvedAt ??= now;
-    return true;
-  }
-
-  /** Renews only after half of the claim has passed, because a renewal can make the turn conflict. */
-  #renewWhileBlocked<R>(turn: Promise<R>, timeoutMs: number): Promise<R> {
-    return whileBlocked(this.#on.layer, turn, async () => {
-      this.#wasBlocked = true;
-      const [claim, now] = [this.#claim, this.#clock.monotonicMs()];
-      const dueAt = this.#renewalDueAt + this.#context.source.claimMs * (1 / 2 - RENEW_SHARE);
-      if (now >= dueAt && claim?.isHeld() === true) await this.#renew(claim, now, timeoutMs);
-      return undefined;
-    });
-  }
-
-  /** Returns true if this has moved the end of the claim. */
-  async #renew(claim: Claim, now: number, timeoutMs: number): Promise<boolean> {
-    const { source } = this.#context;
     const { claimMs } = source;
     // The turn meets the same error or loss, and handles it.
     const isRenewed = await source.renew(timeoutMs).catch(() => false);
-    // After a timeout, the next turn may have renewed the claim meanwhile.
-    if (!isRenewed || now < this.#renewalDueAt) return false;
-    claim.renewed(now, claimMs);
-    this.#renewalDueAt = now + claimMs * RENEW_SHARE;
+    if (isRenewed && this.#noteRenewal(now, claimMs) && hasOutcomes) this.#starvedAt ??= now;
+    return true;
+  }
+
+  /**
+   * Returns the turn's reply, and when its claims were last renewed. It renews them only after half
+   * of their time, because a renewal can make the turn conflict.
+   */
+  async #renewWhileBlocked<R>(
+    turn: Promise<R>,
+    sentAt: number,
+    timeoutMs: number,
+    passing: AbortController | undefined,
+  ): Promise<readonly [R, number]> {
+    const { source } = this.#context;
+    const { claimMs } = source;
+    // Without attempts, the turn itself may have claimed tasks.
+    let renewedAt = Math.min(sentAt, this.#renewalDueAt - claimMs * RENEW_SHARE);
+    const reply = await whileBlocked(this.#on.layer, turn, async () => {
+      this.#wasBlocked = true;
+      passing?.abort();
+      const now = this.#clock.monotonicMs();
+      if (now < renewedAt + claimMs / 2 || !(await source.renew(timeoutMs))) return undefined;
+      this.#noteRenewal((renewedAt = now), claimMs);
+      return undefined;
+    });
+    return [reply, source.claimMs === claimMs ? renewedAt : 0];
+  }
+
+  /** Returns false if a later turn has renewed the claim meanwhile. */
+  #noteRenewal(sentAt: number, claimMs: number): boolean {
+    if (sentAt < this.#renewalDueAt) return false;
+    this.#claim?.renewed(sentAt, claimMs);
+    this.#renewalDueAt = sentAt + claimMs * RENEW_SHARE;
     return true;
   }
 

@@ -5,8 +5,12 @@
  * Invariants:
  * - I1 No turn waits for room. A turn without room renews its claims, and claims only small jobs.
  * - I2 A worker that has met a large job waits for room in arrival order, and then takes a turn.
+ * - I3 After a turn with room has timed out, the next has none. If that meets a large job, the turn
+ *   for it gets half of a claim's time. That time doubles only while renewals can pass its download.
  */
+import { QuorateError } from "../../../base/errors.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
+import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import { bulkOf, type SendWindow, type WindowCall } from "../../../contract/send-window.ts";
 import { SMALL_BULK, turnWindows } from "../../kit/pending-outcomes.ts";
@@ -15,16 +19,21 @@ import type { TurnResult } from "./turn.ts";
 /** A turn takes as much room as the worker's latest jobs, but at least `ROOM_MIN`. */
 const ROOM_START = 64 << 10;
 const ROOM_MIN = 32 << 10;
+const CLAIM_SHARE = { first: 1 / 2, max: 8 };
 
 export class ClaimRoom {
   readonly #clock: Clock;
+  readonly #keyspace: Keyspace;
   readonly #window: SendWindow;
   readonly #askForTurn: () => void;
   #bytes = ROOM_START;
   #place: WindowCall | undefined;
+  /** The share of a claim's time that a turn with room gets (I3). */
+  #claimShare = 0;
+  #hasTimedOut = false;
 
   constructor({ clock, keyspace }: CommitmentLayer, askForTurn: () => void) {
-    [this.#clock, this.#askForTurn] = [clock, askForTurn];
+    [this.#clock, this.#keyspace, this.#askForTurn] = [clock, keyspace, askForTurn];
     this.#window = turnWindows(clock, keyspace).payloads;
   }
 
@@ -32,28 +41,43 @@ export class ClaimRoom {
     return this.#place !== undefined && this.#place.flight === undefined;
   }
 
-  /** Sends a turn that asks for `want` jobs. `send` gets the turn's `payloadMax`. */
+  /** Sends a turn that asks for `want` jobs. `send` gets its `payloadMax`, and its share of I3. */
   async turn(
     want: number,
-    send: (payloadMax: number | undefined) => Promise<TurnResult>,
+    isIdle: boolean,
+    send: (payloadMax: number | undefined, claimShare: number) => Promise<TurnResult>,
   ): Promise<TurnResult> {
-    if (want > 0 && this.#window.hasRoom) this.#reserve(() => {});
+    if (want > 0 && this.#window.hasRoom && !this.#hasTimedOut) this.#reserve(() => {});
     const hasRoom = this.#place?.flight !== undefined;
     const smallMax = Math.floor(SMALL_BULK / Math.max(1, want));
+    // On etcd, even a turn without room downloads the next payload. Only etcd uses the clients' clocks.
+    const mayWait = hasRoom || (want > 0 && isIdle && this.#keyspace.guarantee.time === "clients");
+    const share = mayWait ? this.#claimShare : 0;
     let bulk = 0;
     let needsRoom = false;
     try {
-      const reply = await send(hasRoom ? undefined : smallMax);
+      const reply = await send(hasRoom ? undefined : smallMax, share);
+      this.#hasTimedOut = false;
       if (reply.is !== "claimed") return reply;
       for (const job of reply.jobs) bulk += bulkOf(job.payload);
       if (reply.jobs.length > 0) this.#bytes = Math.max(ROOM_MIN, bulk);
       needsRoom = reply.hasMetLarge === true;
+      if (!needsRoom && want > 0 && bulk <= smallMax) this.#claimShare = 0;
       return reply;
+    } catch (error) {
+      if (hasRoom && QuorateError.is(error, "TIMEOUT")) this.#noteTimeout();
+      throw error;
     } finally {
       if (needsRoom) this.#reserve(this.#askForTurn);
       // A small reply says nothing about the bandwidth, so it must not grow the window.
       else this.#release(hasRoom && bulk > smallMax);
     }
+  }
+
+  #noteTimeout(): void {
+    const factor = this.#keyspace.spare?.() === undefined ? 1 : 2;
+    const share = Math.min(factor * this.#claimShare, CLAIM_SHARE.max);
+    [this.#hasTimedOut, this.#claimShare] = [true, share || CLAIM_SHARE.first];
   }
 
   #reserve(send: () => void): void {

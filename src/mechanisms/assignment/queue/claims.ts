@@ -25,6 +25,7 @@ import { exceedsLimit } from "../../kit/batch.ts";
 import { attemptMs, CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText, shortStack } from "../../kit/error-text.ts";
+import { keepClaim, trackOutcome } from "../../kit/keep-claim.ts";
 import { waitForKey } from "../../kit/follow.ts";
 import {
   finishBeforeClose,
@@ -171,8 +172,14 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const sending = send({ value, lines }).catch((error: unknown) =>
       QuorateError.is(error, "QUOTA") ? send() : Promise.reject(error),
     );
-    if (value !== undefined || lines !== undefined) this.#trackExtension(claimId, sending);
-    const reply = await sending;
+    const hasNotes = value !== undefined || lines !== undefined;
+    if (hasNotes) this.#trackExtension(claimId, sending);
+    const tracked = trackOutcome(this.#on, claimId, [value, lines], sending);
+    const reply = await keepClaim(this.#on, claimId, tracked, async (call) => {
+      const whole = { ...step, prefix: this.#on.prefix };
+      const renewed = await this.#on.unordered.urgent.step(queueTurns, whole, call);
+      return hasNotes ? undefined : (renewed as Renewed);
+    });
     if (reply.is === "renewed") return { ok: true, expiresAt: dateOf(reply.until) };
     return this.#refusal(ref, reply);
   }
@@ -331,7 +338,8 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     if (extended) await extended;
     const timeoutMs = call.timeoutMs && time.requestTimeoutMs;
     const step = { do: "report", ...ref, ...outcome } as const;
-    const reply = await this.#send<Reported>(step, { signal, timeoutMs });
+    const sending = this.#send<Reported>(step, { signal, timeoutMs });
+    const reply = await trackOutcome(this.#on, claimId, outcome, sending);
     if (reply.is === "ok") return { ok: true, duplicate: reply.duplicate };
     const reason = reply.reason === "timeout" ? "lost" : reply.reason;
     return { ...this.#refusal(ref, reply), reason };

@@ -13,7 +13,7 @@ import { type Bytes, text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { epochOf } from "../../../contract/epoch.ts";
-import { type CallOptions, HEARTBEAT } from "../../../contract/keyspace.ts";
+import { type CallOptions, HEARTBEAT, SPARE } from "../../../contract/keyspace.ts";
 import { bulkOf } from "../../../contract/send-window.ts";
 import { hasLostTooMany, processName } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
@@ -103,12 +103,21 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const [{ itemName }, worker] = [this.#on, this.#name];
     this.#restMs = this.#on.layer.clock.rest?.(this.#endRest);
     let full: QuorateError | undefined;
-    const reply = await this.#room.turn(this.#isReplyLost ? 1 : request.want, (payloadMax) =>
-      this.#send(request, false, payloadMax).catch((error: unknown) => {
-        if (!QuorateError.is(error, "QUOTA")) throw error;
-        full = error;
-        return this.#send(request, true, payloadMax);
-      }),
+    const [want, isIdle] = [this.#isReplyLost ? 1 : request.want, request.busyMs === undefined];
+    const reply = await this.#room.turn(
+      want,
+      isIdle && request.reports.length === 0,
+      (payloadMax, share) => {
+        const timed =
+          share === 0
+            ? request
+            : { ...request, timeoutMs: Math.max(request.timeoutMs, share * this.claimMs) };
+        return this.#send(timed, false, payloadMax).catch((error: unknown) => {
+          if (!QuorateError.is(error, "QUOTA")) throw error;
+          full = error;
+          return this.#send(timed, true, payloadMax);
+        });
+      },
     );
     this.#isReplyLost &&= reply.is === "claimed" && reply.hasMetLarge === true;
     if (reply.is !== "claimed") {
@@ -192,8 +201,9 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const notices = { told: request.told, wantsFailures: request.wantsFailures && !isFull };
     const [turn, reports] = [++this.#turn, [...progress, ...outcomes]];
     const whole = { do: "turn", ...step, ...notices, turn, reports, payloadMax } as const;
-    const { signal, heartbeat: send } = request;
-    const options = { signal, timeoutMs, [HEARTBEAT]: { send, mayPause: true } };
+    const { signal, spare, heartbeat: send } = request;
+    const call = { signal, timeoutMs, [SPARE]: spare };
+    const options = { ...call, [HEARTBEAT]: { send, mayPause: true } };
     const reply = await this.call(whole, options).catch((error: unknown) => {
       this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
       // The backend registers a worker only in turn 1.
@@ -210,7 +220,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const knows = Object.fromEntries(request.held().map(({ job }) => [job.name, job.claim]));
     // A worker that leaves takes no other turn, so it cannot wait for room.
     const known = { worker, knows, payloadMax: leaves ? undefined : payloadMax };
-    const claims = await this.call({ do: "claims", ...known }, { timeoutMs });
+    const claims = await this.call({ do: "claims", ...known }, call);
     const { failures, paused, hasRate, mustDrain } = reply;
     return claims.is === "claimed" ? { ...claims, failures, paused, hasRate, mustDrain } : claims;
   }

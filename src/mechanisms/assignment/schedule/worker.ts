@@ -16,6 +16,7 @@ import { WORKER_CLAIM_MS } from "../../kit/claim.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { epochOf } from "../../../contract/epoch.ts";
+import { type RunOptions, SPARE } from "../../../contract/keyspace.ts";
 import { follow } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { type FencingToken, fencingToken } from "../../kit/token.ts";
@@ -130,20 +131,24 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     return { ...reply, failures, pollInMs, isFinished: false };
   }
 
-  async #turn({ reports, held, want, timeoutMs }: kit.TurnRequest<RunTask, never>): Promise<Reply> {
+  async #turn(request: kit.TurnRequest<RunTask, never>): Promise<Reply> {
+    const { reports, held, want, timeoutMs, signal, spare } = request;
     const [report, running] = [reports[0], held()[0]];
     this.#running = running?.claim;
     if (report !== undefined) {
       const { task, outcome } = report;
       const how = outcome.is === "refused" ? "release" : outcome.is;
       const failure = outcome.is === "failed" ? outcome : {};
-      await this.#step({ do: "end", claim: task.claim, ...failure, how });
+      await this.#step(
+        { do: "end", claim: task.claim, ...failure, how },
+        { signal, [SPARE]: spare },
+      );
       this.#reported = task.claim;
       return waitFor(0);
     }
     if (running === undefined) return want === 0 ? waitFor(Infinity) : await this.#claimNext();
     const extend = { do: "extend", claim: running.claim, claimMs: this.claimMs } as const;
-    return (await this.#step(extend, timeoutMs)).ok ? waitFor(Infinity) : { is: "lost" };
+    return (await this.#step(extend, { timeoutMs })).ok ? waitFor(Infinity) : { is: "lost" };
   }
 
   async renew(timeoutMs: number, claimMs: number = this.claimMs): Promise<boolean> {
@@ -250,7 +255,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     return { is: "ok", tasks: [task], pollInMs: 0 };
   }
 
-  async #step(step: Step | "declare", timeoutMs?: number): Promise<ScheduleReply> {
+  async #step(step: Step | "declare", options?: RunOptions): Promise<ScheduleReply> {
     const key = this.#on.key("state");
     const { clock } = this.#on.layer;
     const [hadFailed, sentAt] = [this.#hasFailed, clock.monotonicMs()];
@@ -258,9 +263,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     const reply =
       step === "declare"
         ? await this.#declaration.store()
-        : await this.#on.urgent.step(scheduleSteps, { key, ...step } as ScheduleStep, {
-            timeoutMs,
-          });
+        : await this.#on.urgent.step(scheduleSteps, { key, ...step } as ScheduleStep, options);
     // In a new epoch, the store may have lost this definition.
     this.#isDeclared =
       step === "declare" || (this.#isDeclared && this.#epoch === epochOf(this.#on.layer));

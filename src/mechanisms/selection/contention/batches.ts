@@ -11,7 +11,7 @@
  */
 import { must } from "../../../base/assert.ts";
 import { QuorateError } from "../../../base/errors.ts";
-import type { Keyspace, RunOptions } from "../../../contract/keyspace.ts";
+import { type Keyspace, type RunOptions, SPARE } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
 import { shouldSplit } from "../../kit/batch.ts";
@@ -71,10 +71,9 @@ export function runInOrder<A, R>(
   on: Queues,
   procedure: Procedure<A, R>,
   args: A,
-  { signal, timeoutMs, isUrgent }: RunOptions = {},
-  keyspace: Keyspace = on.layer.keyspace,
+  { signal, timeoutMs, isUrgent, [SPARE]: spare }: RunOptions = {},
 ): Promise<R> {
-  const { prefix } = on.layer;
+  const [keyspace, { prefix }] = [spare ?? on.layer.keyspace, on.layer];
   const traffic = trafficOf(on.layer);
   sendGathered(traffic.gathered);
   const reply = keyspace.run(procedure, args, { signal, timeoutMs, prefix, isUrgent });

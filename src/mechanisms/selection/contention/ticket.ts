@@ -8,6 +8,7 @@
 import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
+import { keepClaim } from "../../kit/keep-claim.ts";
 import { asUrgent, runProcedure, withObjectName } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import type { HoldInit } from "../../kit/session-hold.ts";
@@ -267,8 +268,10 @@ export class Ticket {
   }
 
   extend(ttlMs: number, call?: CallOptions): Promise<Deadline> {
-    const spare = this.on.layer.keyspace.spare?.();
-    return runInOrder(this.on, extend, { ...this.#named, ttlMs }, asUrgent(call), spare);
+    const args = { ...this.#named, ttlMs };
+    return keepClaim(this.on, this.id, this.#run(extend, args, asUrgent(call)), (options) =>
+      this.#run(extend, { ...args, onlyLonger: true }, asUrgent(options)).then(() => undefined),
+    );
   }
 
   whyBlocked(position: QueuePosition): string {

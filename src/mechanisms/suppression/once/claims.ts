@@ -8,6 +8,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
+import { keepClaim, trackOutcome } from "../../kit/keep-claim.ts";
 import { finishBeforeClose, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import type { Accepted } from "../../kit/results.ts";
 import { type BeginOptions, claimKey, newClaim, type OnceRefusal } from "./begin.ts";
@@ -117,8 +118,11 @@ async function send<Fields>(
     const remedy = "Give the claimId that begin has returned.";
     throw on.invalid(`claimId is ${formatValue(claimId).slice(0, 80)}`, remedy);
   }
-  const sending = sendStep(on, { key: recordKey(on, name), claim, ...step }, claimMs, options);
-  const reply = await (step.do === "extend" ? sending : finishBeforeClose(on, sending));
+  const whole = { key: recordKey(on, name), claim, ...step };
+  const sending = sendStep(on, whole, claimMs, options);
+  const reply = await (step.do === "extend"
+    ? keepClaim(on, claimId, sending, (call) => sendStep(on, whole, claimMs, call))
+    : finishBeforeClose(on, trackOutcome(on, claimId, step, sending)));
   if (reply.is === "applied") return { ok: true, ...fieldsOf(reply) };
   return { ok: false, reason: "lost", why: `${name} is no longer held by this claim` };
 }

@@ -13,8 +13,9 @@ import { Backoff, retry } from "../../../base/ports/backoff.ts";
 import { idle, sleep } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
-import type { Keyspace } from "../../../contract/keyspace.ts";
+import { type Keyspace, SPARE } from "../../../contract/keyspace.ts";
 import { uploadMsOf } from "../../../contract/send-window.ts";
+import { whileBlocked } from "../../../contract/spare.ts";
 import { attemptMs } from "../../kit/call-time.ts";
 import {
   Claim,
@@ -297,24 +298,35 @@ async function report(on: PrimitiveObject, claimed: ClaimOf, step: Step): Promis
   };
   try {
     const ports = { clock: idle(layer.clock), entropy: layer.entropy };
+    const neededMs = uploadMsOf(step);
     const attempt =
-      step.do === "finish" ? resultSender(on, claimed, step) : () => send(on, claimed, step);
+      neededMs > 0 ? resultSender(on, claimed, step, neededMs) : () => sendSmall(on, claimed, step);
     return await retry(ports, attempt, { canRetry });
   } finally {
     for (const end of ends) end();
   }
 }
 
+/** A small outcome passes a transfer, because `close()` might not wait for the end of that. */
+function sendSmall(on: PrimitiveObject, claimed: ClaimOf, step: Step): Promise<boolean> {
+  const timeoutMs = step.do === "finish" ? attemptMs(claimed.claimMs) : undefined;
+  const sendOn = (spare?: Keyspace): Promise<boolean> => send(on, claimed, step, timeoutMs, spare);
+  return whileBlocked(on.layer, sendOn(), sendOn);
+}
+
 /**
- * Returns a function that makes one attempt to store a result. After a timeout, a large result gets
+ * Returns a function that makes one attempt to store a large result. After a timeout, it gets
  * more time, and waits for the other such results of its connection. If only that result keeps
  * timing out, it leaves half of the time to the other calls.
  */
-function resultSender(on: PrimitiveObject, claimed: ClaimOf, step: Step): () => Promise<boolean> {
+function resultSender(
+  on: PrimitiveObject,
+  claimed: ClaimOf,
+  step: Step,
+  neededMs: number,
+): () => Promise<boolean> {
   const { clock, closing, keyspace } = on.layer;
-  const neededMs = uploadMsOf(step);
   let [timeoutMs, repeats, hasTimedOut] = [attemptMs(claimed.claimMs), 0, false];
-  if (neededMs === 0) return () => send(on, claimed, step, timeoutMs);
   const onTimeout = async (error: unknown): Promise<never> => {
     if (!QuorateError.is(error, "TIMEOUT")) throw error;
     hasTimedOut = true;
@@ -359,8 +371,9 @@ async function send(
   { key, claim, claimMs }: ClaimOf,
   step: Step,
   timeoutMs?: number,
+  spare?: Keyspace,
 ): Promise<boolean> {
-  const options = timeoutMs === undefined ? undefined : { timeoutMs };
+  const options = { timeoutMs, [SPARE]: spare };
   return (await sendStep(on, { key, claim, ...step }, claimMs, options)).is === "applied";
 }
 
