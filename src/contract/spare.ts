@@ -5,7 +5,7 @@
  * Invariants:
  * - I1 The second client is opened only while a transfer blocks the main one. It is closed when it
  *   is unused or disconnected.
- * - I2 A request goes to the main client if the second does not open in half of its timeout.
+ * - I2 A request fails as definite if the second client does not open in half of its timeout.
  * - I3 A reply counts only if both clients know the same lineage. Otherwise a session could outlive
  *   a failover that has lost its keys.
  */
@@ -22,6 +22,8 @@ export const BLOCKED_MS = 1_000;
 const CHECK_MS = 250;
 /** The second client counts as stalled if it has a request and gets no reply for this long. */
 const STALLED_MS = 1_500;
+/** A transfer that is cut off is followed by a new connection, and often by its next attempt. */
+const LINGER_MS = 5_000;
 const REOPEN_MS = 3_000;
 const UNUSED_MS = 15_000;
 
@@ -36,6 +38,7 @@ export class Spare {
   /** Set while the second client opens. It aborts when that attempt ends. */
   #opening: AbortSignal | undefined;
   #failedAt = -Infinity;
+  #blockedAt = -Infinity;
   #requests = 0;
   /** When the requests last made progress. */
   #movedAt = 0;
@@ -71,9 +74,13 @@ export class Spare {
     return this.#clock.monotonicMs() >= this.#failedAt + REOPEN_MS && !this.#closing.signal.aborted;
   }
 
-  /** Implements `Keyspace.spare`. */
+  /** Implements `Keyspace.spare`. It begins to connect, because that takes several round trips. */
   get(isBlocked: boolean): Keyspace | undefined {
-    return isBlocked && this.#mayOpen ? this.#keyspace : undefined;
+    const now = this.#clock.monotonicMs();
+    if (isBlocked) this.#blockedAt = now;
+    if (now - this.#blockedAt >= LINGER_MS || !this.#mayOpen) return undefined;
+    if (this.#client === undefined) this.#opening ??= this.#dial();
+    return this.#keyspace;
   }
 
   async close(): Promise<void> {
@@ -90,9 +97,11 @@ export class Spare {
     if (this.#requests++ === 0) this.#movedAt = beganAt;
     try {
       const client = this.#client ?? (await this.#awaitOpen(timeoutMs / 2, signal));
+      if (client === undefined)
+        throw this.#unavailable("has no connection for renewals", "definite");
       const leftMs = Math.max(1, Math.ceil(beganAt + timeoutMs - this.#clock.monotonicMs()));
-      const reply = await send(client ?? this.#main, { ...options, timeoutMs: leftMs } as O);
-      if (client !== undefined) this.#requireSameLineage(client);
+      const reply = await send(client, { ...options, timeoutMs: leftMs } as O);
+      this.#requireSameLineage(client);
       this.#movedAt = this.#clock.monotonicMs();
       return reply;
     } catch (error) {

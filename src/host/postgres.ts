@@ -106,10 +106,23 @@ function requireChannelBinding(client: Client): void {
   connection.once("readyForQuery", () => isBound || refuse());
 }
 
-/** Connects with the settings of `pool`, but takes none of its connections. */
+/** Connects with the settings and hooks of `pool`, but takes none of its connections. */
 export function besidePool(pool: PgPool): SqlConnect {
-  const { Client } = pool as { readonly Client?: new (settings: unknown) => OwnClient };
-  return Client === undefined ? fromPool(pool) : fromClients(() => new Client(pool.options));
+  const own = pool as PgPool & PoolInternals;
+  const { Client } = own;
+  if (Client === undefined) return fromPool(pool);
+  // A hook may switch to a role with fewer privileges.
+  const prepare = async (client: OwnClient): Promise<void> => {
+    await own.options?.onConnect?.(client);
+    own.emit?.("connect", client);
+  };
+  return fromClients(() => new Client(pool.options), prepare);
+}
+
+interface PoolInternals {
+  readonly Client?: new (settings: unknown) => OwnClient;
+  readonly options?: { onConnect?(client: OwnClient): unknown };
+  emit?(event: "connect", client: OwnClient): unknown;
 }
 
 interface OwnClient extends PgClient {
@@ -117,17 +130,23 @@ interface OwnClient extends PgClient {
   end(): Promise<unknown>;
 }
 
-function fromClients(create: () => OwnClient): SqlConnect {
+function fromClients(
+  create: () => OwnClient,
+  prepare?: (client: OwnClient) => Promise<void>,
+): SqlConnect {
   return async (events) => {
     const client = create();
     // An error may arrive in the same packet that completes the connection. Without a listener it
     // would end the process.
     client.on("error", () => {});
     const end = (): void => void client.end().catch(() => {});
-    await client.connect().catch((error: unknown) => {
-      end();
-      throw error;
-    });
+    await client
+      .connect()
+      .then(() => prepare?.(client))
+      .catch((error: unknown) => {
+        end();
+        throw error;
+      });
     return sessionOf(client, events, end);
   };
 }

@@ -1,14 +1,17 @@
 /** Tests in virtual time how long a request to PostgreSQL or Redis waits for its reply. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ReplyTimer } from "../../src/backends/commands/reply-timer.ts";
+import { ReplyTimer, type TimerOptions } from "../../src/backends/commands/reply-timer.ts";
 import type { Clock } from "../../src/base/ports/clock.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
 
 const NEVER = new Promise<never>(() => {});
 
-function start({ q, clock }: Virtual, sessionTtlMs = 50_000, mayBlock = () => false) {
-  const timer = new ReplyTimer(q.commitment.clock, { sessionTtlMs, mayBlock });
+function start({ q, clock }: Virtual, sessionTtlMs = 50_000, mayBlock?: TimerOptions["mayBlock"]) {
+  const timer = new ReplyTimer(q.commitment.clock, {
+    sessionTtlMs,
+    mayBlock: mayBlock ?? (() => false),
+  });
   /** Resolves with the seconds after which an unanswered request fails. */
   const giveUp = async ({
     sentBytes = 100,
@@ -102,6 +105,17 @@ test("[PG-32] a large reply may take as long as it keeps arriving, if renewals p
   const socket = { bytesRead: () => 40 * Math.min(clock.elapsedMs, 20_000) };
   await assert.rejects(clock.runUntil(timer.wait(NEVER, { socket, sentBytes: 100, limitMs: 0 })));
   assert.equal(Math.round(clock.elapsedMs / 1_000), 22);
+});
+
+test("[PG-32] the reply to a read that nobody waits for is cut off, despite a call behind it", async () => {
+  await using world = await virtual();
+  const { clock } = world;
+  const { timer } = start(world, 10_000, (kind) => kind !== "read");
+  const small = { socket: { bytesRead: () => 40 * clock.elapsedMs }, sentBytes: 100, limitMs: 0 };
+  const read = timer.wait(NEVER, { ...small, isRead: true });
+  timer.wait(clock.sleep(5_000), { ...small }).catch(() => {});
+  await assert.rejects(clock.runUntil(read));
+  assert.equal(Math.round(clock.elapsedMs / 1_000), 3);
 });
 
 for (const [what, sentBytes, readBytes, isBlocked] of [

@@ -93,6 +93,16 @@ async function checkLease(url: string): Promise<void> {
   assert.ok((await Promise.all([extended, upload]))[0].ok);
 }
 
+/** The outcome is small, but its commit writes the payload again. */
+async function checkKeptPayload(url: string): Promise<void> {
+  using link = await slowUplink(url);
+  await using near = await connect(url, QUIET);
+  await using far = await connect(link.url, QUIET);
+  const { id } = await near.queue("kept", JOBS).add(RESULT);
+  far.queue("kept", JOBS).work(() => 1);
+  assert.ok((await near.queue("kept", JOBS).result(id, { waitMs: 120_000 })).ok);
+}
+
 const BACKENDS = [
   ["PostgreSQL", postgresMissing, startPostgres],
   ["Redis", redisMissing, startRedis],
@@ -109,6 +119,7 @@ describe("slow uploads", { concurrency: true, timeout: 400_000 }, () => {
         t.after(() => server.stop());
         const url = "url" in server ? server.url : `etcd://${server.endpoint}`;
         await checkLease(url);
+        await checkKeptPayload(url);
         await check(url);
       },
     );

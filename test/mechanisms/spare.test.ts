@@ -9,7 +9,9 @@ import { Spare } from "../../src/contract/spare.ts";
 import { group } from "../../src/mechanisms/assignment/group/group.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { schedule } from "../../src/mechanisms/assignment/schedule/schedule.ts";
+import { registry } from "../../src/mechanisms/membership/registry/registry.ts";
 import { openSession } from "../../src/mechanisms/membership/session/session.ts";
+import { inventory } from "../../src/mechanisms/selection/inventory/inventory.ts";
 import { lock } from "../../src/mechanisms/selection/lock/lock.ts";
 import { once } from "../../src/mechanisms/suppression/once/once.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
@@ -66,7 +68,7 @@ test("[PROC-SPARE] a session outlasts a long transfer, and its second client is 
   link.block(60_000);
   await clock.advance(60_000);
   assert.deepEqual([signal.aborted, link.dials, link.open], [false, 1, 1]);
-  await clock.advance(20_000);
+  await clock.advance(25_000);
   assert.deepEqual([signal.aborted, link.open], [false, 0]);
 });
 
@@ -81,16 +83,18 @@ test("[PROC-SPARE] a store with another lineage does not renew a session", async
   await world.clock.advance(20_000);
 });
 
-test("[PROC-SPARE] a request uses the main client if the second does not open", async () => {
+test("[PROC-SPARE] a request fails as definite if the second client does not open", async () => {
   await using world = await virtual();
   const [{ clock }, { link, spare }] = [world, blockable(world)];
   link.dialMs = 60_000;
   link.block(3_000);
   const reply = spare.get(true)?.call(STATUS, { timeoutMs: 4_000 });
+  assert.ok(reply);
+  const failed = assert.rejects(reply, { code: "UNAVAILABLE", outcome: "definite" });
   await clock.advance(1_600);
   assert.equal(spare.works, false);
-  assert.ok(reply && (await clock.runUntil(reply)));
-  assert.equal(clock.elapsedMs, 3_000);
+  await clock.runUntil(failed);
+  assert.equal(clock.elapsedMs, 2_000);
   await spare.close();
   await clock.advance(1);
   assert.equal(link.open, 0);
@@ -168,6 +172,35 @@ test("[PROC-SPARE] manual renewals that a transfer holds up keep their claims an
   assert.ok((await clock.runUntil(calls)).every(({ ok }) => ok));
 });
 
+test("[PROC-SPARE] a hold, a member and the claims of waiting outcomes outlast a transfer", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }] = [world, blockable(world)];
+  const [jobs, pay] = [
+    queue(on, "q", { claimMs: 9_000 }),
+    once(on, "o", { ...ONCE, claimMs: 9_000 }),
+  ];
+  const [seats, member] = [inventory(on, "i"), { address: "a:1", ttlMs: 9_000 }];
+  await clock.runUntil(
+    Promise.all([jobs.add(0), seats.stock(["A"]), registry(on, "r").lease(member)]),
+  );
+  const [[job], begun] = [(await jobs.claim()).jobs, await pay.begin("k")];
+  const hold = await clock.runUntil(seats.hold(["A"], { for: "a", holdMs: 9_000 }));
+  assert.ok(job && begun.ok && !begun.duplicate && hold.ok);
+  await clock.advance(5_000);
+  link.block(8_000);
+  const calls = Promise.all([
+    jobs.complete(job.claimId),
+    pay.finish(begun.claimId),
+    seats.extend(hold.id, { holdMs: 9_000 }),
+    registry(on, "r").lease(member),
+  ]);
+  await clock.advance(7_000);
+  assert.equal((await q.registry("r").view()).members.length, 1);
+  assert.equal((await q.once("o", ONCE).get("k"))?.state, "running");
+  assert.deepEqual((await q.queue("q", { claimMs: 9_000 }).claim({ waitMs: 0 })).jobs, []);
+  assert.ok((await clock.runUntil(calls)).every(({ ok }) => ok));
+});
+
 test("[PROC-SPARE] extendLease calls keep their order beside a transfer", async () => {
   await using world = await virtual();
   const [{ clock }, { on, link }] = [world, blockable(world)];
@@ -190,7 +223,7 @@ test("[PROC-SPARE] an extend does not pass the large result of its own claim", a
   link.block(2_000);
   const calls = [pay.finish(begun.claimId, "x".repeat(100_000)), pay.extend(begun.claimId)];
   await clock.runUntil(Promise.all(calls));
-  assert.equal(link.dials, 0);
+  assert.deepEqual(link.passed, []);
 });
 
 for (const [what, start] of Object.entries(WORK))

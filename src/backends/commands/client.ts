@@ -37,6 +37,7 @@ import { Lane, type Entry, type LaneOptions } from "./lane.ts";
 import { type MoveLink, performMove } from "./moves.ts";
 import { parseNotice, type Notice } from "./notices.ts";
 import { isPaged, readPaged } from "./paged-range.ts";
+import type { TransferKind } from "./reply-timer.ts";
 import { addRequest, NO_CLUSTER } from "./requests.ts";
 import { StoreTime } from "./store-time.ts";
 import { Watches } from "./watches.ts";
@@ -140,8 +141,11 @@ export abstract class CommandClient implements keyspace.Keyspace {
   }
 
   /** Implements `TimerOptions.mayBlock`. */
-  protected mayBlock(transfer: "upload" | "download"): boolean {
-    const isAwaited = transfer === "download" || this.runner.isAwaited || this.commits.isAwaited;
+  mayBlock(transfer: TransferKind): boolean {
+    const isAwaited =
+      transfer === "read"
+        ? this.reads.isAwaited
+        : this.commits.isAwaited || this.runner.awaits(transfer);
     return isAwaited && this.renewals?.works === true;
   }
 

@@ -29,13 +29,18 @@ interface Transfer {
   readonly limitMs: number;
   /** True if other clients wait for this request. I4 then does not apply. */
   readonly holdsLock?: boolean;
+  /** True for a plain read. */
+  readonly isRead?: boolean;
 }
+
+/** A `read` is the reply to plain reads, and a `download` is any other reply. */
+export type TransferKind = "upload" | "download" | "read";
 
 export interface TimerOptions {
   /** Without it, no request gets extra time. */
   readonly sessionTtlMs?: number | undefined;
-  /** Reports whether renewals can pass the transfer. For an upload, a caller must also still wait. */
-  readonly mayBlock?: (transfer: "upload" | "download") => boolean;
+  /** Reports whether a caller still needs the transfer, and renewals can pass it. */
+  readonly mayBlock?: (transfer: TransferKind) => boolean;
 }
 
 interface Flight {
@@ -105,7 +110,7 @@ export class ReplyTimer {
         bytesRead = socket.bytesRead?.();
         if (bytesRead !== before) {
           const isLarge = (bytesRead ?? 0) - bytesReadBefore >= LARGE_BYTES && !transfer.holdsLock;
-          const extraMs = isLarge && this.#mayBlock?.("download") ? Infinity : this.#extendedMsMax;
+          const extraMs = isLarge && this.#mayDownload() ? Infinity : this.#extendedMsMax;
           deadline = Math.max(deadline, Math.min(now + 2 * CHECK_MS, sentAt + extraMs));
         }
         if (now >= deadline && this.#mayGoOn(now)) deadline = now + CHECK_MS;
@@ -123,6 +128,12 @@ export class ReplyTimer {
       reply.then(end, end);
       reply.then(resolve, reject);
     });
+  }
+
+  /** Replies arrive in order, so the bytes belong to the oldest request. */
+  #mayDownload(): boolean {
+    const [oldest] = this.#flights.keys();
+    return this.#mayBlock?.(oldest?.isRead ? "read" : "download") === true;
   }
 
   #mayGoOn(now: number): boolean {

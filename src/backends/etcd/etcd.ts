@@ -73,6 +73,14 @@ const UNAVAILABLE = 14;
 const TOKEN_BASE_MS = 5_000;
 /** How often a client with watches asks whether a move has closed the store. */
 const GATE_POLL_MS = 1_000;
+/** Smaller requests that wait show an overloaded etcd rather than a full link. */
+const UPLOAD_BYTES_MIN = 8 << 10;
+
+interface Upload {
+  readonly sentAt: number;
+  readonly bytes: number;
+  hasFailed?: true;
+}
 
 export interface EtcdOptions {
   readonly client: GrpcClient;
@@ -130,8 +138,8 @@ class Etcd implements Keyspace {
   #wasAway = false;
   #epoch = 0;
   readonly #spare: Spare | undefined;
-  /** The large requests. A cancelled one can fill the socket's buffer until a later one is answered. */
-  readonly #uploads = new Map<{ readonly sentAt: number }, "sent" | "cancelled">();
+  /** The larger requests. A cancelled one can fill the socket's buffer until a later one is answered. */
+  readonly #uploads = new Set<Upload>();
 
   constructor(options: EtcdOptions) {
     this.label = options.label;
@@ -152,9 +160,10 @@ class Etcd implements Keyspace {
 
   /** Only an upload blocks the connection, because etcd sends parts of its replies in turn. */
   spare(): Keyspace | undefined {
-    const [oldest] = this.#uploads.keys();
     const sentBy = this.#options.clock.monotonicMs() - BLOCKED_MS;
-    const isBlocked = oldest !== undefined && oldest.sentAt <= sentBy;
+    let lateBytes = 0;
+    for (const { sentAt, bytes } of this.#uploads) if (sentAt <= sentBy) lateBytes += bytes;
+    const isBlocked = lateBytes >= LARGE_BYTES;
     return this.#spare?.get(isBlocked && this.#state === "connected");
   }
 
@@ -515,15 +524,16 @@ class Etcd implements Keyspace {
     kind?: GrpcCallKind,
   ): Promise<S> {
     const { client, clock } = this.#options;
-    const [encoded, flight] = [method.request.encode(request), { sentAt: clock.monotonicMs() }];
-    if (encoded.length >= LARGE_BYTES) this.#uploads.set(flight, "sent");
+    const encoded = method.request.encode(request);
+    const upload: Upload = { sentAt: clock.monotonicMs(), bytes: encoded.length };
+    if (upload.bytes >= UPLOAD_BYTES_MIN) this.#uploads.add(upload);
     const bytes = await client.unary(method.path, encoded, signal, kind).catch((error: unknown) => {
-      if (this.#uploads.has(flight)) this.#uploads.set(flight, "cancelled");
+      upload.hasFailed = true;
       throw error;
     });
-    this.#uploads.delete(flight);
-    for (const [each, state] of this.#uploads)
-      if (state === "cancelled" && each.sentAt <= flight.sentAt && kind?.isBulk !== true)
+    this.#uploads.delete(upload);
+    for (const each of this.#uploads)
+      if (each.hasFailed && each.sentAt <= upload.sentAt && kind?.isBulk !== true)
         this.#uploads.delete(each);
     return this.#decode(method, bytes);
   }

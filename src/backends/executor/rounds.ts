@@ -9,7 +9,7 @@
  *   does not depend on who the executor is, or on the commit lock.
  * - I3 A round whose outcome is unknown is withdrawn before its calls run again.
  * - I4 A round that is sent has no call that has timed out or was aborted.
- * - I5 After a slow upload, contention makes no large call take the commit lock. All clients would
+ * - I5 After a slow upload, contention makes no large round take the commit lock. All clients would
  *   wait for its upload.
  *
  * Cost: one round trip if the mirror has the reads, or if its guesses are right. Otherwise one more
@@ -21,9 +21,9 @@
 import { asFailure } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import type { Reply } from "../../contract/requests.ts";
-import { BLOCKED_MS } from "../../contract/spare.ts";
+import { BLOCKED_MS, LARGE_BYTES } from "../../contract/spare.ts";
 import type { Bypass } from "./bypass.ts";
-import { decodeCalls, encodeAnswer, isLarge, type Call, type OwnCall } from "./calls.ts";
+import { decodeCalls, encodeAnswer, type Call, type OwnCall } from "./calls.ts";
 import { Evaluation, type Outcome, type Read } from "./evaluation.ts";
 import { GoneRows } from "./gone-rows.ts";
 import { Headroom } from "./headroom.ts";
@@ -118,7 +118,7 @@ export class Rounds {
   #roundMs = 0;
   /** True while the attempt bypasses the executor. It then takes neither the role nor the lock. */
   #isBypassing = false;
-  /** True if the last round with a large call was slow, although it did not wait for the lock. */
+  /** True if the last large round was slow, although it did not wait for the lock. */
   #uploadsSlowly = false;
 
   constructor(options: RunnerOptions, role: Role, messages: Messages, bypass: Bypass) {
@@ -185,7 +185,7 @@ export class Rounds {
       // The executor cannot renew its term under the lock. So it fetches first, or it would seem silent.
       const mayLock =
         !isBypassing && !(this.#role.isHeld && misses.length > 0 && fetches < FETCHES_MAX);
-      const isSlow = this.#uploadsSlowly && calls.some(isLarge);
+      const isSlow = this.#uploadsSlowly && writesMuch(plan);
       const isContended = plan.needsCommit && this.#lockedRounds > 0 && mayLock && !isSlow;
       const takesLock: boolean = isLocked || resets >= RESETS_MAX || isContended;
       const mayGuess = fetches === 0 && !this.#wasRefused && isSmall(plan.evaluation);
@@ -286,7 +286,7 @@ export class Rounds {
     let reply: Snapshot & { readonly verdict: Verdict };
     const noteUpload = (hasWaited: boolean): void => {
       const isSlow = this.#options.clock.monotonicMs() - sentAt >= BLOCKED_MS;
-      if (writers.some(isLarge)) this.#uploadsSlowly = isSlow && !hasWaited;
+      if (writesMuch(plan)) this.#uploadsSlowly = isSlow && !hasWaited;
     };
     try {
       reply = await this.#paced.fetch(request, false, (all) => link.commit(all, round));
@@ -413,6 +413,10 @@ export class Rounds {
 
 function isComplete({ needsCommit, evaluation }: Plan): boolean {
   return !needsCommit && evaluation.misses.length === 0;
+}
+
+function writesMuch({ evaluation: { writes } }: Plan): boolean {
+  return writes.reduce((sum, { kv }) => sum + (kv?.value.length ?? 0), 0) > LARGE_BYTES;
 }
 
 function hitsOf(reads: readonly Read[]): readonly Read[] {

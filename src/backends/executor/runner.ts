@@ -64,6 +64,8 @@ export class Runner {
   readonly #bypass: Bypass;
   readonly #shedding = new Shedding();
   readonly #calls = new Set<OwnCall>();
+  /** The calls of the latest message, until its attempt has ended. */
+  #taken: readonly OwnCall[] = [];
   #running: Promise<void> | undefined;
   #lastCallEndedAt: number | undefined;
   #isClosing = false;
@@ -94,9 +96,13 @@ export class Runner {
     return this.#role.hasSlowLink;
   }
 
-  /** True if a caller waits for a large call that is being sent. */
-  get isAwaited(): boolean {
-    return [...this.#calls].some((call) => call.state.sent && isLarge(call));
+  /**
+   * Reports whether a caller needs the transfer in flight. An urgent call is repeated after a timeout,
+   * and then finds its download in the mirror.
+   */
+  awaits(transfer: "upload" | "download"): boolean {
+    if (transfer === "download") return this.#taken.some((call) => !call.isOver || call.isUrgent);
+    return [...this.#calls].some((call) => call.state.sent);
   }
 
   /** Implements `Keyspace.run`. */
@@ -262,7 +268,7 @@ export class Runner {
     const [posts, isBypassing, wasHeld] = [way === "post", way === "bypass", role.isHeld];
     let taken: readonly OwnCall[] = [];
     const take = (): readonly OwnCall[] =>
-      (taken = fitting(
+      (this.#taken = taken = fitting(
         isBypassing ? this.#bypass.take(this.#calls, CALLS_MAX) : this.#take(posts),
       ));
     if (posts) this.#rounds.forgetRefusals();
@@ -283,6 +289,7 @@ export class Runner {
       else for (const call of taken) call.finish({ ok: false, failure: asFailure(error, label) });
       throw error;
     } finally {
+      this.#taken = [];
       // The calls of an unanswered post are sent again. One stall must not count as two slow batches.
       if (!posts || taken.some(({ isOver }) => isOver))
         this.#shedding.noteBatch(taken.length, clock.monotonicMs() - beganAt);

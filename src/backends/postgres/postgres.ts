@@ -29,6 +29,7 @@ import { Command, type Executed } from "../commands/commands.ts";
 import { Dialer } from "../commands/dialer.ts";
 import type { Entry, Lane, LaneOptions, Send } from "../commands/lane.ts";
 import type { MoveLink } from "../commands/moves.ts";
+import type { TransferKind } from "../commands/reply-timer.ts";
 import { NEVER, type RolePolicy } from "../executor/role.ts";
 import { Runner } from "../executor/runner.ts";
 import { Access } from "./access.ts";
@@ -126,10 +127,10 @@ async function openOnce(options: PostgresOptions, signal?: AbortSignal): Promise
   let dial = connect;
   const redial: SqlConnect = (events) => dial(events);
   const dialer = new Dialer(options);
-  // No renewal waits behind a read.
-  const mayBlock = (transfer: string): boolean => transfer === "download";
-  const reading = new Connection(redial, clock, { ...options, mayBlock });
   let opened: Postgres | undefined;
+  const mayBlock = (kind: TransferKind): boolean =>
+    kind === "download" && opened?.mayBlock("read") === true;
+  const reading = new Connection(redial, clock, { ...options, mayBlock });
   try {
     const find = options.createsSchema ? ensureStore : requireStore;
     const store = await connectStep(label, signal, () => find(reading, schema, label));

@@ -202,7 +202,7 @@ export class Connection {
   async #run(socket: RedisConnection, request: Request, options: SendOptions): Promise<RedisReply> {
     const { time, epoch, onReply, usesNotices } = this.#options;
     const { variant = "usual", text = "", limitMs } = options;
-    const isLimit = request.op === "take";
+    const [isLimit, limits] = [request.op === "take", { limitMs, isRead: request.op === "read" }];
     const argsWith = (isUncached?: true): (string | number | Uint8Array)[] => {
       const { client, store } = this;
       const all = {
@@ -228,9 +228,9 @@ export class Connection {
       if (variant === "hello") await this.#askHashes(socket);
       // EVAL loads and runs in one step, so another SCRIPT FLUSH cannot come between.
       const script = this.#headers[variant] + (isLimit ? LIMITS_BODY : BODY);
-      return await this.#ask(socket, "EVAL", [script, ...argsWith(true)], limitMs);
+      return await this.#ask(socket, "EVAL", [script, ...argsWith(true)], limits);
     };
-    const reply = await this.#ask(socket, "EVALSHA", [hash, ...argsWith()], limitMs).catch(load);
+    const reply = await this.#ask(socket, "EVALSHA", [hash, ...argsWith()], limits).catch(load);
     const [revision, now, nextExpiry, notice, result] = reply as Envelope;
     noteTime(now);
     const hasLost = variant === "hello" && this.#meet(result as Hello);
@@ -247,11 +247,11 @@ export class Connection {
     socket: RedisConnection,
     command: string,
     args: readonly RedisArgument[],
-    limitMs = 0,
+    { limitMs = 0, isRead = false } = {},
   ): Promise<RedisReply> {
     let sentBytes = 0;
     for (const each of args) if (typeof each !== "number") sentBytes += each.length;
-    return this.timer.wait(socket.send(command, args), { socket, sentBytes, limitMs });
+    return this.timer.wait(socket.send(command, args), { socket, sentBytes, limitMs, isRead });
   }
 
   /** Prepares the next attempt if `work` fails. */

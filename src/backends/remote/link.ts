@@ -597,7 +597,6 @@ export class Link {
   #handleMessage(message: ServerMessage): void {
     switch (message.kind) {
       case "reply":
-        this.transfer.noteReply();
         if (message.reply.ok) this.#onSuccess(message.of);
         else if (this.#dropIfLoginRefused(message.reply.failure))
           return this.#events.notExecuted(message.id);

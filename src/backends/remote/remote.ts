@@ -76,6 +76,8 @@ interface PendingRequest {
    * How many times the request was sent, not counting attempts that were certainly not executed.
    */
   sends: number;
+  /** When it was last sent, by the monotonic clock. */
+  sentAtMs: number;
   /** The highest revision seen when the call began. Replies can arrive out of order. */
   seen: number;
   /** True while the application waits for the reply. */
@@ -369,6 +371,7 @@ class Remote implements Keyspace {
       id: 0,
       place: ++this.#places,
       sends: 0,
+      sentAtMs: 0,
       seen: this.#seen,
       isParked: false,
       ...call,
@@ -385,7 +388,7 @@ class Remote implements Keyspace {
     let sent: SendResult;
     try {
       const forward = this.#link.needsForwarding || undefined;
-      const timing = timingOf(waiting, this.#options.clock.monotonicMs());
+      const timing = timingOf(waiting, (waiting.sentAtMs = this.#options.clock.monotonicMs()));
       sent = this.#link.send({ kind: "request", id, request, caller, forward, timing });
     } catch (error) {
       return this.#failLocally(waiting, encodingError(`${request.kind} at ${this.label}`, error));
@@ -451,6 +454,7 @@ class Remote implements Keyspace {
   #onReply(id: number, reply: Reply): void {
     const waiting = this.#waiting.get(id);
     if (waiting === undefined) return;
+    this.#link.transfer.noteReply(waiting.sentAtMs);
     if (!reply.ok && this.#retryIfSafe(waiting, reply.failure)) return;
     this.#remove(waiting);
     if (reply.ok) {

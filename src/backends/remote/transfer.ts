@@ -6,7 +6,7 @@ const GAP_MS = 1_000;
 
 export class Transfer {
   #hasUploaded = false;
-  /** Between these times, parts of frames have kept arriving here or at the server, and no reply has. */
+  /** Between these times, parts of frames have kept arriving here or at the server, and no quick reply has. */
   #sinceMs = Infinity;
   #seenMs = -Infinity;
 
@@ -28,7 +28,7 @@ export class Transfer {
     this.#seenMs = nowMs;
   }
 
-  noteReply(): void {
-    this.#seenMs = -Infinity;
+  noteReply(sentAtMs: number): void {
+    if (this.#seenMs - sentAtMs < BLOCKED_MS) this.#seenMs = -Infinity;
   }
 }

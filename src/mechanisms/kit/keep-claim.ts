@@ -1,6 +1,6 @@
 /**
- * Keeps a claim or lease alive while its holder's own renewal waits behind a large transfer. That
- * renewal stays on the main connection, so it keeps its order.
+ * Keeps a claim or lease alive while its holder's renewal or outcome waits behind a large transfer.
+ * That call stays on the main connection, so it keeps its order.
  *
  * Invariants:
  * - I1 A request on the spare connection only lengthens the claim, so it may arrive in any order.
@@ -21,19 +21,19 @@ function nameOf({ layer, prefix }: Holder, id: string): string {
 }
 
 /**
- * Settles like `renewal`, or with the first result of `lengthen` that is not undefined. After a call
+ * Settles like `sending`, or with the first result of `lengthen` that is not undefined. After a call
  * of `lengthen`, every error is indefinite.
  */
 export function keepClaim<R>(
   on: Holder,
   id: string,
-  renewal: Promise<R>,
+  sending: Promise<R>,
   lengthen: (options: RunOptions) => Promise<R | undefined>,
 ): Promise<R> {
   const { keyspace, clock } = on.layer;
-  if (keyspace.spare === undefined) return renewal;
+  if (keyspace.spare === undefined) return sending;
   let sentAt = -Infinity;
-  return whileBlocked(on.layer, renewal, async (spare) => {
+  return whileBlocked(on.layer, sending, async (spare) => {
     const isUploading = UPLOADING.get(keyspace)?.has(nameOf(on, id)) === true;
     if (isUploading || clock.monotonicMs() < sentAt + BLOCKED_MS) return undefined;
     sentAt = clock.monotonicMs();

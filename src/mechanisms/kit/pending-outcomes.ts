@@ -25,6 +25,7 @@ import {
   SendWindow,
   SLOW_UPLOAD_BYTES,
   totalBulk,
+  uploadMs,
   uploadMsOf,
   type WindowCall,
 } from "../../contract/send-window.ts";
@@ -34,6 +35,8 @@ import { type Outcome, unstorableResult } from "./outcome.ts";
 import { isTransient } from "./transient.ts";
 
 interface Reporter {
+  /** Where clients run the procedures, an outcome can upload the task's payload again. */
+  readonly task: Bulky;
   readonly outcome: Outcome<unknown> | undefined;
   progress: object | undefined;
   fail(error: unknown): void;
@@ -109,6 +112,8 @@ export class PendingOutcomes<A extends Reporter> {
   #sentAt = 0;
   #isBehind = false;
   #isStopping = false;
+  /** True if a transfer has blocked a turn that failed, and no turn with items has succeeded since. */
+  #wasBlocked = false;
   readonly #window: SendWindow;
   /** The place in the window for the first `count` fresh outcomes. */
   #place: (WindowCall & { readonly count: number }) | undefined;
@@ -168,11 +173,18 @@ export class PendingOutcomes<A extends Reporter> {
   /** The time that this turn gets in addition to its usual timeout (I5). */
   get extraMs(): number {
     const [item] = this.limit === 1 ? this.#sent : [];
-    return item?.hasOutcome ? uploadMsOf(item.attempt.outcome) : 0;
+    if (item?.hasOutcome !== true) return 0;
+    return uploadMsOf(item.attempt.outcome) + uploadMs(this.#payloadBulk(item.attempt));
+  }
+
+  /** A payload counts only if it may have blocked a turn. */
+  #payloadBulk({ task: { bulk = 0 }, outcome }: A): number {
+    return this.#wasBlocked && outcome !== undefined && bulk >= LARGE_BYTES ? bulk : 0;
   }
 
   get isSmall(): boolean {
-    return totalBulk(this.#sent.map(sizeOfItem)) < LARGE_BYTES;
+    const tasks = this.#sent.map(({ attempt }) => attempt.task);
+    return totalBulk([...this.#sent.map(sizeOfItem), ...tasks]) < LARGE_BYTES;
   }
 
   /** How many tasks this turn may claim. On a slow link, more would pile up outcomes. */
@@ -265,7 +277,11 @@ export class PendingOutcomes<A extends Reporter> {
       else this.#requeue(attempt);
     }
     if (this.#sent.length > 0)
-      [this.#searchLimit, this.#hasFailed] = [2 * this.#searchLimit, false];
+      [this.#searchLimit, this.#hasFailed, this.#wasBlocked] = [
+        2 * this.#searchLimit,
+        false,
+        false,
+      ];
     if (this.#fresh.size === 0) this.#searchLimit = Infinity;
   }
 
@@ -281,7 +297,12 @@ export class PendingOutcomes<A extends Reporter> {
       return isRefused;
     }
     const [first, second] = this.#sent;
-    const isBulky = totalBulk(this.#sent.map(sizeOfItem)) > SMALL_BULK;
+    this.#wasBlocked ||= wasBlocked;
+    const payloadBulk = this.#sent.reduce(
+      (sum, { attempt }) => sum + this.#payloadBulk(attempt),
+      0,
+    );
+    const isBulky = totalBulk(this.#sent.map(sizeOfItem)) + payloadBulk > SMALL_BULK;
     const mayBeLarge = !isRefused && isBulky && (limit === 1 || this.#hasFailed || wasBlocked);
     this.#hasFailed ||= first !== undefined;
     this.#renewsFirst = mayBeLarge ? "always" : isRefused || isBulky ? "ifDue" : undefined;
@@ -347,13 +368,14 @@ export class PendingOutcomes<A extends Reporter> {
 
   /** Moves the largest outcome to the front. Halving alone would send it again at each step. */
   #isolateLargest(): void {
-    const sizeOf = (attempt: A): number => this.#fresh.get(attempt)?.bulk ?? 0;
+    const ownBulk = (attempt: A): number => this.#fresh.get(attempt)?.bulk ?? 0;
+    const sizeOf = (attempt: A): number => ownBulk(attempt) + this.#payloadBulk(attempt);
     const [attempt] = this.#sent
       .map((item) => item.attempt)
       .toSorted((a, b) => sizeOf(b) - sizeOf(a));
     if (attempt === undefined || sizeOf(attempt) <= SMALL_BULK) return;
     this.#suspect = { attempt, limit: this.#limit };
-    this.#fresh = new Map([[attempt, { bulk: sizeOf(attempt) }], ...this.#fresh]);
+    this.#fresh = new Map([[attempt, { bulk: ownBulk(attempt) }], ...this.#fresh]);
   }
 
   /** Moves what is left of an attempt behind the others, so that frequent progress starves none. */

@@ -437,8 +437,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   }
 
   /**
-   * Returns the turn's reply, and when its claims were last renewed. It renews them only after half
-   * of their time, because a renewal can make the turn conflict.
+   * Returns the turn's reply, and when its claims were last renewed. A large turn gets until half of
+   * their time, because a renewal can make it conflict.
    */
   async #renewWhileBlocked<R>(
     turn: Promise<R>,
@@ -454,7 +454,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       this.#wasBlocked = true;
       passing?.abort();
       const now = this.#clock.monotonicMs();
-      if (now < renewedAt + claimMs / 2 || !(await source.renew(timeoutMs))) return undefined;
+      const dueAt = renewedAt + claimMs * (this.#pending.isSmall ? RENEW_SHARE : 1 / 2);
+      if (now < dueAt || !(await source.renew(timeoutMs))) return undefined;
       this.#noteRenewal((renewedAt = now), claimMs);
       return undefined;
     });

@@ -6,7 +6,7 @@
  * - I1 No turn waits for room. A turn without room renews its claims, and claims only small jobs.
  * - I2 A worker that has met a large job waits for room in arrival order, and then takes a turn.
  * - I3 After a turn with room has timed out, the next has none. If that meets a large job, the turn
- *   for it gets half of a claim's time. That time doubles only while renewals can pass its download.
+ *   for it gets half of a claim's time. It gets far more if renewals can pass its download.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
@@ -19,7 +19,7 @@ import type { TurnResult } from "./turn.ts";
 /** A turn takes as much room as the worker's latest jobs, but at least `ROOM_MIN`. */
 const ROOM_START = 64 << 10;
 const ROOM_MIN = 32 << 10;
-const CLAIM_SHARE = { first: 1 / 2, max: 8 };
+const CLAIM_SHARE = { usual: 1 / 2, blocked: 8 };
 
 export class ClaimRoom {
   readonly #clock: Clock;
@@ -75,9 +75,9 @@ export class ClaimRoom {
   }
 
   #noteTimeout(): void {
-    const factor = this.#keyspace.spare?.() === undefined ? 1 : 2;
-    const share = Math.min(factor * this.#claimShare, CLAIM_SHARE.max);
-    [this.#hasTimedOut, this.#claimShare] = [true, share || CLAIM_SHARE.first];
+    const isBlocked = this.#keyspace.spare?.() !== undefined;
+    this.#claimShare = isBlocked ? CLAIM_SHARE.blocked : CLAIM_SHARE.usual;
+    this.#hasTimedOut = true;
   }
 
   #reserve(send: () => void): void {

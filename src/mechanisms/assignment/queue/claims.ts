@@ -176,12 +176,16 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     if (hasNotes) this.#trackExtension(claimId, sending);
     const tracked = trackOutcome(this.#on, claimId, [value, lines], sending);
     const reply = await keepClaim(this.#on, claimId, tracked, async (call) => {
-      const whole = { ...step, prefix: this.#on.prefix };
-      const renewed = await this.#on.unordered.urgent.step(queueTurns, whole, call);
-      return hasNotes ? undefined : (renewed as Renewed);
+      const renewed = await this.#lengthen(step, call);
+      return hasNotes ? undefined : renewed;
     });
     if (reply.is === "renewed") return { ok: true, expiresAt: dateOf(reply.until) };
     return this.#refusal(ref, reply);
+  }
+
+  #lengthen(step: CallerStep, call: CallOptions): Promise<Renewed> {
+    const whole = { ...step, prefix: this.#on.prefix };
+    return this.#on.unordered.urgent.step(queueTurns, whole, call) as Promise<Renewed>;
   }
 
   #trackExtension(claimId: string, sending: Promise<unknown>): void {
@@ -339,7 +343,10 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const timeoutMs = call.timeoutMs && time.requestTimeoutMs;
     const step = { do: "report", ...ref, ...outcome } as const;
     const sending = this.#send<Reported>(step, { signal, timeoutMs });
-    const reply = await trackOutcome(this.#on, claimId, outcome, sending);
+    const tracked = trackOutcome(this.#on, claimId, outcome, sending);
+    const reply = await keepClaim(this.#on, claimId, tracked, (options) =>
+      this.#lengthen({ do: "renew", ...ref }, options).then(() => undefined),
+    );
     if (reply.is === "ok") return { ok: true, duplicate: reply.duplicate };
     const reason = reply.reason === "timeout" ? "lost" : reply.reason;
     return { ...this.#refusal(ref, reply), reason };

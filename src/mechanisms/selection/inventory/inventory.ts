@@ -19,6 +19,7 @@ import { keepingAlive } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { finishBeforeClose, objectOf, type Kind, type PrimitiveObject } from "../../kit/object.ts";
 import { isDefinition } from "../../kit/definition.ts";
+import { keepClaim } from "../../kit/keep-claim.ts";
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
 import { withRefusals } from "../../kit/sql-transaction.ts";
@@ -148,8 +149,11 @@ class Inventory implements Api.InventoryHandle {
     const on = this.#on.urgent;
     const queue = `extensions of holds ${on.layer.prefix}`;
     const place = { queue, inFlightMax: EXTENSIONS_MAX, path: [on.prefix, step.id] };
-    const reply = await send(on, step, options, (sent, call) =>
+    const sending = send(on, step, options, (sent, call) =>
       inTurn(on, place, call, (left) => on.step(inventorySteps, [on.prefix, sent], left)),
+    );
+    const reply = await keepClaim(on, step.id, sending, (call) =>
+      on.unordered.step(inventorySteps, [on.prefix, step], call).then(() => undefined),
     );
     return resultOf(id, reply, "held", { capped: reply.is === "capped" });
   }

@@ -118,11 +118,13 @@ async function send<Fields>(
     const remedy = "Give the claimId that begin has returned.";
     throw on.invalid(`claimId is ${formatValue(claimId).slice(0, 80)}`, remedy);
   }
-  const whole = { key: recordKey(on, name), claim, ...step };
-  const sending = sendStep(on, whole, claimMs, options);
-  const reply = await (step.do === "extend"
-    ? keepClaim(on, claimId, sending, (call) => sendStep(on, whole, claimMs, call))
-    : finishBeforeClose(on, trackOutcome(on, claimId, step, sending)));
+  const [key, isExtend] = [recordKey(on, name), step.do === "extend"];
+  const sent = sendStep(on, { key, claim, ...step }, claimMs, options);
+  const sending = keepClaim(on, claimId, trackOutcome(on, claimId, step, sent), async (call) => {
+    const extended = await sendStep(on, { key, claim, do: "extend", claimMs }, claimMs, call);
+    return isExtend ? extended : undefined;
+  });
+  const reply = await (isExtend ? sending : finishBeforeClose(on, sending));
   if (reply.is === "applied") return { ok: true, ...fieldsOf(reply) };
   return { ok: false, reason: "lost", why: `${name} is no longer held by this claim` };
 }
