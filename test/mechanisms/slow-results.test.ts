@@ -181,6 +181,23 @@ test("[PROC-URGENT] a worker gets a payload whose download outlasts the usual ti
   assert.equal(runs, 1);
 });
 
+test("[PROC-URGENT] after an outage, the large results of once do not go one at a time", async () => {
+  await using world = await virtual();
+  const { clock } = world;
+  const on = wrapped(world.q, (inner) => ({
+    run: async (...all) => {
+      const isAway = clock.elapsedMs >= 1_000 && clock.elapsedMs < 13_000;
+      await clock.sleep(isAway ? (all[2]?.timeoutMs ?? 10_000) : 100);
+      if (isAway) throw fail("TIMEOUT", { object: "x", what: "is away", remedy: "" });
+      return await inner.run(...all);
+    },
+  }));
+  const work = () => clock.sleep(1_000).then(() => "x".repeat(40_000));
+  const calls = Array.from({ length: 100 }, (_, at) => once(on, "pay", ONCE).run(`${at}`, work));
+  await clock.runUntil(Promise.all(calls));
+  assert.ok(clock.elapsedMs < 25_000, `took ${clock.elapsedMs} ms`);
+});
+
 test("[PROC-URGENT] once sends no renewal that would conflict with the upload of its result", async () => {
   await using world = await virtual();
   let [uploads, conflicts] = [0, 0];

@@ -158,7 +158,7 @@ test("[PROC-SPARE] manual renewals that a transfer holds up keep their claims an
   const [begun, lease] = [await pay.begin("k"), await door.lease({ ttlMs: 9_000 })];
   const member = await clock.runUntil(team.lease({ ttlMs: 9_000 }));
   assert.ok(job && begun.ok && !begun.duplicate && lease.ok);
-  await clock.advance(5_000);
+  await clock.advance(4_000);
   link.block(8_000);
   const calls = Promise.all([
     jobs.extend(job.claimId, { progress: 1 }),
@@ -186,7 +186,7 @@ test("[PROC-SPARE] a hold, a member and the claims of waiting outcomes outlast a
   const [[job], begun] = [(await jobs.claim()).jobs, await pay.begin("k")];
   const hold = await clock.runUntil(seats.hold(["A"], { for: "a", holdMs: 9_000 }));
   assert.ok(job && begun.ok && !begun.duplicate && hold.ok);
-  await clock.advance(5_000);
+  await clock.advance(4_000);
   link.block(8_000);
   const calls = Promise.all([
     jobs.complete(job.claimId),
@@ -224,6 +224,19 @@ test("[PROC-SPARE] an extend does not pass the large result of its own claim", a
   const calls = [pay.finish(begun.claimId, "x".repeat(100_000)), pay.extend(begun.claimId)];
   await clock.runUntil(Promise.all(calls));
   assert.deepEqual(link.passed, []);
+});
+
+test("[PROC-SPARE] the claim of a waiting outcome is lengthened once, although the call is repeated", async () => {
+  await using world = await virtual();
+  const [{ clock }, { on, link }] = [world, blockable(world)];
+  const jobs = queue(on, "q", { keepResultMs: 600_000 });
+  await jobs.add(0);
+  const [job] = (await jobs.claim()).jobs;
+  assert.ok(job);
+  link.block(25_000);
+  const complete = () => jobs.complete(job.claimId);
+  assert.ok((await clock.runUntil(complete().catch(complete).catch(complete))).ok);
+  assert.equal(link.passed.length, 1);
 });
 
 for (const [what, start] of Object.entries(WORK))

@@ -50,19 +50,19 @@ export class ClaimRoom {
     if (want > 0 && this.#window.hasRoom && !this.#hasTimedOut) this.#reserve(() => {});
     const hasRoom = this.#place?.flight !== undefined;
     const smallMax = Math.floor(SMALL_BULK / Math.max(1, want));
-    // On etcd, even a turn without room downloads the next payload. Only etcd uses the clients' clocks.
-    const mayWait = hasRoom || (want > 0 && isIdle && this.#keyspace.guarantee.time === "clients");
-    const share = mayWait ? this.#claimShare : 0;
+    const share = hasRoom || (want > 0 && this.#mayWait(isIdle)) ? this.#claimShare : 0;
     let bulk = 0;
     let needsRoom = false;
     try {
       const reply = await send(hasRoom ? undefined : smallMax, share);
+      // The turn after a timeout may only fetch lost claims, so it does not show that the next is small.
+      const keepsShare = this.#hasTimedOut && this.#claimShare === CLAIM_SHARE.blocked;
       this.#hasTimedOut = false;
       if (reply.is !== "claimed") return reply;
       for (const job of reply.jobs) bulk += bulkOf(job.payload);
       if (reply.jobs.length > 0) this.#bytes = Math.max(ROOM_MIN, bulk);
       needsRoom = reply.hasMetLarge === true;
-      if (!needsRoom && want > 0 && bulk <= smallMax) this.#claimShare = 0;
+      if (!needsRoom && !keepsShare && want > 0 && bulk <= smallMax) this.#claimShare = 0;
       return reply;
     } catch (error) {
       if (hasRoom && QuorateError.is(error, "TIMEOUT")) this.#noteTimeout();
@@ -72,6 +72,13 @@ export class ClaimRoom {
       // A small reply says nothing about the bandwidth, so it must not grow the window.
       else this.#release(hasRoom && bulk > smallMax);
     }
+  }
+
+  /** Where clients run the procedures, even a turn without room can move a payload or a saga's input. */
+  #mayWait(isIdle: boolean): boolean {
+    // Only etcd uses the clocks of its clients. A download does not count as blocking there.
+    const isEtcd = this.#keyspace.guarantee.time === "clients";
+    return this.#claimShare === CLAIM_SHARE.blocked || (isIdle && isEtcd);
   }
 
   #noteTimeout(): void {

@@ -25,7 +25,7 @@ import { exceedsLimit } from "../../kit/batch.ts";
 import { attemptMs, CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText, shortStack } from "../../kit/error-text.ts";
-import { keepClaim, trackOutcome } from "../../kit/keep-claim.ts";
+import { keepClaim, keepForOutcome } from "../../kit/keep-claim.ts";
 import { waitForKey } from "../../kit/follow.ts";
 import {
   finishBeforeClose,
@@ -174,13 +174,18 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     );
     const hasNotes = value !== undefined || lines !== undefined;
     if (hasNotes) this.#trackExtension(claimId, sending);
-    const tracked = trackOutcome(this.#on, claimId, [value, lines], sending);
-    const reply = await keepClaim(this.#on, claimId, tracked, async (call) => {
-      const renewed = await this.#lengthen(step, call);
-      return hasNotes ? undefined : renewed;
-    });
+    // Storing notes can upload the payload again, as an outcome can.
+    const reply = await (hasNotes
+      ? this.#keepForOutcome(claimId, [value, lines], sending)
+      : keepClaim(this.#on, claimId, sending, (call) => this.#lengthen(step, call)));
     if (reply.is === "renewed") return { ok: true, expiresAt: dateOf(reply.until) };
     return this.#refusal(ref, reply);
+  }
+
+  #keepForOutcome<R>(claimId: string, data: unknown, sending: Promise<R>): Promise<R> {
+    return keepForOutcome(this.#on, claimId, data, sending, (claimMs, call) =>
+      this.#lengthen({ do: "renew", ...this.#parse(claimId), claimMs }, call),
+    );
   }
 
   #lengthen(step: CallerStep, call: CallOptions): Promise<Renewed> {
@@ -343,10 +348,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const timeoutMs = call.timeoutMs && time.requestTimeoutMs;
     const step = { do: "report", ...ref, ...outcome } as const;
     const sending = this.#send<Reported>(step, { signal, timeoutMs });
-    const tracked = trackOutcome(this.#on, claimId, outcome, sending);
-    const reply = await keepClaim(this.#on, claimId, tracked, (options) =>
-      this.#lengthen({ do: "renew", ...ref }, options).then(() => undefined),
-    );
+    const reply = await this.#keepForOutcome(claimId, outcome, sending);
     if (reply.is === "ok") return { ok: true, duplicate: reply.duplicate };
     const reason = reply.reason === "timeout" ? "lost" : reply.reason;
     return { ...this.#refusal(ref, reply), reason };

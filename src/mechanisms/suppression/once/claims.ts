@@ -8,7 +8,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
-import { keepClaim, trackOutcome } from "../../kit/keep-claim.ts";
+import { keepClaim, keepForOutcome } from "../../kit/keep-claim.ts";
 import { finishBeforeClose, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import type { Accepted } from "../../kit/results.ts";
 import { type BeginOptions, claimKey, newClaim, type OnceRefusal } from "./begin.ts";
@@ -118,13 +118,13 @@ async function send<Fields>(
     const remedy = "Give the claimId that begin has returned.";
     throw on.invalid(`claimId is ${formatValue(claimId).slice(0, 80)}`, remedy);
   }
-  const [key, isExtend] = [recordKey(on, name), step.do === "extend"];
-  const sent = sendStep(on, { key, claim, ...step }, claimMs, options);
-  const sending = keepClaim(on, claimId, trackOutcome(on, claimId, step, sent), async (call) => {
-    const extended = await sendStep(on, { key, claim, do: "extend", claimMs }, claimMs, call);
-    return isExtend ? extended : undefined;
-  });
-  const reply = await (isExtend ? sending : finishBeforeClose(on, sending));
+  const key = recordKey(on, name);
+  const sending = sendStep(on, { key, claim, ...step }, claimMs, options);
+  const lengthen = (forMs: number, call: CallOptions): Promise<OnceReply> =>
+    sendStep(on, { key, claim, do: "extend", claimMs: forMs }, claimMs, call);
+  const reply = await (step.do === "extend"
+    ? keepClaim(on, claimId, sending, (call) => lengthen(claimMs, call))
+    : finishBeforeClose(on, keepForOutcome(on, claimId, step, sending, lengthen)));
   if (reply.is === "applied") return { ok: true, ...fieldsOf(reply) };
   return { ok: false, reason: "lost", why: `${name} is no longer held by this claim` };
 }

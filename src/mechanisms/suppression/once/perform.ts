@@ -14,7 +14,7 @@ import { idle, sleep } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { type Keyspace, SPARE } from "../../../contract/keyspace.ts";
-import { uploadMsOf } from "../../../contract/send-window.ts";
+import { bulkOf, uploadMsOf } from "../../../contract/send-window.ts";
 import { whileBlocked } from "../../../contract/spare.ts";
 import { attemptMs } from "../../kit/call-time.ts";
 import {
@@ -28,6 +28,7 @@ import {
 import { errorText } from "../../kit/error-text.ts";
 import { waitWarner, warn } from "../../kit/warn.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
+import { SMALL_BULK } from "../../kit/pending-outcomes.ts";
 import { waitBounded } from "../../kit/retry-release.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { isTransient } from "../../kit/transient.ts";
@@ -115,7 +116,9 @@ const PROBE_MS = 7_000;
 /** A result counts as the cause of its timeouts after this many, with successful probes between. */
 const REPEATS_MAX = 3;
 const SLOWER_MAX = 4;
-const UPLOADS = new WeakMap<Keyspace, Limiter>();
+const QUICK_MS = 2_000;
+/** The slot for the slow results of each connection, and when one last went quickly. */
+const UPLOADS = new WeakMap<Keyspace, { readonly slot: Limiter; quickAt: number }>();
 /** The longest pause after a failed renewal, as a share of `claimMs`. */
 const RETRY_SHARE = 1 / 15;
 /** With each renewal, an earlier slow reply counts this much less. */
@@ -311,7 +314,9 @@ async function report(on: PrimitiveObject, claimed: ClaimOf, step: Step): Promis
 function sendSmall(on: PrimitiveObject, claimed: ClaimOf, step: Step): Promise<boolean> {
   const timeoutMs = step.do === "finish" ? attemptMs(claimed.claimMs) : undefined;
   const sendOn = (spare?: Keyspace): Promise<boolean> => send(on, claimed, step, timeoutMs, spare);
-  return whileBlocked(on.layer, sendOn(), sendOn);
+  // Many larger outcomes would fill the spare connection too.
+  const mayPass = (): boolean => bulkOf(step) <= SMALL_BULK || on.layer.closing.aborted;
+  return whileBlocked(on.layer, sendOn(), async (spare) => (mayPass() ? sendOn(spare) : undefined));
 }
 
 /**
@@ -326,10 +331,11 @@ function resultSender(
   neededMs: number,
 ): () => Promise<boolean> {
   const { clock, closing, keyspace } = on.layer;
-  let [timeoutMs, repeats, hasTimedOut] = [attemptMs(claimed.claimMs), 0, false];
+  let [timeoutMs, repeats] = [attemptMs(claimed.claimMs), 0];
+  let timedOutAt: number | undefined;
   const onTimeout = async (error: unknown): Promise<never> => {
     if (!QuorateError.is(error, "TIMEOUT")) throw error;
-    hasTimedOut = true;
+    timedOutAt = clock.monotonicMs();
     // This changes nothing, and waits in the same queue. So it fails in an outage or an overload.
     const probe = send(on, { ...claimed, claim: `${claimed.claim}0` }, { do: "release" }, PROBE_MS);
     repeats = (await probe.catch(() => undefined)) === undefined ? 0 : repeats + 1;
@@ -340,18 +346,35 @@ function resultSender(
     throw error;
   };
   const attempt = async (): Promise<boolean> => {
-    const coverMs = hasTimedOut ? timeoutMs : Math.min(neededMs, timeoutMs);
+    const coverMs = timedOutAt === undefined ? Math.min(neededMs, timeoutMs) : timeoutMs;
     if (coverMs >= claimed.claimMs * RENEW_SHARE) await extendInAdvance(on, claimed, coverMs);
     return await send(on, claimed, step, timeoutMs).catch(onTimeout);
   };
   return async () => {
     if (repeats >= REPEATS_MAX) await sleep(idle(clock), timeoutMs, closing);
     // An edge runtime may drop a call, which then never frees its slot.
-    if (!hasTimedOut || keyspace.spansRequests === true) return await attempt();
-    const uploads = UPLOADS.get(keyspace) ?? new Limiter(1, clock);
-    UPLOADS.set(keyspace, uploads);
-    return await uploads.run(on.object, {}, attempt);
+    if (timedOutAt === undefined || keyspace.spansRequests === true) return await attempt();
+    return await oneAtATime(on, timedOutAt, attempt);
   };
+}
+
+/** Makes uploads take turns until one is quick. The timeout then came from an outage, and not the link. */
+async function oneAtATime<R>(
+  on: PrimitiveObject,
+  timedOutAt: number,
+  upload: () => Promise<R>,
+): Promise<R> {
+  const { clock, keyspace } = on.layer;
+  const uploads = UPLOADS.get(keyspace) ?? { slot: new Limiter(1, clock), quickAt: -Infinity };
+  UPLOADS.set(keyspace, uploads);
+  const done = await uploads.slot.run(on.object, {}, async () => {
+    if (uploads.quickAt >= timedOutAt) return undefined;
+    const beganAt = clock.monotonicMs();
+    const result = await upload();
+    if (clock.monotonicMs() - beganAt < QUICK_MS) uploads.quickAt = clock.monotonicMs();
+    return { result };
+  });
+  return done === undefined ? await upload() : done.result;
 }
 
 /** Makes renewals unnecessary for `coverMs`, because they would make an upload conflict. Never rejects. */
