@@ -239,6 +239,21 @@ test("[PROC-SPARE] the claim of a waiting outcome is lengthened once, although t
   assert.equal(link.passed.length, 1);
 });
 
+test("[PROC-SPARE] the spare connection does not lengthen a claim beyond its job's time limit", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }] = [world, blockable(world)];
+  const options = { timeoutMs: 6_000 };
+  const { id } = await q.queue("q", options).add(0);
+  const [job] = (await queue(on, "q", options).claim()).jobs;
+  assert.ok(job);
+  link.block(9_000);
+  const extended = queue(on, "q", options).extend(job.claimId, { claimMs: 60_000 });
+  await clock.advance(8_000);
+  assert.ok(link.passed.length > 0);
+  assert.notEqual((await q.queue("q", options).get(id))?.state, "running");
+  assert.equal((await clock.runUntil(extended)).ok, false);
+});
+
 for (const [what, start] of Object.entries(WORK))
   test(`[PROC-SPARE] ${what} that ends after a stop does not wait for a transfer`, async () => {
     await using world = await virtual();

@@ -35,7 +35,8 @@ async function lead(): Promise<void> {
   for (let n = 0; n < Number(workers); n++) {
     const worker = cluster.fork();
     worker.on("message", () => void heard++);
-    exits.push(once(worker, "exit"));
+    // On a busy machine, `exit` can come before the worker's last messages.
+    exits.push(once(worker, "exit"), once(worker, "disconnect"));
   }
   await until(
     () => heard > Number(workers),

@@ -150,7 +150,7 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
   const held = { by, turn: 0, claims: 1, isOneOfMany, claimMs, graceMs: outageGraceMs(claimMs) };
   for (const job of result.taken) {
     const until = claimEnd(job, tx.now, tx.now + claimMs);
-    storeWorker(jobs, holderOf(job.name), { ...held, until }, undefined);
+    storeWorker(jobs, holderOf(job.name), { ...held, until, timeoutMs: job.timeoutMs }, undefined);
   }
   // The process counts as a worker between its calls too.
   keepRegistered(jobs, CALLER_SIGN + utf8(keyPart(by)) + (definition ?? ""), by, definition);
@@ -217,10 +217,11 @@ export function renew(jobs: Jobs, step: RenewStep): Renewed {
 export function applyHeartbeat(jobs: Jobs, step: Heartbeat): boolean {
   const [name, { token = 0 }, { now }] = [jobOfHolder(step.worker), step, jobs.tx];
   if (name === undefined) return renewWorker(jobs, step);
-  const [entry, job] = [entryOf(jobs, { job: name, token }), jobs.job(name)];
+  const entry = entryOf(jobs, { job: name, token });
+  const record = workerOf(jobs.get(keys.worker(step.worker)));
   // `isCancelled` would conflict with the cancellation of any other job.
-  if (entry === undefined || job === undefined || jobs.get(keys.cancelled(name))) return false;
-  const claimMs = claimEnd(job, triesOf(entry.value).startedAt ?? now, now + step.claimMs) - now;
+  if (entry === undefined || record === undefined || jobs.get(keys.cancelled(name))) return false;
+  const claimMs = claimEnd(record, triesOf(entry.value).startedAt ?? now, now + step.claimMs) - now;
   return claimMs > 0 && renewWorker(jobs, { ...step, claimMs });
 }
 

@@ -177,20 +177,26 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     // Storing notes can upload the payload again, as an outcome can.
     const reply = await (hasNotes
       ? this.#keepForOutcome(claimId, [value, lines], sending)
-      : keepClaim(this.#on, claimId, sending, (call) => this.#lengthen(step, call)));
+      : keepClaim(this.#on, claimId, sending, (call) =>
+          this.#lengthen(ref, step.claimMs ?? CONTENDED.claimMs, call),
+        ));
     if (reply.is === "renewed") return { ok: true, expiresAt: dateOf(reply.until) };
     return this.#refusal(ref, reply);
   }
 
   #keepForOutcome<R>(claimId: string, data: unknown, sending: Promise<R>): Promise<R> {
     return keepForOutcome(this.#on, claimId, data, sending, (claimMs, call) =>
-      this.#lengthen({ do: "renew", ...this.#parse(claimId), claimMs }, call),
+      this.#lengthen(this.#parse(claimId), claimMs, call),
     );
   }
 
-  #lengthen(step: CallerStep, call: CallOptions): Promise<Renewed> {
-    const whole = { ...step, prefix: this.#on.prefix };
-    return this.#on.unordered.urgent.step(queueTurns, whole, call) as Promise<Renewed>;
+  async #lengthen(
+    { job, token }: ClaimRef,
+    claimMs: number,
+    call: CallOptions,
+  ): Promise<undefined> {
+    const step = { prefix: this.#on.prefix, worker: holderOf(job), token, claimMs };
+    await this.#on.unordered.urgent.step(heartbeats, step, call);
   }
 
   #trackExtension(claimId: string, sending: Promise<unknown>): void {

@@ -467,6 +467,8 @@ const workerSchema = is.shape({
   by: is.shortText,
   /** Set for a claim by id whose caller got further jobs, and so may not have begun this one. */
   isOneOfMany: is.optional(is.flag),
+  /** The time limit of the job of a claim by id. A heartbeat then need not read the payload. */
+  timeoutMs: is.optional(is.number),
   /** The length with which a claim by id began. */
   claimMs: is.optional(is.durationMs),
   /** The number of the worker's latest turn, and of the jobs that it holds. */
