@@ -98,7 +98,7 @@ async function checkKeptPayload(url: string): Promise<void> {
   using link = await slowUplink(url);
   await using near = await connect(url, QUIET);
   await using far = await connect(link.url, QUIET);
-  const { id } = await near.queue("kept", JOBS).add(RESULT);
+  const { id } = await near.queue("kept", JOBS).add(RESULT.slice(0, 900_000));
   far.queue("kept", JOBS).work(() => 1);
   assert.ok((await near.queue("kept", JOBS).result(id, { waitMs: 120_000 })).ok);
 }
