@@ -19,6 +19,7 @@ import {
   type OptionNames,
 } from "../../contract/call-options.ts";
 import { isStoreReplaced } from "../../contract/gone.ts";
+import type { Keyspace } from "../../contract/keyspace.ts";
 import { whileBlocked } from "../../contract/spare.ts";
 import { Attempt, type AttemptContext, type ErrorListener } from "./attempt.ts";
 import { AttemptBatches, type Batching } from "./attempt-batches.ts";
@@ -258,8 +259,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         if (this.#pending.size === 0) warnOf(undefined);
       } catch (error) {
         if (!QuorateError.is(error) || isStoreReplaced(error)) throw error;
-        // A stopped worker that holds nothing does not wait for the backend.
-        if (error.code === "CLOSED" || (stopping.aborted && this.#attempts.size === 0)) return;
+        // A stopped worker that holds nothing does not wait for the backend. But a blocked turn has
+        // probably claimed tasks, which the worker must give back.
+        const holdsNothing = this.#attempts.size === 0 && !this.#wasBlocked;
+        if (error.code === "CLOSED" || (stopping.aborted && holdsNothing)) return;
         this.flush();
         if (this.#pending.refused(error, this.#wasBlocked)) continue;
         const isOutage = isTransient(error) && error.code !== "QUOTA";
@@ -339,9 +342,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
     const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
     const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
-    const mayPass = !isWorking && !long && this.#pending.isSmall;
-    const spare = mayPass ? this.#on.layer.keyspace.spare?.() : undefined;
-    const passing = mayPass && spare === undefined ? new AbortController() : undefined;
+    const { spare, passing } = long ? {} : this.#chooseRoute();
     const request = {
       reports,
       progress,
@@ -398,6 +399,16 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
   }
 
+  /** Implements I5. `passing` ends a turn on the main connection, so that the next can use the spare. */
+  #chooseRoute(): { readonly spare?: Keyspace; readonly passing?: AbortController } {
+    if (!this.#pending.isSmall) return {};
+    const spare = this.#on.layer.keyspace.spare?.();
+    if (this.#stopping.signal.aborted)
+      return spare ? { spare } : { passing: new AbortController() };
+    // On a slow link, a turn may get more time for its download than a stop would leave.
+    return spare && this.#attempts.size === 0 ? { passing: new AbortController() } : {};
+  }
+
   /**
    * Renews the claims for all of a long turn in advance. A renewal could not pass its upload, or would
    * conflict with it. Returns undefined if the turn must not be long.
@@ -452,7 +463,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     let renewedAt = Math.min(sentAt, this.#renewalDueAt - claimMs * RENEW_SHARE);
     const reply = await whileBlocked(this.#on.layer, turn, async () => {
       this.#wasBlocked = true;
-      passing?.abort();
+      if (this.#stopping.signal.aborted) passing?.abort();
       const now = this.#clock.monotonicMs();
       const dueAt = renewedAt + claimMs * (this.#pending.isSmall ? RENEW_SHARE : 1 / 2);
       if (now < dueAt || !(await source.renew(timeoutMs))) return undefined;

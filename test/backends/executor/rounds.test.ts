@@ -122,6 +122,12 @@ test("[EXE-7] a call that reads two large values ends although they change in tu
   assert.deepEqual(locks, [false, false, false], "three requests, without the commit lock");
 });
 
+const append = procedure(
+  "test/key/append@1",
+  (tx, value: string) =>
+    tx.put("log" as Bytes, `${tx.get("log" as Bytes)?.version}${value}` as Bytes),
+  () => "",
+);
 const upload = procedure(
   "test/key/upload@1",
   (tx, value: string) => tx.put("large" as Bytes, value as Bytes),
@@ -161,12 +167,6 @@ test("[EXE-29] a slow upload does not expire with a later call that has less tim
 test("[EXE-29] other calls pass a large outcome whose slow round was refused", async () => {
   const scene = new Scene();
   const client = scene.addClient(NEVER);
-  const append = procedure(
-    "test/key/append@1",
-    (tx, value: string) =>
-      tx.put("log" as Bytes, `${tx.get("log" as Bytes)?.version}${value}` as Bytes),
-    () => "",
-  );
   await scene.finish(client.runner.run(append, "small"));
   await scene.finish(client.runner.run(upload, "small"));
   scene.delayMs = () => 600;
@@ -202,12 +202,6 @@ test("[EXE-29] a stream of calls that time out on their way starves no large out
 test("[EXE-29] a slow upload that keeps being refused does not take the commit lock", async () => {
   const scene = new Scene();
   const client = scene.addClient(NEVER);
-  const append = procedure(
-    "test/key/append@1",
-    (tx, value: string) =>
-      tx.put("log" as Bytes, `${tx.get("log" as Bytes)?.version}${value}` as Bytes),
-    () => "",
-  );
   await scene.finish(client.runner.run(append, "small"));
   scene.delayMs = () => 600;
   client.requests.length = 0;

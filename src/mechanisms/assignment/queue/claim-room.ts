@@ -7,6 +7,7 @@
  * - I2 A worker that has met a large job waits for room in arrival order, and then takes a turn.
  * - I3 After a turn with room has timed out, the next has none. If that meets a large job, the turn
  *   for it gets half of a claim's time. It gets far more if renewals can pass its download.
+ * - I4 A turn without room gets that time too, if renewals can pass it or its worker is idle on etcd.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import type { Clock } from "../../../base/ports/clock.ts";

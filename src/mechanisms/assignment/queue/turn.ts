@@ -109,6 +109,8 @@ interface KnownClaims {
   readonly knows: Record<string, number>;
   /** If their payloads have more bulk in total, the reply has `hasMetLarge` and no jobs. */
   readonly payloadMax?: number | undefined;
+  /** True if the worker only gives the jobs back. The reply then has no payloads. */
+  readonly leaves?: boolean | undefined;
 }
 
 export const workerStepFields: {
@@ -116,7 +118,12 @@ export const workerStepFields: {
   readonly claims: is.FieldsOf<KnownClaims>;
 } = {
   turn: turnFields,
-  claims: { worker: workerId, knows: is.numbersByName, payloadMax: turnFields.payloadMax },
+  claims: {
+    worker: workerId,
+    knows: is.numbersByName,
+    payloadMax: turnFields.payloadMax,
+    leaves: turnFields.leaves,
+  },
 };
 
 /** A worker without jobs stays registered for this long, so that it rarely has to take a turn. */
@@ -226,7 +233,7 @@ export function goIdle(
 /** Lists the jobs that a worker has claimed, except those in `knows`. Writes nothing. */
 export function claimsOf(
   jobs: Jobs,
-  { worker, knows, payloadMax = Infinity }: KnownClaims,
+  { worker, knows, payloadMax = Infinity, leaves }: KnownClaims,
 ): TurnResult {
   let bulk = 0;
   const unknown = jobs
@@ -235,8 +242,10 @@ export function claimsOf(
       const job = knows[name] === claim ? undefined : jobs.job(name);
       if (job === undefined || job.isUnreadable === true) return [];
       const tries = triesOf(value);
+      const claimed = claimedJob(name, job, claim, tries.count, tries, jobs.salt());
+      if (leaves === true) return { ...claimed, payload: undefined };
       bulk += payloadBulk(jobs, name, job);
-      return claimedJob(name, job, claim, tries.count, tries, jobs.salt());
+      return claimed;
     });
   const reply = { is: "claimed", tokenBase: jobs.tx.tokenBase, jobs: unknown } as const;
   return bulk > payloadMax ? { ...reply, jobs: [], hasMetLarge: true } : reply;

@@ -1,0 +1,225 @@
+/** On real backends, a transfer that outlasts the session's TTL arrives, and costs no running work. */
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, connect as dial, createServer, type Socket } from "node:net";
+import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { connect, define, steps } from "../../src/sdk/index.ts";
+import { startServer } from "../../src/server/index.ts";
+import { times, waitForAbort } from "../support/shorthands.ts";
+import { until } from "../support/until.ts";
+import { etcdMissing, startEtcd } from "./etcd/etcd-process.ts";
+import { postgresMissing, startPostgres } from "./postgres/postgres-process.ts";
+import { redisMissing, startRedis } from "./redis/redis-process.ts";
+
+const RESULT = "x".repeat(1_200_000);
+const PACKET = { bytes: 2_000, ms: 20 };
+const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
+const JOBS = { keepResultMs: 600_000, claimMs: 10_000 };
+const WAIT = 120_000;
+const QUIET = { logger: { warn: () => {} } };
+
+type Direction = "up" | "down";
+
+/** Starts a proxy whose connections share 100 kB/s in turn, in one direction. */
+async function slowLink(backendUrl: string, direction: Direction) {
+  const url = new URL(backendUrl);
+  const [port, sockets] = [Number(url.port), new Set<Socket>()];
+  let [free, movedBytes, fastBytes] = [Promise.resolve(), 0, 0];
+  const forward = async (from: Socket, to: Socket): Promise<void> => {
+    for await (const bytes of from as AsyncIterable<Buffer>)
+      for (let at = 0; at < bytes.length && !from.destroyed && !to.destroyed; at += PACKET.bytes) {
+        const packet = bytes.subarray(at, at + PACKET.bytes);
+        await (free = free.then(() => sleep((PACKET.ms * packet.length) / PACKET.bytes)));
+        to.write(packet);
+        movedBytes += packet.length;
+      }
+  };
+  const proxy = createServer({ noDelay: true }, (client) => {
+    const server = dial({ port, host: "127.0.0.1", noDelay: true });
+    for (const each of [client, server]) sockets.add(each.on("error", () => {}));
+    const [from, to] = direction === "up" ? [client, server] : [server, client];
+    to.on("data", ({ length }: Buffer) => (fastBytes += length)).pipe(from);
+    const end = (): void => void to.destroy();
+    forward(from, to).then(end, end);
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  url.port = String((proxy.address() as AddressInfo).port);
+  return {
+    url: url.href,
+    /** Resolves when `bytes` have passed in the slow direction. */
+    moved: (bytes: number) =>
+      until(
+        () => movedBytes >= bytes,
+        () => `only ${movedBytes} bytes have passed`,
+      ),
+    /** The bytes that have passed in the fast direction. */
+    fastBytes: () => fastBytes,
+    [Symbol.dispose]: (): void => {
+      for (const socket of sockets) socket.destroy();
+      proxy.close();
+    },
+  };
+}
+
+/** Opens one direct connection, and one through a slow link. */
+async function connectBoth(url: string, direction: Direction) {
+  const link = await slowLink(url, direction);
+  const [near, far] = [await connect(url, QUIET), await connect(link.url, QUIET)];
+  const close = async (): Promise<void> => {
+    await Promise.all([near.close(), far.close()]).finally(link[Symbol.dispose]);
+  };
+  return { ...link, near, far, [Symbol.asyncDispose]: close };
+}
+
+async function checkResults(url: string): Promise<void> {
+  await using link = await connectBoth(url, "up");
+  const { near, far } = link;
+  const done = new AbortController();
+  const signals: AbortSignal[] = [];
+  const hold = async ({ signal }: { signal: AbortSignal }): Promise<void> => {
+    signals.push(signal);
+    await waitForAbort(done.signal);
+  };
+  let runs = 0;
+  const large = (): string => (runs++, RESULT);
+  try {
+    const lock = await far.lock("l").acquire();
+    signals.push(lock.signal);
+    void far
+      .once("o", ONCE)
+      .run("long", hold)
+      .catch(() => {});
+    await near.queue("long", JOBS).add(0);
+    far.queue("long", JOBS).work(hold);
+    await until(
+      () => signals.length === 3,
+      () => "a handler has not started",
+    );
+    await far.once("o", ONCE).run("large", large);
+    const { id } = await near.queue("large", JOBS).add(0);
+    far.queue("large", JOBS).work(large);
+    assert.ok((await near.queue("large", JOBS).result(id, { waitMs: 180_000 })).ok);
+    assert.equal((await near.once("o", ONCE).get("large"))?.state, "done");
+    assert.deepEqual([runs, ...signals.map(({ aborted }) => aborted)], [2, false, false, false]);
+  } finally {
+    done.abort();
+  }
+}
+
+/** Without a session, the first request of the spare connection is a procedure. */
+async function checkLease(url: string): Promise<void> {
+  await using link = await connectBoth(url, "up");
+  const { near, far } = link;
+  const lease = await far.lock("leased").lease({ ttlMs: 4_000 });
+  assert.ok(lease.ok);
+  const timeoutMs = 60_000;
+  const upload = far.kv.put("k", RESULT.slice(0, 700_000), { timeoutMs });
+  await link.moved(30_000);
+  const extended = far.lock("leased").extendLease(lease.id, 60_000, { timeoutMs });
+  // This takes longer than the lease's TTL.
+  await link.moved(550_000);
+  assert.equal((await near.lock("leased").lease({ ttlMs: 1_000, waitMs: 0 })).ok, false);
+  assert.ok((await Promise.all([extended, upload]))[0].ok);
+}
+
+/** The outcome is small, but its commit writes the payload again. */
+async function checkKeptPayload(url: string): Promise<void> {
+  await using link = await connectBoth(url, "up");
+  const { near, far } = link;
+  const { id } = await near.queue("kept", JOBS).add(RESULT.slice(0, 900_000));
+  far.queue("kept", JOBS).work(() => 1);
+  assert.ok((await near.queue("kept", JOBS).result(id, { waitMs: 120_000 })).ok);
+}
+
+/** Where clients run the procedures, the claim of the first step uploads the run's input. */
+async function checkSagaInput(url: string): Promise<void> {
+  await using link = await connectBoth(url, "up");
+  const Import = define.saga<string, { read: number }>("import", { claimMs: 10_000 });
+  const run = await link.near.saga(Import).start(RESULT.slice(0, 250_000));
+  link.far.saga(Import).work(steps(Import).step("read", { run: ({ input }) => input.length }));
+  const end = await run.result({ waitMs: WAIT });
+  assert.deepEqual(end.ok && end.results, { read: 250_000 });
+}
+
+/** No single upload counts as large, but together they take longer than the session's TTL. */
+async function checkMediumUploads(url: string): Promise<void> {
+  await using link = await connectBoth(url, "up");
+  const { signal } = await link.far.lock("medium").acquire();
+  const value = RESULT.slice(0, 50_000);
+  await times(36, (at) => link.far.kv.put(`medium/${at}`, value, { timeoutMs: WAIT }));
+  assert.equal(signal.aborted, false);
+}
+
+async function checkHeartbeat(url: string): Promise<void> {
+  await using link = await connectBoth(url, "up");
+  const jobs = link.far.queue("manual");
+  await link.near.queue("manual").add(RESULT.slice(0, 900_000));
+  const [job] = (await jobs.claim()).jobs;
+  assert.ok(job);
+  const upload = link.far.kv.put("k", RESULT.slice(0, 700_000), { timeoutMs: WAIT });
+  await link.moved(50_000);
+  const before = link.fastBytes();
+  const extended = jobs.extend(job.claimId, { timeoutMs: WAIT });
+  await link.moved(550_000);
+  const readBytes = link.fastBytes() - before;
+  assert.ok((await Promise.all([extended, upload]))[0].ok);
+  assert.ok(readBytes < 300_000, `the connection has read ${readBytes} bytes`);
+}
+
+async function checkDownload(url: string): Promise<void> {
+  await using link = await connectBoth(url, "down");
+  const jobs = { keepResultMs: 600_000 };
+  const { id } = await link.near.queue("download", jobs).add(RESULT.slice(0, 900_000));
+  link.far.queue("download", jobs).work(({ attempt }) => attempt);
+  const end = await link.near.queue("download", jobs).result(id, { waitMs: WAIT });
+  assert.equal(end.ok && end.value, 1);
+}
+
+/** With a larger `afterBytes`, the worker has begun its second download. */
+async function checkStop(url: string, afterBytes: number): Promise<void> {
+  await using link = await connectBoth(url, "down");
+  const [name, stop] = [`stop-${afterBytes}`, new AbortController()];
+  const { id } = await link.near.queue(name).add(RESULT);
+  const work = link.far.queue(name).work(() => {}, { signal: stop.signal, drainMs: 6_000 });
+  await link.moved(afterBytes);
+  stop.abort();
+  await work.done;
+  assert.equal((await link.near.queue(name).get(id))?.state, "ready");
+}
+
+const BACKENDS = [
+  ["PostgreSQL", postgresMissing, startPostgres],
+  ["Redis", redisMissing, startRedis],
+  ["etcd", etcdMissing, startEtcd],
+] as const;
+
+const CHECKS = {
+  "a result that takes 12 s costs no lock or claim": checkResults,
+  "a lease is extended beside an upload": checkLease,
+  "a claim is extended beside an upload, without a download of its payload": checkHeartbeat,
+  "a kept job with a large payload ends": checkKeptPayload,
+  "a saga with a large input begins": checkSagaInput,
+  "many medium uploads cost no lock": checkMediumUploads,
+  "a payload that takes 9 s to download runs in its first attempt": checkDownload,
+};
+
+describe("slow transfers", { concurrency: true, timeout: 600_000 }, () => {
+  for (const [name, skip, start] of BACKENDS)
+    test(`[PROC-SPARE] on ${name}`, { skip }, async (t) => {
+      const server = await start();
+      t.after(() => server.stop());
+      const url = "url" in server ? server.url : `etcd://${server.endpoint}`;
+      for (const [title, check] of Object.entries(CHECKS)) await t.test(title, () => check(url));
+    });
+
+  for (const [which, afterBytes] of [
+    ["first", 200_000],
+    ["second", 1_400_000],
+  ] as const)
+    test(`[PROC-SPARE] a worker that stops during its ${which} download gives the job back`, async (t) => {
+      const server = await startServer({ listen: "127.0.0.1:0" });
+      t.after(() => server.close());
+      await checkStop(server.url, afterBytes);
+    });
+});
