@@ -6,7 +6,7 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, define, steps } from "../../src/sdk/index.ts";
 import { startServer } from "../../src/server/index.ts";
-import { times, waitForAbort } from "../support/shorthands.ts";
+import { leaveWaiting, times, waitForAbort } from "../support/shorthands.ts";
 import { until } from "../support/until.ts";
 import { etcdMissing, startEtcd } from "./etcd/etcd-process.ts";
 import { postgresMissing, startPostgres } from "./postgres/postgres-process.ts";
@@ -167,12 +167,23 @@ async function checkHeartbeat(url: string): Promise<void> {
   assert.ok(readBytes < 300_000, `the connection has read ${readBytes} bytes`);
 }
 
+async function checkManualResult(url: string): Promise<void> {
+  await using link = await connectBoth(url, "up");
+  const jobs = link.far.queue("result", JOBS);
+  await jobs.add(0);
+  const [job] = (await jobs.claim()).jobs;
+  assert.ok(job);
+  const timer = setInterval(() => leaveWaiting(jobs.extend(job.claimId)), 2_000);
+  const result = RESULT.slice(0, 600_000);
+  const completed = jobs.complete(job.claimId, { result, timeoutMs: WAIT });
+  assert.ok((await completed.finally(() => clearInterval(timer))).ok);
+}
+
 async function checkDownload(url: string): Promise<void> {
   await using link = await connectBoth(url, "down");
-  const jobs = { keepResultMs: 600_000 };
-  const { id } = await link.near.queue("download", jobs).add(RESULT.slice(0, 900_000));
-  link.far.queue("download", jobs).work(({ attempt }) => attempt);
-  const end = await link.near.queue("download", jobs).result(id, { waitMs: WAIT });
+  const { id } = await link.near.queue("download", JOBS).add(RESULT.slice(0, 900_000));
+  link.far.queue("download", JOBS).work(({ attempt }) => attempt);
+  const end = await link.near.queue("download", JOBS).result(id, { waitMs: WAIT });
   assert.equal(end.ok && end.value, 1);
 }
 
@@ -198,6 +209,7 @@ const CHECKS = {
   "a result that takes 12 s costs no lock or claim": checkResults,
   "a lease is extended beside an upload": checkLease,
   "a claim is extended beside an upload, without a download of its payload": checkHeartbeat,
+  "a large result of a manual claim is stored, although a timer extends it": checkManualResult,
   "a kept job with a large payload ends": checkKeptPayload,
   "a saga with a large input begins": checkSagaInput,
   "many medium uploads cost no lock": checkMediumUploads,

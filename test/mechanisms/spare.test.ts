@@ -15,6 +15,7 @@ import { inventory } from "../../src/mechanisms/selection/inventory/inventory.ts
 import { lock } from "../../src/mechanisms/selection/lock/lock.ts";
 import { once } from "../../src/mechanisms/suppression/once/once.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
+import { leaveWaiting } from "../support/shorthands.ts";
 import { wrapped } from "../support/wrapped.ts";
 
 const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
@@ -214,29 +215,93 @@ test("[PROC-SPARE] extendLease calls keep their order beside a transfer", async 
   assert.equal((await world.q.lock("l").lease({ ttlMs: 1_000, waitMs: 0 })).ok, false);
 });
 
-test("[PROC-SPARE] an extend does not pass the large result of its own claim", async () => {
+/** Claims a job and a key for `claimMs`. */
+async function claimBoth(world: Virtual, claimMs: number) {
+  const [{ q }, { on, link }] = [world, blockable(world)];
+  const options = { claimMs, keepResultMs: 600_000 };
+  const [jobs, pay] = [queue(on, "q", options), once(on, "o", { ...ONCE, claimMs })];
+  await jobs.add(0);
+  const [[job], begun] = [(await jobs.claim()).jobs, await pay.begin("k")];
+  assert.ok(job && begun.ok && !begun.duplicate);
+  const revision = async () => (await q.commitment.keyspace.call(STATUS)).revision;
+  const assertHeld = async (): Promise<void> => {
+    assert.deepEqual((await q.queue("q", options).claim({ waitMs: 0 })).jobs, []);
+    assert.equal((await q.once("o", ONCE).get("k"))?.state, "running");
+  };
+  return { link, jobs, pay, ids: { job: job.claimId, key: begun.claimId }, revision, assertHeld };
+}
+
+const PATIENT = { timeoutMs: 300_000 };
+
+for (const bytes of [1, 100_000])
+  test(`[PROC-SPARE] outcomes of ${bytes} bytes keep claims that have 2 s left`, async () => {
+    await using world = await virtual();
+    const { link, jobs, pay, ids, assertHeld } = await claimBoth(world, 10_000);
+    await world.clock.advance(8_000);
+    link.block(100_000);
+    const result = "x".repeat(bytes);
+    const calls = Promise.all([
+      jobs.complete(ids.job, { result, ...PATIENT }),
+      pay.finish(ids.key, result, PATIENT),
+    ]);
+    await world.clock.advance(99_000);
+    await assertHeld();
+    assert.ok((await world.clock.runUntil(calls)).every(({ ok }) => ok));
+    assert.ok(link.passed.length <= 6, `${link.passed.length} requests have passed`);
+  });
+
+test("[PROC-SPARE] repeated extensions with progress and a short timeout keep their claim", async () => {
   await using world = await virtual();
-  const [{ clock }, { on, link }] = [world, blockable(world)];
-  const pay = once(on, "o", ONCE);
-  const begun = await pay.begin("k");
-  assert.ok(begun.ok && !begun.duplicate);
-  link.block(2_000);
-  const calls = [pay.finish(begun.claimId, "x".repeat(100_000)), pay.extend(begun.claimId)];
-  await clock.runUntil(Promise.all(calls));
-  assert.deepEqual(link.passed, []);
+  const { link, jobs, pay, ids, assertHeld } = await claimBoth(world, 10_000);
+  link.block(20_000);
+  for (let at = 0; at < 9; at++) {
+    leaveWaiting(jobs.extend(ids.job, { progress: at, timeoutMs: 2_000 }));
+    leaveWaiting(pay.extend(ids.key));
+    await world.clock.advance(2_000);
+  }
+  await assertHeld();
+  await world.clock.advance(5_000);
+});
+
+test("[PROC-SPARE] an extension that times out has lengthened its claim by claimMs", async () => {
+  await using world = await virtual();
+  const { link, jobs, pay, ids, assertHeld } = await claimBoth(world, 60_000);
+  await world.clock.advance(30_000);
+  link.block(55_000);
+  leaveWaiting(Promise.all([jobs.extend(ids.job), pay.extend(ids.key)]));
+  await world.clock.advance(50_000);
+  await assertHeld();
+  await world.clock.advance(10_000);
+});
+
+test("[PROC-SPARE] nothing writes to a long claim while its outcome is on its way", async () => {
+  await using world = await virtual();
+  const { link, jobs, pay, ids, revision } = await claimBoth(world, 120_000);
+  link.block(30_000);
+  const outcomes = Promise.all([jobs.complete(ids.job, PATIENT), pay.finish(ids.key, 1, PATIENT)]);
+  await world.clock.advance(1_000);
+  const before = await revision();
+  const refused = [jobs.extend(ids.job), pay.extend(ids.key)].map((extended) =>
+    assert.rejects(extended, { code: "TIMEOUT", outcome: "definite" }),
+  );
+  await world.clock.runUntil(Promise.all(refused));
+  assert.equal(await revision(), before);
+  const late = Promise.all([jobs.extend(ids.job, PATIENT), pay.extend(ids.key, PATIENT)]);
+  assert.ok((await world.clock.runUntil(outcomes)).every(({ ok }) => ok));
+  assert.ok((await world.clock.runUntil(late)).every(({ ok }) => !ok));
 });
 
 test("[PROC-SPARE] the claim of a waiting outcome is lengthened once, although the call is repeated", async () => {
   await using world = await virtual();
-  const [{ clock }, { on, link }] = [world, blockable(world)];
-  const jobs = queue(on, "q", { keepResultMs: 600_000 });
-  await jobs.add(0);
-  const [job] = (await jobs.claim()).jobs;
-  assert.ok(job);
-  link.block(25_000);
-  const complete = () => jobs.complete(job.claimId);
-  assert.ok((await clock.runUntil(complete().catch(complete).catch(complete))).ok);
-  assert.equal(link.passed.length, 1);
+  const { link, jobs, ids, revision } = await claimBoth(world, 10_000);
+  link.block(28_000);
+  const complete = () => jobs.complete(ids.job);
+  const completed = complete().catch(complete).catch(complete);
+  await world.clock.advance(12_000);
+  const before = await revision();
+  await world.clock.advance(15_000);
+  assert.equal(await revision(), before);
+  assert.ok((await world.clock.runUntil(completed)).ok);
 });
 
 test("[PROC-SPARE] the spare connection does not lengthen a claim beyond its job's time limit", async () => {

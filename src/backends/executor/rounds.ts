@@ -198,9 +198,7 @@ export class Rounds {
       const request =
         resets > 1 ? this.#request([...scans, ...hits], []) : this.#request(scans, hits);
       const sentAt = this.#options.clock.monotonicMs();
-      const snapshot = await this.#paced.fetch(request, takesLock, (all) =>
-        link.sync(all, takesLock),
-      );
+      const snapshot = await this.#sync(link, request, takesLock);
       if (forgetsAny(snapshot, reads)) resets++;
       if (takesLock && (snapshot.hasWaited || snapshot.revision !== request.since))
         this.#noteContention(snapshot, sentAt);
@@ -212,6 +210,13 @@ export class Rounds {
         input = this.#input(calls);
       [isFresh, isLocked] = [true, takesLock];
     }
+  }
+
+  #sync(link: Link, request: SyncRequest, takesLock: boolean): Promise<Snapshot> {
+    const snapshot = this.#paced.fetch(request, takesLock, (all) => link.sync(all, takesLock));
+    // A slow download is cut off under the lock, so the next attempt must fetch without it.
+    if (takesLock) snapshot.catch(() => (this.#lockedRounds = 0));
+    return snapshot;
   }
 
   /** Reports whether to end the attempt, so that the client can post its calls or take the role. */

@@ -4,24 +4,51 @@
  *
  * Invariants:
  * - I1 A request on the spare connection only lengthens the claim, so it may arrive in any order.
- * - I2 An outcome may itself be part of the transfer, and lengthening its claim makes it conflict. So
- *   that happens late, rarely and for a long time. It never happens for a large outcome.
+ * - I2 An outcome may itself be the transfer, and a change to its claim makes it start again. So its
+ *   claim is lengthened only when it is about to expire, and then for long enough to repeat the upload.
+ * - I3 For the same reason, the claim's renewals wait for such an outcome.
  */
-import { type Keyspace, type RunOptions, SPARE } from "../../contract/keyspace.ts";
-import { bulkOf } from "../../contract/send-window.ts";
-import { BLOCKED_MS, LARGE_BYTES, whileBlocked } from "../../contract/spare.ts";
+import { idle, sleep } from "../../base/ports/clock.ts";
+import {
+  type CallOptions,
+  type Keyspace,
+  type RunOptions,
+  SPARE,
+  TIMEOUT_MS,
+} from "../../contract/keyspace.ts";
+import { uploadMsOf } from "../../contract/send-window.ts";
+import { BLOCKED_MS, whileBlocked } from "../../contract/spare.ts";
+import { CallTime } from "./call-time.ts";
 import type { PrimitiveObject } from "./object.ts";
+import { waitBounded } from "./retry-release.ts";
 import { asIndefinite } from "./retry-waiting.ts";
 
-type Holder = Pick<PrimitiveObject, "layer" | "prefix">;
+type Holder = Pick<PrimitiveObject, "layer" | "prefix" | "object">;
 
-const OUTCOME = { afterMs: 3_000, everyMs: 40_000, claimMs: 60_000 };
+/** Lengthens a claim to `claimMs` from now, but writes nothing if more than `withinMs` is left. */
+export interface Lengthening {
+  readonly claimMs: number;
+  readonly withinMs: number;
+}
 
-/** The claims of each connection whose outcome is on its way, and those that were lengthened for one. */
-const CLAIMS = new WeakMap<Keyspace, Record<"ending" | "covered", Set<string>>>();
+/** Resolves with the time that the claim has left, in ms. That is 0 if it has ended. */
+type Lengthen = (step: Lengthening, options: RunOptions) => Promise<number>;
+
+/** A request on the spare connection needs several round trips on a full link. */
+const NEAR_MS = 6_000;
+const COVER_MS = 60_000;
+/** An outcome that has failed counts as on its way for this long, so that its caller can repeat it. */
+const REPEAT_MS = 250;
+
+/** For each connection, the end of all outcomes that are on their way, by claim. */
+const OUTCOMES = new WeakMap<Keyspace, Map<string, Promise<unknown>>>();
 
 function nameOf({ layer, prefix }: Holder, id: string): string {
   return `${layer.prefix}\n${prefix}\n${id}`;
+}
+
+function outcomeOf(on: Holder, id: string): Promise<unknown> | undefined {
+  return OUTCOMES.get(on.layer.keyspace)?.get(nameOf(on, id));
 }
 
 /**
@@ -34,9 +61,25 @@ export function keepClaim<R>(
   renewal: Promise<R>,
   lengthen: (options: RunOptions) => Promise<R | undefined>,
 ): Promise<R> {
-  const isEnding = (): boolean =>
-    CLAIMS.get(on.layer.keyspace)?.ending.has(nameOf(on, id)) === true;
-  return lengthenIf(on, renewal, () => !isEnding(), lengthen);
+  return lengthenIf(on, renewal, () => outcomeOf(on, id) === undefined, lengthen);
+}
+
+/** Calls `renew` with the time that is left of `call`, as soon as I3 allows it. Throws TIMEOUT. */
+export async function afterOutcome<R>(
+  on: Holder,
+  id: string,
+  call: CallOptions,
+  renew: (call: CallOptions) => Promise<R>,
+): Promise<R> {
+  const [{ keyspace, clock }, { signal, timeoutMs = TIMEOUT_MS }] = [on.layer, call];
+  const outcome = outcomeOf(on, id);
+  if (outcome === undefined || signal?.aborted === true || keyspace.spare?.() === undefined)
+    return await renew(call);
+  const time = new CallTime(clock, { timeoutMs }, Infinity);
+  await waitBounded(clock, outcome, Math.min(timeoutMs, BLOCKED_MS), signal);
+  if (time.isOver)
+    throw time.timeoutError(on.object, "the outcome of this claim is still on its way", keyspace);
+  return await afterOutcome(on, id, { ...call, timeoutMs: time.requestTimeoutMs }, renew);
 }
 
 /** Settles like `sending`, which stores `outcome`. After a call of `lengthen`, every error is indefinite. */
@@ -45,22 +88,39 @@ export function keepForOutcome<R>(
   id: string,
   outcome: unknown,
   sending: Promise<R>,
-  lengthen: (claimMs: number, options: RunOptions) => Promise<unknown>,
+  lengthen: Lengthen,
 ): Promise<R> {
   const { keyspace, clock } = on.layer;
   if (keyspace.spare === undefined) return sending;
-  const claims = CLAIMS.get(keyspace) ?? { ending: new Set(), covered: new Set() };
-  CLAIMS.set(keyspace, claims);
-  const [name, dueAt] = [nameOf(on, id), clock.monotonicMs() + OUTCOME.afterMs];
-  const isDue = (): boolean =>
-    clock.monotonicMs() >= dueAt && !claims.covered.has(name) && bulkOf(outcome) < LARGE_BYTES;
-  claims.ending.add(name);
+  const [ends, name] = [
+    OUTCOMES.get(keyspace) ?? new Map<string, Promise<unknown>>(),
+    nameOf(on, id),
+  ];
+  const ended = sending.catch(() => sleep(idle(clock), REPEAT_MS));
+  const end: Promise<unknown> = Promise.all([ends.get(name), ended]).then(
+    () => ends.get(name) === end && ends.delete(name),
+  );
+  OUTCOMES.set(keyspace, ends.set(name, end));
+  return keepForUpload(on, outcome, sending, lengthen, NEAR_MS);
+}
+
+/** Settles like `sending`, which stores `data`. Meanwhile, its claim keeps about `withinMs` (I2). */
+export function keepForUpload<R>(
+  on: Holder,
+  data: unknown,
+  sending: Promise<R>,
+  lengthen: Lengthen,
+  withinMs: number,
+): Promise<R> {
+  const { clock } = on.layer;
+  let dueAt = 0;
+  const isDue = (): boolean => clock.monotonicMs() >= dueAt;
   return lengthenIf(on, sending, isDue, async (options) => {
-    await lengthen(OUTCOME.claimMs, options);
-    claims.covered.add(name);
-    clock.after(OUTCOME.everyMs, () => void claims.covered.delete(name), { idle: true });
+    const claimMs = withinMs + Math.max(COVER_MS, uploadMsOf(data));
+    const leftMs = await lengthen({ claimMs, withinMs }, options);
+    dueAt = leftMs === 0 ? Infinity : clock.monotonicMs() + leftMs - withinMs;
     return undefined;
-  }).finally(() => claims.ending.delete(name));
+  });
 }
 
 function lengthenIf<R>(

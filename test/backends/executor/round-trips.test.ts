@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
+import { Interrupted } from "../../../src/backends/executor/port.ts";
 import { NEVER } from "../../../src/backends/executor/role.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
 import type { Step } from "../../support/executor/scripts.ts";
@@ -97,4 +98,23 @@ test("[EXE-15] a client that is refused again and again takes the commit lock, a
   interfere();
   assert.ok((await scene.call(client, UPDATE)).requests.length <= 5);
   assert.deepEqual((await scene.call(client, UPDATE)).requests, ["sync", "commit"]);
+});
+
+test("[EXE-15] a client whose read is cut off under the commit lock reads again without it", async () => {
+  const scene = new Scene();
+  const client = scene.addClient(NEVER);
+  let isContended = true;
+  const interfere = (): void => {
+    scene.server.withLock(() => write(scene, "a/1"));
+    if (isContended) scene.machine.in(1, interfere);
+  };
+  interfere();
+  await scene.call(client, UPDATE);
+  isContended = false;
+  const sync = client.sync.bind(client);
+  let cuts = 0;
+  client.sync = (request, takesLock) =>
+    takesLock ? (cuts++, Promise.reject(new Interrupted(false))) : sync(request, takesLock);
+  assert.ok((await scene.call(client, UPDATE)).reply);
+  assert.ok(cuts > 0);
 });

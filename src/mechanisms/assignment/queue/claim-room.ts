@@ -7,7 +7,10 @@
  * - I2 A worker that has met a large job waits for room in arrival order, and then takes a turn.
  * - I3 After a turn with room has timed out, the next has none. If that meets a large job, the turn
  *   for it gets half of a claim's time. It gets far more if renewals can pass its download.
- * - I4 A turn without room gets that time too, if renewals can pass it or its worker is idle on etcd.
+ * - I4 A turn without room gets that time too, if renewals can pass it. Where clients run the
+ *   procedures, such a turn can still move a payload or a saga's input.
+ * - I5 On etcd, no download counts as blocking. An idle worker has nothing to renew, so each timeout
+ *   there doubles its time instead.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
@@ -31,6 +34,8 @@ export class ClaimRoom {
   #place: WindowCall | undefined;
   /** The share of a claim's time that a turn with room gets (I3). */
   #claimShare = 0;
+  /** The share of an idle worker on etcd (I5). */
+  #idleShare = 0;
   #hasTimedOut = false;
 
   constructor({ clock, keyspace }: CommitmentLayer, askForTurn: () => void) {
@@ -51,7 +56,10 @@ export class ClaimRoom {
     if (want > 0 && this.#window.hasRoom && !this.#hasTimedOut) this.#reserve(() => {});
     const hasRoom = this.#place?.flight !== undefined;
     const smallMax = Math.floor(SMALL_BULK / Math.max(1, want));
-    const share = hasRoom || (want > 0 && this.#mayWait(isIdle)) ? this.#claimShare : 0;
+    // Only etcd uses the clocks of its clients.
+    const isIdleOnEtcd = want > 0 && isIdle && this.#keyspace.guarantee.time === "clients";
+    const mayWait = hasRoom || (want > 0 && this.#claimShare === CLAIM_SHARE.blocked);
+    const share = Math.max(mayWait ? this.#claimShare : 0, isIdleOnEtcd ? this.#idleShare : 0);
     let bulk = 0;
     let needsRoom = false;
     try {
@@ -63,23 +71,20 @@ export class ClaimRoom {
       for (const job of reply.jobs) bulk += bulkOf(job.payload);
       if (reply.jobs.length > 0) this.#bytes = Math.max(ROOM_MIN, bulk);
       needsRoom = reply.hasMetLarge === true;
-      if (!needsRoom && !keepsShare && want > 0 && bulk <= smallMax) this.#claimShare = 0;
+      if (!needsRoom && !keepsShare && want > 0 && bulk <= smallMax)
+        this.#claimShare = this.#idleShare = 0;
       return reply;
     } catch (error) {
-      if (hasRoom && QuorateError.is(error, "TIMEOUT")) this.#noteTimeout();
+      if (!QuorateError.is(error, "TIMEOUT")) throw error;
+      if (hasRoom) this.#noteTimeout();
+      if (isIdleOnEtcd && this.#keyspace.connectionError?.() === undefined)
+        this.#idleShare = Math.min(2 * this.#idleShare, CLAIM_SHARE.blocked) || CLAIM_SHARE.usual;
       throw error;
     } finally {
       if (needsRoom) this.#reserve(this.#askForTurn);
       // A small reply says nothing about the bandwidth, so it must not grow the window.
       else this.#release(hasRoom && bulk > smallMax);
     }
-  }
-
-  /** Where clients run the procedures, even a turn without room can move a payload or a saga's input. */
-  #mayWait(isIdle: boolean): boolean {
-    // Only etcd uses the clocks of its clients. A download does not count as blocking there.
-    const isEtcd = this.#keyspace.guarantee.time === "clients";
-    return this.#claimShare === CLAIM_SHARE.blocked || (isIdle && isEtcd);
   }
 
   #noteTimeout(): void {

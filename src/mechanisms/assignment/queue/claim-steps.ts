@@ -214,15 +214,14 @@ export function renew(jobs: Jobs, step: RenewStep): Renewed {
 }
 
 /** Like `renewWorker`, but keeps I2 and I4 for a claim by id. */
-export function applyHeartbeat(jobs: Jobs, step: Heartbeat): boolean {
+export function applyHeartbeat(jobs: Jobs, step: Heartbeat): number {
   const [name, { token = 0 }, { now }] = [jobOfHolder(step.worker), step, jobs.tx];
   if (name === undefined) return renewWorker(jobs, step);
   const entry = entryOf(jobs, { job: name, token });
   const record = workerOf(jobs.get(keys.worker(step.worker)));
   // `isCancelled` would conflict with the cancellation of any other job.
-  if (entry === undefined || record === undefined || jobs.get(keys.cancelled(name))) return false;
-  const claimMs = claimEnd(record, triesOf(entry.value).startedAt ?? now, now + step.claimMs) - now;
-  return claimMs > 0 && renewWorker(jobs, { ...step, claimMs });
+  if (entry === undefined || record === undefined || jobs.get(keys.cancelled(name))) return 0;
+  return renewWorker(jobs, step, claimEnd(record, triesOf(entry.value).startedAt ?? now, Infinity));
 }
 
 /** If `worker` is a claim by id that has reached its job's `timeoutMs`, fails that attempt. */

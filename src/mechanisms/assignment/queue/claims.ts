@@ -25,7 +25,7 @@ import { exceedsLimit } from "../../kit/batch.ts";
 import { attemptMs, CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText, shortStack } from "../../kit/error-text.ts";
-import { keepClaim, keepForOutcome } from "../../kit/keep-claim.ts";
+import { afterOutcome, keepClaim, keepForOutcome, keepForUpload } from "../../kit/keep-claim.ts";
 import { waitForKey } from "../../kit/follow.ts";
 import {
   finishBeforeClose,
@@ -72,6 +72,7 @@ import { heartbeats, queueSteps, queueTurns } from "./procedures.ts";
 import { factsOf, progressOf } from "./running-job.ts";
 import { CLAIM_MS_MIN, policyOf } from "./policy.ts";
 import { type Define, PolicyCalls } from "./policy-calls.ts";
+import type { Heartbeat } from "./worker-records.ts";
 import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 
 /** The maximum number of jobs that one call claims. */
@@ -87,6 +88,8 @@ const REPLY_MS_MAX = 250;
  * It does not know the claim's deadline, so it cannot wait until that is near.
  */
 const CONTENDED = { afterMs: 200, everyMs: 5_000, claimMs: 10_000 };
+/** An extension with notes that a transfer holds up keeps this much of its claim, to last until the next. */
+const NOTES_WITHIN_MS = 30_000;
 /** A claim id is the name of the job and the token. */
 const CLAIM_ID = /^([a-k][0-9a-z]{1,11})-(\d{1,16})$/;
 
@@ -94,6 +97,9 @@ const CLAIM_ID = /^([a-k][0-9a-z]{1,11})-(\d{1,16})$/;
 const EXTENSIONS = new WeakMap<Keyspace, Map<string, Promise<unknown>>>();
 
 type ClaimStep = CallerStep & { readonly do: "claim" };
+type RenewStep = CallerStep & { readonly do: "renew" };
+type Notes = Pick<RenewStep, "value" | "lines">;
+type Length = Pick<Heartbeat, "claimMs" | "withinMs">;
 type Outcome = Omit<ReportStep, keyof ClaimRef>;
 
 export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
@@ -168,35 +174,37 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const value = progress === undefined ? undefined : progressOf(this.#on, progress);
     const [{ signal, timeoutMs }, ref] = [options, this.#parse(claimId)];
     const step = { do: "renew", ...ref, claimMs: this.#claimMsOf(options) } as const;
-    const send = (notes = {}) => this.#send<Renewed>({ ...step, ...notes }, { signal, timeoutMs });
-    const sending = send({ value, lines }).catch((error: unknown) =>
-      QuorateError.is(error, "QUOTA") ? send() : Promise.reject(error),
+    const reply = await afterOutcome(this.#on, claimId, { signal, timeoutMs }, (call) =>
+      this.#renew(claimId, step, { value, lines }, call),
     );
-    const hasNotes = value !== undefined || lines !== undefined;
-    if (hasNotes) this.#trackExtension(claimId, sending);
-    // Storing notes can upload the payload again, as an outcome can.
-    const reply = await (hasNotes
-      ? this.#keepForOutcome(claimId, [value, lines], sending)
-      : keepClaim(this.#on, claimId, sending, (call) =>
-          this.#lengthen(ref, step.claimMs ?? CONTENDED.claimMs, call),
-        ));
     if (reply.is === "renewed") return { ok: true, expiresAt: dateOf(reply.until) };
     return this.#refusal(ref, reply);
   }
 
-  #keepForOutcome<R>(claimId: string, data: unknown, sending: Promise<R>): Promise<R> {
-    return keepForOutcome(this.#on, claimId, data, sending, (claimMs, call) =>
-      this.#lengthen(this.#parse(claimId), claimMs, call),
+  #renew(claimId: string, step: RenewStep, notes: Notes, call: CallOptions): Promise<Renewed> {
+    const sending = this.#send<Renewed>({ ...step, ...notes }, call).catch((error: unknown) =>
+      QuorateError.is(error, "QUOTA") ? this.#send<Renewed>(step, call) : Promise.reject(error),
     );
+    // Storing notes can upload the payload again, as an outcome can.
+    if (notes.value !== undefined || notes.lines !== undefined) {
+      this.#trackExtension(claimId, sending);
+      const lengthen = this.#lengthen.bind(this, step);
+      return keepForUpload(this.#on, notes, sending, lengthen, NOTES_WITHIN_MS);
+    }
+    return keepClaim(this.#on, claimId, sending, async (options) => {
+      if (this.#extensionsOf(claimId) === undefined)
+        await this.#lengthen(step, { claimMs: step.claimMs }, options);
+      return undefined;
+    });
   }
 
-  async #lengthen(
-    { job, token }: ClaimRef,
-    claimMs: number,
-    call: CallOptions,
-  ): Promise<undefined> {
-    const step = { prefix: this.#on.prefix, worker: holderOf(job), token, claimMs };
-    await this.#on.unordered.urgent.step(heartbeats, step, call);
+  #lengthen({ job, token }: ClaimRef, length: Length, call: CallOptions): Promise<number> {
+    const step = { prefix: this.#on.prefix, worker: holderOf(job), token, ...length };
+    return this.#on.urgent.step(heartbeats, step, call);
+  }
+
+  #extensionsOf(claimId: string): Promise<unknown> | undefined {
+    return EXTENSIONS.get(this.#on.layer.keyspace)?.get(this.#extensionKey(claimId));
   }
 
   #trackExtension(claimId: string, sending: Promise<unknown>): void {
@@ -344,7 +352,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
   async #report(claimId: string, outcome: Outcome, call: CallOptions = {}): Promise<Settled> {
     const [ref, { signal }, { clock, keyspace }] = [this.#parse(claimId), call, this.#on.layer];
     const time = new CallTime(clock, call, Infinity);
-    const extensions = EXTENSIONS.get(keyspace)?.get(this.#extensionKey(claimId));
+    const extensions = this.#extensionsOf(claimId);
     const waitMs = Math.min(OUTCOME_WAIT_MS, Math.ceil(time.requestTimeoutMs / 2));
     const extended = extensions && waitBounded(clock, extensions, waitMs, signal);
     // The step itself reports an outage or an abort.
@@ -354,7 +362,8 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const timeoutMs = call.timeoutMs && time.requestTimeoutMs;
     const step = { do: "report", ...ref, ...outcome } as const;
     const sending = this.#send<Reported>(step, { signal, timeoutMs });
-    const reply = await this.#keepForOutcome(claimId, outcome, sending);
+    const lengthen = this.#lengthen.bind(this, ref);
+    const reply = await keepForOutcome(this.#on, claimId, outcome, sending, lengthen);
     if (reply.is === "ok") return { ok: true, duplicate: reply.duplicate };
     const reason = reply.reason === "timeout" ? "lost" : reply.reason;
     return { ...this.#refusal(ref, reply), reason };

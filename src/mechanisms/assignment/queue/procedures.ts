@@ -420,7 +420,7 @@ export const queueTurns: typeof queueSteps = {
 };
 
 /** Renews the claims of a worker. It touches no shared key, so other workers cause no conflict. */
-export const heartbeats: BatchProcedure<Heartbeat, boolean> = batchProcedure(
+export const heartbeats: BatchProcedure<Heartbeat, number> = batchProcedure(
   "assignment/queue/heartbeats@1",
   heartbeatSchema,
   (tx, step) => applyHeartbeat(jobsOf(tx, step.prefix), step),

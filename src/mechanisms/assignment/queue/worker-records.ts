@@ -73,7 +73,10 @@ export function storeWorker(
 export const heartbeatSchema = is.shape({
   prefix: is.prefix,
   worker: workerId,
-  claimMs: is.durationMs,
+  /** Default: the length with which a claim by id began, but at least `HEARTBEAT_MS`. */
+  claimMs: is.optional(is.durationMs),
+  /** If the claims have more time left than this, nothing is written. */
+  withinMs: is.optional(is.durationMs),
   /** Set before a long turn. The deadline then moves too, or it could fire and conflict with that turn. */
   isLong: is.optional(is.flag),
   /** Set if the worker is a claim by id. */
@@ -81,15 +84,22 @@ export const heartbeatSchema = is.shape({
 });
 export type Heartbeat = is.Read<typeof heartbeatSchema>;
 
-/** Renews all claims of a worker. Returns false if they have ended. */
-export function renewWorker(jobs: Jobs, { worker, claimMs, isLong }: Heartbeat): boolean {
+const HEARTBEAT_MS = 10_000;
+
+/** Renews all claims of a worker, but not beyond `endsAt`. Returns the ms that they have left, or 0. */
+export function renewWorker(jobs: Jobs, step: Heartbeat, endsAt: number = Infinity): number {
+  const [{ worker, withinMs, isLong }, { now }] = [step, jobs.tx];
   const record = workerOf(jobs.get(keys.worker(worker)));
-  if (record === undefined) return false;
-  const until = Math.max(record.until, Math.ceil(jobs.tx.now + claimMs));
+  if (record === undefined || endsAt <= now) return 0;
+  const wantedMs = step.claimMs ?? Math.max(record.claimMs ?? 0, HEARTBEAT_MS);
+  const claimMs = Math.min(wantedMs, endsAt - now);
+  const until = Math.max(record.until, Math.ceil(now + claimMs));
+  if (withinMs !== undefined && (record.until - now > withinMs || until === record.until))
+    return record.until - now;
   if (isLong) jobs.tx.cancelDeadline(record.dueAt, jobs.prefix + keys.worker(worker));
   const dueAt = isLong ? undefined : record.dueAt;
   storeWorker(jobs, worker, { ...record, until, graceMs: outageGraceMs(claimMs) }, dueAt);
-  return true;
+  return until - now;
 }
 
 export function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | undefined): void {

@@ -172,11 +172,11 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     return { is: "ok", tasks, failures, idleSince, isPaused, mustDrain, awaitsRoom, pollInMs };
   }
 
-  renew(timeoutMs: number, longMs?: number): Promise<boolean> {
+  async renew(timeoutMs: number, longMs?: number): Promise<boolean> {
     const claim =
       longMs === undefined ? { claimMs: this.claimMs } : { claimMs: longMs, isLong: true };
     const step = { prefix: this.#on.prefix, worker: this.#name, ...claim };
-    return this.#on.unordered.urgent.step(heartbeats, step, { timeoutMs });
+    return (await this.#on.unordered.urgent.step(heartbeats, step, { timeoutMs })) > 0;
   }
 
   async #send(request: Request, isFull: boolean, payloadMax?: number): Promise<TurnResult> {

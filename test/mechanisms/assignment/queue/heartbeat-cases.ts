@@ -19,10 +19,10 @@ export function heartbeatCases(test: Test): void {
     const turn = { ...worker, do: "turn", by: "ann", want: 0, reports: [] } as const;
     await batcherFor(layer, queueTurns).call({ ...turn, turn: 1 }, {});
     const first = await until();
-    assert.deepEqual([await beat(1_000), await until()], [true, first]);
-    assert.equal(await beat(600_000), true);
+    assert.deepEqual([(await beat(1_000)) > 1_000, await until()], [true, first]);
+    assert.ok((await beat(600_000)) >= 600_000);
     assert.ok(Number(await until()) > Number(first));
     await batcherFor(layer, queueTurns).call({ ...turn, turn: 2, leaves: true }, {});
-    assert.deepEqual([await beat(600_000), await until()], [false, undefined]);
+    assert.deepEqual([await beat(600_000), await until()], [0, undefined]);
   });
 }
