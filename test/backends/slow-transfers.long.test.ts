@@ -13,7 +13,9 @@ import { postgresMissing, startPostgres } from "./postgres/postgres-process.ts";
 import { redisMissing, startRedis } from "./redis/redis-process.ts";
 
 const RESULT = "x".repeat(1_200_000);
-const PACKET = { bytes: 2_000, ms: 20 };
+const PACKET_BYTES = 2_000;
+/** Rates in kB/s. The second is the slowest that Quorate supports. */
+const RATE = { usual: 100, slowest: 62 };
 const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
 const JOBS = { keepResultMs: 600_000, claimMs: 10_000 };
 const WAIT = 120_000;
@@ -21,16 +23,16 @@ const QUIET = { logger: { warn: () => {} } };
 
 type Direction = "up" | "down";
 
-/** Starts a proxy whose connections share 100 kB/s in turn, in one direction. */
-async function slowLink(backendUrl: string, direction: Direction) {
+/** Starts a proxy whose connections share `rate` in turn, in one direction. */
+async function slowLink(backendUrl: string, direction: Direction, rate: number) {
   const url = new URL(backendUrl);
   const [port, sockets] = [Number(url.port), new Set<Socket>()];
   let [free, movedBytes, fastBytes] = [Promise.resolve(), 0, 0];
   const forward = async (from: Socket, to: Socket): Promise<void> => {
     for await (const bytes of from as AsyncIterable<Buffer>)
-      for (let at = 0; at < bytes.length && !from.destroyed && !to.destroyed; at += PACKET.bytes) {
-        const packet = bytes.subarray(at, at + PACKET.bytes);
-        await (free = free.then(() => sleep((PACKET.ms * packet.length) / PACKET.bytes)));
+      for (let at = 0; at < bytes.length && !from.destroyed && !to.destroyed; at += PACKET_BYTES) {
+        const packet = bytes.subarray(at, at + PACKET_BYTES);
+        await (free = free.then(() => sleep(packet.length / rate)));
         to.write(packet);
         movedBytes += packet.length;
       }
@@ -63,8 +65,8 @@ async function slowLink(backendUrl: string, direction: Direction) {
 }
 
 /** Opens one direct connection, and one through a slow link. */
-async function connectBoth(url: string, direction: Direction) {
-  const link = await slowLink(url, direction);
+async function connectBoth(url: string, direction: Direction, rate = RATE.usual) {
+  const link = await slowLink(url, direction, rate);
   const [near, far] = [await connect(url, QUIET), await connect(link.url, QUIET)];
   const close = async (): Promise<void> => {
     await Promise.all([near.close(), far.close()]).finally(link[Symbol.dispose]);
@@ -134,7 +136,7 @@ async function checkKeptPayload(url: string): Promise<void> {
 
 /** Where clients run the procedures, the claim of the first step uploads the run's input. */
 async function checkSagaInput(url: string): Promise<void> {
-  await using link = await connectBoth(url, "up");
+  await using link = await connectBoth(url, "up", RATE.slowest);
   const Import = define.saga<string, { read: number }>("import", { claimMs: 10_000 });
   const run = await link.near.saga(Import).start(RESULT.slice(0, 250_000));
   link.far.saga(Import).work(steps(Import).step("read", { run: ({ input }) => input.length }));
@@ -144,10 +146,10 @@ async function checkSagaInput(url: string): Promise<void> {
 
 /** No single upload counts as large, but together they take longer than the session's TTL. */
 async function checkMediumUploads(url: string): Promise<void> {
-  await using link = await connectBoth(url, "up");
+  await using link = await connectBoth(url, "up", RATE.slowest);
   const { signal } = await link.far.lock("medium").acquire();
-  const value = RESULT.slice(0, 50_000);
-  await times(36, (at) => link.far.kv.put(`medium/${at}`, value, { timeoutMs: WAIT }));
+  const value = RESULT.slice(0, 60_000);
+  await times(30, (at) => link.far.kv.put(`medium/${at}`, value, { timeoutMs: WAIT }));
   assert.equal(signal.aborted, false);
 }
 

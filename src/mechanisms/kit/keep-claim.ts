@@ -113,10 +113,13 @@ export function keepForUpload<R>(
   withinMs: number,
 ): Promise<R> {
   const { clock } = on.layer;
-  let dueAt = 0;
+  const beganAt = clock.monotonicMs();
+  let dueAt = beganAt;
   const isDue = (): boolean => clock.monotonicMs() >= dueAt;
   return lengthenIf(on, sending, isDue, async (options) => {
-    const claimMs = withinMs + Math.max(COVER_MS, uploadMsOf(data));
+    // The upload may include a stored payload of unknown size, so the time grows with the wait.
+    const waitedMs = Math.ceil(clock.monotonicMs() - beganAt);
+    const claimMs = withinMs + Math.max(COVER_MS, uploadMsOf(data), 2 * waitedMs);
     const leftMs = await lengthen({ claimMs, withinMs }, options);
     dueAt = leftMs === 0 ? Infinity : clock.monotonicMs() + leftMs - withinMs;
     return undefined;

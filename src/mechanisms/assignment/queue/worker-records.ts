@@ -75,7 +75,7 @@ export const heartbeatSchema = is.shape({
   worker: workerId,
   /** Default: the length with which a claim by id began, but at least `HEARTBEAT_MS`. */
   claimMs: is.optional(is.durationMs),
-  /** If the claims have more time left than this, nothing is written. */
+  /** If the claims have more time left than this, nothing is written. Implies `isLong`. */
   withinMs: is.optional(is.durationMs),
   /** Set before a long turn. The deadline then moves too, or it could fire and conflict with that turn. */
   isLong: is.optional(is.flag),
@@ -88,7 +88,7 @@ const HEARTBEAT_MS = 10_000;
 
 /** Renews all claims of a worker, but not beyond `endsAt`. Returns the ms that they have left, or 0. */
 export function renewWorker(jobs: Jobs, step: Heartbeat, endsAt: number = Infinity): number {
-  const [{ worker, withinMs, isLong }, { now }] = [step, jobs.tx];
+  const [{ worker, withinMs, isLong = withinMs !== undefined }, { now }] = [step, jobs.tx];
   const record = workerOf(jobs.get(keys.worker(worker)));
   if (record === undefined || endsAt <= now) return 0;
   const wantedMs = step.claimMs ?? Math.max(record.claimMs ?? 0, HEARTBEAT_MS);
