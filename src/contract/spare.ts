@@ -179,6 +179,7 @@ export function whileBlocked<R>(
   { keyspace, clock }: { readonly keyspace: Keyspace; readonly clock: Clock },
   waiting: Promise<R>,
   send: (spare: Keyspace) => Promise<R | undefined>,
+  firstCheckMs: number = CHECK_MS,
 ): Promise<R> {
   if (keyspace.spare === undefined) return waiting;
   return new Promise((resolve, reject) => {
@@ -187,10 +188,10 @@ export function whileBlocked<R>(
       const spare = keyspace.spare?.();
       const result = spare && (await send(spare).catch(() => undefined));
       if (result !== undefined) resolve(result);
-      else if (!isOver) cancel = checkLater();
+      else if (!isOver) cancel = checkIn(CHECK_MS);
     };
-    const checkLater = () => clock.after(CHECK_MS, () => void check(), { idle: true });
-    let cancel = checkLater();
+    const checkIn = (ms: number) => clock.after(ms, () => void check(), { idle: true });
+    let cancel = checkIn(firstCheckMs);
     const end = (): void => {
       isOver = true;
       cancel();

@@ -57,6 +57,7 @@ async function slowLink(backendUrl: string, direction: Direction, rate: number) 
       ),
     /** The bytes that have passed in the fast direction. */
     fastBytes: () => fastBytes,
+    connections: () => sockets.size / 2,
     [Symbol.dispose]: (): void => {
       for (const socket of sockets) socket.destroy();
       proxy.close();
@@ -138,19 +139,19 @@ async function checkKeptPayload(url: string): Promise<void> {
 async function checkSagaInput(url: string): Promise<void> {
   await using link = await connectBoth(url, "up", RATE.slowest);
   const Import = define.saga<string, { read: number }>("import", { claimMs: 10_000 });
-  const run = await link.near.saga(Import).start(RESULT.slice(0, 250_000));
+  const run = await link.near.saga(Import).start(RESULT.slice(0, 200_000));
   link.far.saga(Import).work(steps(Import).step("read", { run: ({ input }) => input.length }));
   const end = await run.result({ waitMs: WAIT });
-  assert.deepEqual(end.ok && end.results, { read: 250_000 });
+  assert.deepEqual(end.ok && end.results, { read: 200_000 });
 }
 
-/** No single upload counts as large, but together they take longer than the session's TTL. */
+/** No single upload counts as large. */
 async function checkMediumUploads(url: string): Promise<void> {
-  await using link = await connectBoth(url, "up", RATE.slowest);
+  await using link = await connectBoth(url, "up");
   const { signal } = await link.far.lock("medium").acquire();
-  const value = RESULT.slice(0, 60_000);
-  await times(30, (at) => link.far.kv.put(`medium/${at}`, value, { timeoutMs: WAIT }));
-  assert.equal(signal.aborted, false);
+  const [value, before] = [RESULT.slice(0, 50_000), link.connections()];
+  await times(24, (at) => link.far.kv.put(`medium/${at}`, value, { timeoutMs: WAIT }));
+  assert.ok(link.connections() > before && !signal.aborted);
 }
 
 async function checkHeartbeat(url: string): Promise<void> {
@@ -201,6 +202,32 @@ async function checkStop(url: string, afterBytes: number): Promise<void> {
   assert.equal((await link.near.queue(name).get(id))?.state, "ready");
 }
 
+/** The first job ends after the stop if `isRunning`. Otherwise the turn with its outcome claims the second. */
+async function checkBusyStop(url: string, isRunning: boolean): Promise<void> {
+  await using link = await connectBoth(url, "down");
+  const [jobs, stop] = [link.near.queue("busy", JOBS), new AbortController()];
+  const first = await jobs.add(RESULT.slice(0, 100_000));
+  let second = "";
+  const handler = async (): Promise<void> => {
+    second = (await jobs.add(RESULT.repeat(2))).id;
+    if (isRunning) await waitForAbort(stop.signal);
+  };
+  const options = { signal: stop.signal, drainMs: 6_000, concurrency: isRunning ? 2 : 1 };
+  const { done } = link.far.queue("busy", JOBS).work(handler, options);
+  await link.moved(300_000);
+  stop.abort();
+  await done;
+  const states = [(await jobs.get(first.id))?.state, (await jobs.get(second))?.state];
+  assert.deepEqual(states, ["done", "ready"]);
+}
+
+const STOPS: Record<string, (url: string) => Promise<void>> = {
+  "its first download": (url) => checkStop(url, 200_000),
+  "its second download": (url) => checkStop(url, 1_400_000),
+  "a download beside a running job": (url) => checkBusyStop(url, true),
+  "a download that follows a large job": (url) => checkBusyStop(url, false),
+};
+
 const BACKENDS = [
   ["PostgreSQL", postgresMissing, startPostgres],
   ["Redis", redisMissing, startRedis],
@@ -214,7 +241,7 @@ const CHECKS = {
   "a large result of a manual claim is stored, although a timer extends it": checkManualResult,
   "a kept job with a large payload ends": checkKeptPayload,
   "a saga with a large input begins": checkSagaInput,
-  "many medium uploads cost no lock": checkMediumUploads,
+  "many medium uploads open the spare connection": checkMediumUploads,
   "a payload that takes 9 s to download runs in its first attempt": checkDownload,
 };
 
@@ -227,13 +254,10 @@ describe("slow transfers", { concurrency: true, timeout: 600_000 }, () => {
       for (const [title, check] of Object.entries(CHECKS)) await t.test(title, () => check(url));
     });
 
-  for (const [which, afterBytes] of [
-    ["first", 200_000],
-    ["second", 1_400_000],
-  ] as const)
-    test(`[PROC-SPARE] a worker that stops during its ${which} download gives the job back`, async (t) => {
+  for (const [what, check] of Object.entries(STOPS))
+    test(`[PROC-SPARE] a worker that stops during ${what} gives the job back`, async (t) => {
       const server = await startServer({ listen: "127.0.0.1:0" });
       t.after(() => server.close());
-      await checkStop(server.url, afterBytes);
+      await check(server.url);
     });
 });

@@ -263,6 +263,31 @@ test("[PROC-SPARE] repeated extensions with progress and a short timeout keep th
   await world.clock.advance(5_000);
 });
 
+test("[PROC-SPARE] outcomes that are repeated with a timeout of 200 ms keep their claims", async () => {
+  await using world = await virtual();
+  const { link, jobs, pay, ids, assertHeld } = await claimBoth(world, 10_000);
+  link.block(20_000);
+  for (let at = 0; at < 70; at++) {
+    leaveWaiting(jobs.complete(ids.job, { timeoutMs: 200 }));
+    leaveWaiting(pay.finish(ids.key, 1, { timeoutMs: 200 }));
+    await world.clock.advance(250);
+  }
+  await assertHeld();
+  await world.clock.advance(5_000);
+});
+
+test("[PROC-SPARE] a worker that is stopped during a blocked first turn ends at once, without an error", async () => {
+  await using world = await virtual();
+  const [{ clock }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  link.block(60_000);
+  const { done } = queue(on, "q").work(() => {}, { signal: stop.signal });
+  await clock.advance(500);
+  stop.abort();
+  await clock.runUntil(done);
+  assert.ok(clock.elapsedMs < 2_000, `it has taken ${clock.elapsedMs} ms`);
+  await clock.advance(60_000);
+});
+
 test("[PROC-SPARE] an extension that times out has lengthened its claim by claimMs", async () => {
   await using world = await virtual();
   const { link, jobs, pay, ids, assertHeld } = await claimBoth(world, 60_000);

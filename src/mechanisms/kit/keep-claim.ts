@@ -134,10 +134,15 @@ function lengthenIf<R>(
 ): Promise<R> {
   if (layer.keyspace.spare === undefined) return sending;
   let sentAt = -Infinity;
-  return whileBlocked(layer, sending, async (spare) => {
+  const send = async (spare: Keyspace): Promise<R | undefined> => {
     const now = layer.clock.monotonicMs();
     if (now < sentAt + BLOCKED_MS || !isDue()) return undefined;
     sentAt = now;
     return await lengthen({ [SPARE]: spare });
-  }).catch((error: unknown) => Promise.reject(sentAt > -Infinity ? asIndefinite(error) : error));
+  };
+  // A call with a short timeout could end before the first check.
+  const firstCheckMs = layer.keyspace.spare() === undefined ? undefined : 0;
+  return whileBlocked(layer, sending, send, firstCheckMs).catch((error: unknown) =>
+    Promise.reject(sentAt > -Infinity ? asIndefinite(error) : error),
+  );
 }

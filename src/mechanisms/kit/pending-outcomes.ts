@@ -183,7 +183,10 @@ export class PendingOutcomes<A extends Reporter> {
   }
 
   get isSmall(): boolean {
-    const tasks = this.#sent.map(({ attempt }) => attempt.task);
+    // Only a Quorate server overlaps requests. It runs the procedures, so no payload is sent again.
+    const tasks = this.#connection.overlapsRequests
+      ? []
+      : this.#sent.map(({ attempt }) => attempt.task);
     return totalBulk([...this.#sent.map(sizeOfItem), ...tasks]) < LARGE_BYTES;
   }
 

@@ -63,6 +63,8 @@ export interface TurnRequest<T, D> {
   readonly bulkMax: number;
   /** The age of the newest attempt outside `reports`, if any. Undefined after a stop. */
   readonly busyMs: number | undefined;
+  /** True if the worker gives back every task that it gets, so that it needs no payloads. */
+  readonly isStopped: boolean;
   /** True if the worker is stopping and holds nothing. */
   readonly leaves: boolean;
   /** The timeout of each request, in ms. */

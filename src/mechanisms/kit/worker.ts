@@ -19,7 +19,6 @@ import {
   type OptionNames,
 } from "../../contract/call-options.ts";
 import { isStoreReplaced } from "../../contract/gone.ts";
-import type { Keyspace } from "../../contract/keyspace.ts";
 import { whileBlocked } from "../../contract/spare.ts";
 import { Attempt, type AttemptContext, type ErrorListener } from "./attempt.ts";
 import { AttemptBatches, type Batching } from "./attempt-batches.ts";
@@ -155,6 +154,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #longTurn: AbortController | undefined;
   /** True if a slow transfer has blocked the connection during the latest turn. */
   #wasBlocked = false;
+  /** True if a blocked turn may have claimed tasks. A stopped worker then tries once to give them back. */
+  #mayHold = false;
   #hasWorked = false;
   /** True if the latest turn has waited for other writers, and has not succeeded. */
   #isContended = false;
@@ -259,12 +260,13 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         if (this.#pending.size === 0) warnOf(undefined);
       } catch (error) {
         if (!QuorateError.is(error) || isStoreReplaced(error)) throw error;
-        // A stopped worker that holds nothing does not wait for the backend. But a blocked turn has
-        // probably claimed tasks, which the worker must give back.
-        const holdsNothing = this.#attempts.size === 0 && !this.#wasBlocked;
-        if (error.code === "CLOSED" || (stopping.aborted && holdsNothing)) return;
+        // Only the worker itself aborts a turn, to send the next one at once.
+        const isAborted = error.code === "ABORTED";
+        // A stopped worker that holds nothing does not wait for the backend.
+        const isDone = this.#attempts.size === 0 && !(this.#mayHold && (isAborted || !leaves));
+        if (error.code === "CLOSED" || (stopping.aborted && isDone)) return;
         this.flush();
-        if (this.#pending.refused(error, this.#wasBlocked)) continue;
+        if (this.#pending.refused(error, this.#wasBlocked) || isAborted) continue;
         const isOutage = isTransient(error) && error.code !== "QUOTA";
         if (!this.#hasWorked && !isOutage && error.code !== "QUOTA") throw error;
         // The connection logs an outage once for all of its workers.
@@ -342,7 +344,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
     const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
     const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
-    const { spare, passing } = long ? {} : this.#chooseRoute();
+    const mayPass = !long && this.#pending.isSmall;
+    const spare = mayPass && !isWorking ? this.#on.layer.keyspace.spare?.() : undefined;
+    const passing = mayPass && spare === undefined ? new AbortController() : undefined;
     const request = {
       reports,
       progress,
@@ -352,6 +356,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       want,
       bulkMax,
       busyMs,
+      isStopped: !isWorking,
       leaves,
       timeoutMs: Math.max(
         timeoutMs + (long ? extraMs : 0),
@@ -372,10 +377,11 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const turn = source.turn(request);
     const [reply, renewedAt] = long
       ? [await turn, 0]
-      : await this.#renewWhileBlocked(turn, sentAt, timeoutMs, passing);
+      : await this.#renewWhileBlocked(turn, sentAt, timeoutMs, passing, want);
     sentAt = Math.max(sentAt, renewedAt);
     [this.#isContended, this.#starvedAt] = [false, undefined];
     this.#hasWorked = true;
+    this.#mayHold &&= reply.is === "ok" && reply.awaitsRoom === true;
     if (reply.is === "lost") return this.#loseAll();
     // A long turn takes no work, and the claims last as if they were renewed at its end.
     if (long) sentAt = Math.max(sentAt, Math.min(long.coversUntil, this.#clock.monotonicMs()));
@@ -397,16 +403,6 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     };
     if (claim?.isHeld() && this.#batches?.startIfDue(this.#waiting, claim, now, supply))
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
-  }
-
-  /** Implements I5. `passing` ends a turn on the main connection, so that the next can use the spare. */
-  #chooseRoute(): { readonly spare?: Keyspace; readonly passing?: AbortController } {
-    if (!this.#pending.isSmall) return {};
-    const spare = this.#on.layer.keyspace.spare?.();
-    if (this.#stopping.signal.aborted)
-      return spare ? { spare } : { passing: new AbortController() };
-    // On a slow link, a turn may get more time for its download than a stop would leave.
-    return spare && this.#attempts.size === 0 ? { passing: new AbortController() } : {};
   }
 
   /**
@@ -456,6 +452,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     sentAt: number,
     timeoutMs: number,
     passing: AbortController | undefined,
+    want: number,
   ): Promise<readonly [R, number]> {
     const { source } = this.#context;
     const { claimMs } = source;
@@ -463,6 +460,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     let renewedAt = Math.min(sentAt, this.#renewalDueAt - claimMs * RENEW_SHARE);
     const reply = await whileBlocked(this.#on.layer, turn, async () => {
       this.#wasBlocked = true;
+      this.#mayHold ||= want > 0;
       if (this.#stopping.signal.aborted) passing?.abort();
       const now = this.#clock.monotonicMs();
       const dueAt = renewedAt + claimMs * (this.#pending.isSmall ? RENEW_SHARE : 1 / 2);

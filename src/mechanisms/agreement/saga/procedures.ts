@@ -77,7 +77,7 @@ export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
 function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {
   const [{ jobs }, { plan }, versions] = [runs, step, new Versions(runs.jobs)];
   if (step.do === "claims") {
-    if (step.leaves === true) return claimsOf(jobs, step);
+    if (step.isStopped === true) return claimsOf(jobs, step);
     const release = versions.releaseOf(plan);
     return withAssignments(runs, claimsOf(jobs, step), (name, id) =>
       runs.assignment(name, id, release),

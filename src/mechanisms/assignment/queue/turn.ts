@@ -110,7 +110,7 @@ interface KnownClaims {
   /** If their payloads have more bulk in total, the reply has `hasMetLarge` and no jobs. */
   readonly payloadMax?: number | undefined;
   /** True if the worker only gives the jobs back. The reply then has no payloads. */
-  readonly leaves?: boolean | undefined;
+  readonly isStopped?: boolean | undefined;
 }
 
 export const workerStepFields: {
@@ -122,7 +122,7 @@ export const workerStepFields: {
     worker: workerId,
     knows: is.numbersByName,
     payloadMax: turnFields.payloadMax,
-    leaves: turnFields.leaves,
+    isStopped: is.optional(is.flag),
   },
 };
 
@@ -233,7 +233,7 @@ export function goIdle(
 /** Lists the jobs that a worker has claimed, except those in `knows`. Writes nothing. */
 export function claimsOf(
   jobs: Jobs,
-  { worker, knows, payloadMax = Infinity, leaves }: KnownClaims,
+  { worker, knows, payloadMax = Infinity, isStopped }: KnownClaims,
 ): TurnResult {
   let bulk = 0;
   const unknown = jobs
@@ -243,7 +243,7 @@ export function claimsOf(
       if (job === undefined || job.isUnreadable === true) return [];
       const tries = triesOf(value);
       const claimed = claimedJob(name, job, claim, tries.count, tries, jobs.salt());
-      if (leaves === true) return { ...claimed, payload: undefined };
+      if (isStopped === true) return { ...claimed, payload: undefined };
       bulk += payloadBulk(jobs, name, job);
       return claimed;
     });

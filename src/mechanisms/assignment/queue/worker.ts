@@ -218,7 +218,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     if (!this.#isReplyLost) return reply;
     // If the unanswered turn is still in flight, the backend will ignore it after this newer one.
     const knows = Object.fromEntries(request.held().map(({ job }) => [job.name, job.claim]));
-    const claims = await this.call({ do: "claims", worker, knows, payloadMax, leaves }, call);
+    const known = { worker, knows, payloadMax, isStopped: request.isStopped };
+    const claims = await this.call({ do: "claims", ...known }, call);
     const { failures, paused, hasRate, mustDrain } = reply;
     return claims.is === "claimed" ? { ...claims, failures, paused, hasRate, mustDrain } : claims;
   }
