@@ -179,7 +179,6 @@ export function whileBlocked<R>(
   { keyspace, clock }: { readonly keyspace: Keyspace; readonly clock: Clock },
   waiting: Promise<R>,
   send: (spare: Keyspace) => Promise<R | undefined>,
-  firstCheckMs: number = CHECK_MS,
 ): Promise<R> {
   if (keyspace.spare === undefined) return waiting;
   return new Promise((resolve, reject) => {
@@ -188,10 +187,10 @@ export function whileBlocked<R>(
       const spare = keyspace.spare?.();
       const result = spare && (await send(spare).catch(() => undefined));
       if (result !== undefined) resolve(result);
-      else if (!isOver) cancel = checkIn(CHECK_MS);
+      else if (!isOver) cancel = checkLater();
     };
-    const checkIn = (ms: number) => clock.after(ms, () => void check(), { idle: true });
-    let cancel = checkIn(firstCheckMs);
+    const checkLater = () => clock.after(CHECK_MS, () => void check(), { idle: true });
+    let cancel = checkLater();
     const end = (): void => {
       isOver = true;
       cancel();

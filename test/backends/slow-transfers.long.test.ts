@@ -57,6 +57,8 @@ async function slowLink(backendUrl: string, direction: Direction, rate: number) 
       ),
     /** The bytes that have passed in the fast direction. */
     fastBytes: () => fastBytes,
+    /** Refuses new connections. */
+    refuse: () => void proxy.close(),
     connections: () => sockets.size / 2,
     [Symbol.dispose]: (): void => {
       for (const socket of sockets) socket.destroy();
@@ -221,9 +223,38 @@ async function checkBusyStop(url: string, isRunning: boolean): Promise<void> {
   assert.deepEqual(states, ["done", "ready"]);
 }
 
+async function checkStopWithoutSpare(url: string): Promise<void> {
+  await using link = await connectBoth(url, "down");
+  const [jobs, stop] = [link.near.queue("alone", JOBS), new AbortController()];
+  const { done } = link.far.queue("alone", JOBS).work(() => {}, { signal: stop.signal });
+  await jobs.result((await jobs.add("small")).id, { waitMs: WAIT });
+  link.refuse();
+  const { id } = await jobs.add(RESULT.slice(0, 250_000));
+  await link.moved(50_000);
+  stop.abort();
+  await done;
+  assert.equal((await jobs.get(id))?.state, "ready");
+}
+
+async function checkStopInFirstTurn(url: string): Promise<void> {
+  await using link = await connectBoth(url, "up");
+  const [jobs, stop] = [link.near.queue("first"), new AbortController()];
+  const { id } = await jobs.add(0);
+  const upload = link.far.kv.put("k", RESULT.slice(0, 220_000));
+  await link.moved(20_000);
+  const { done } = link.far.queue("first").work(() => {}, { signal: stop.signal });
+  await link.moved(50_000);
+  stop.abort();
+  await Promise.all([done, upload]);
+  // This follows the worker's first turn on the same connection.
+  assert.equal((await link.far.queue("first").get(id))?.state, "ready");
+}
+
 const STOPS: Record<string, (url: string) => Promise<void>> = {
+  "an upload that holds up its first turn": checkStopInFirstTurn,
   "its first download": (url) => checkStop(url, 200_000),
   "its second download": (url) => checkStop(url, 1_400_000),
+  "a download without a spare connection": checkStopWithoutSpare,
   "a download beside a running job": (url) => checkBusyStop(url, true),
   "a download that follows a large job": (url) => checkBusyStop(url, false),
 };

@@ -5,7 +5,8 @@ import { sleep } from "../../src/base/ports/clock.ts";
 import { prng } from "../../src/base/prng.ts";
 import type { Lineage } from "../../src/contract/epoch.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
-import { Spare } from "../../src/contract/spare.ts";
+import { bulkOf } from "../../src/contract/send-window.ts";
+import { LARGE_BYTES, Spare } from "../../src/contract/spare.ts";
 import { group } from "../../src/mechanisms/assignment/group/group.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { schedule } from "../../src/mechanisms/assignment/schedule/schedule.ts";
@@ -25,6 +26,9 @@ const STATUS = { kind: "status" } as const;
 function blockable({ q, clock }: Virtual) {
   const link = {
     blockedUntil: 0,
+    /** How long each request takes on a free link, and how long a large one blocks it. */
+    delayMs: 0,
+    uploadMs: 0,
     /** How long the second client takes to open. */
     dialMs: 100,
     dials: 0,
@@ -35,13 +39,15 @@ function blockable({ q, clock }: Virtual) {
     block: (ms: number) => void (link.blockedUntil = clock.elapsedMs + ms),
   };
   const isBlocked = (): boolean => clock.elapsedMs < link.blockedUntil;
-  const free = async (): Promise<void> => {
+  const free = async (args?: unknown): Promise<void> => {
+    if (link.uploadMs > 0 && bulkOf(args) >= LARGE_BYTES) link.block(link.uploadMs);
+    if (link.delayMs > 0) await clock.sleep(link.delayMs);
     if (isBlocked()) await clock.sleep(link.blockedUntil - clock.elapsedMs);
   };
   const on = wrapped(q, (inner) => ({
     batchesCalls: undefined,
     call: (...all) => free().then(() => inner.call(...all)),
-    run: (...all) => free().then(() => inner.run(...all)),
+    run: (...all) => free(all[1]).then(() => inner.run(...all)),
     spare: () => spare.get(isBlocked()),
   }));
   const open = async (signal: AbortSignal): Promise<Keyspace> => {
@@ -276,16 +282,56 @@ test("[PROC-SPARE] outcomes that are repeated with a timeout of 200 ms keep thei
   await world.clock.advance(5_000);
 });
 
-test("[PROC-SPARE] a worker that is stopped during a blocked first turn ends at once, without an error", async () => {
+test("[PROC-SPARE] a worker that stops during a blocked first turn ends without an error", async () => {
   await using world = await virtual();
-  const [{ clock }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const { id } = await q.queue("q").add(0);
   link.block(60_000);
   const { done } = queue(on, "q").work(() => {}, { signal: stop.signal });
   await clock.advance(500);
   stop.abort();
   await clock.runUntil(done);
-  assert.ok(clock.elapsedMs < 2_000, `it has taken ${clock.elapsedMs} ms`);
+  assert.ok(clock.elapsedMs < 15_000, `it has taken ${clock.elapsedMs} ms`);
+  await clock.advance(3_000);
+  assert.equal((await q.queue("q").get(id))?.state, "ready");
   await clock.advance(60_000);
+});
+
+test("[PROC-SPARE] a call that has timed out behind a transfer leaves time to repeat it", async () => {
+  await using world = await virtual();
+  const { link, jobs, pay, ids, assertHeld } = await claimBoth(world, 45_000);
+  link.block(80_000);
+  leaveWaiting(jobs.extend(ids.job, { progress: 1 }));
+  leaveWaiting(pay.finish(ids.key, 1));
+  await world.clock.advance(70_000);
+  await assertHeld();
+  await world.clock.advance(15_000);
+});
+
+test("[PROC-SPARE] progress that follows a transfer does not lengthen its claim", async () => {
+  await using world = await virtual();
+  const { link, jobs, ids } = await claimBoth(world, 10_000);
+  link.block(2_000);
+  await world.clock.runUntil(jobs.extend(ids.job));
+  link.delayMs = 100;
+  const extended = await world.clock.runUntil(jobs.extend(ids.job, { progress: 1 }));
+  assert.ok(extended.ok);
+  assert.ok(extended.expiresAt.getTime() <= world.q.commitment.clock.wallMs() + 10_000);
+});
+
+test("[PROC-SPARE] a claim is lengthened before its large outcome, and not during the upload", async () => {
+  await using world = await virtual();
+  const { link, jobs, pay, ids, revision } = await claimBoth(world, 10_000);
+  link.uploadMs = 9_000;
+  const result = "x".repeat(400_000);
+  const calls = Promise.all([jobs.complete(ids.job, { result }), pay.finish(ids.key, result)]);
+  const forgotten = pay.forget(ids.key, PATIENT);
+  await world.clock.advance(500);
+  const before = await revision();
+  await world.clock.advance(8_000);
+  assert.equal(await revision(), before);
+  assert.ok((await world.clock.runUntil(calls)).every(({ ok }) => ok));
+  assert.equal((await world.clock.runUntil(forgotten)).ok, false);
 });
 
 test("[PROC-SPARE] an extension that times out has lengthened its claim by claimMs", async () => {

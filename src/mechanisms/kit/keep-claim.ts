@@ -5,9 +5,10 @@
  * Invariants:
  * - I1 A request on the spare connection only lengthens the claim, so it may arrive in any order.
  * - I2 An outcome may itself be the transfer, and a change to its claim makes it start again. So its
- *   claim is lengthened only when it is about to expire, and then for long enough to repeat the upload.
+ *   claim is lengthened only before a large upload, after a timeout, or when it is about to expire.
  * - I3 For the same reason, the claim's renewals wait for such an outcome.
  */
+import { QuorateError } from "../../base/errors.ts";
 import { idle, sleep } from "../../base/ports/clock.ts";
 import {
   type CallOptions,
@@ -36,19 +37,30 @@ type Lengthen = (step: Lengthening, options: RunOptions) => Promise<number>;
 
 /** A request on the spare connection needs several round trips on a full link. */
 const NEAR_MS = 6_000;
+/** The caller has at least this long to repeat a call that has timed out. */
+const AFTER_TIMEOUT_MS = 40_000;
 const COVER_MS = 60_000;
 /** An outcome that has failed counts as on its way for this long, so that its caller can repeat it. */
 const REPEAT_MS = 250;
 
-/** For each connection, the end of all outcomes that are on their way, by claim. */
-const OUTCOMES = new WeakMap<Keyspace, Map<string, Promise<unknown>>>();
+/** If an upload can take this long, it first waits up to `ADVANCE_MS` for its claim to be lengthened. */
+const SLOW_UPLOAD_MS = 4_000;
+const ADVANCE_MS = 1_500;
+
+/** The outcomes of one claim. They are sent in their order after `ready`. */
+interface OnItsWay {
+  readonly ready: Promise<unknown> | undefined;
+  readonly end: Promise<unknown>;
+}
+
+const OUTCOMES = new WeakMap<Keyspace, Map<string, OnItsWay>>();
 
 function nameOf({ layer, prefix }: Holder, id: string): string {
   return `${layer.prefix}\n${prefix}\n${id}`;
 }
 
 function outcomeOf(on: Holder, id: string): Promise<unknown> | undefined {
-  return OUTCOMES.get(on.layer.keyspace)?.get(nameOf(on, id));
+  return OUTCOMES.get(on.layer.keyspace)?.get(nameOf(on, id))?.end;
 }
 
 /**
@@ -82,47 +94,64 @@ export async function afterOutcome<R>(
   return await afterOutcome(on, id, { ...call, timeoutMs: time.requestTimeoutMs }, renew);
 }
 
-/** Settles like `sending`, which stores `outcome`. After a call of `lengthen`, every error is indefinite. */
+/** Stores `outcome` with `send`. After a lengthening on the spare connection, every error is indefinite. */
 export function keepForOutcome<R>(
   on: Holder,
   id: string,
-  outcome: unknown,
-  sending: Promise<R>,
+  { outcome, call }: { readonly outcome: unknown; readonly call: CallOptions | undefined },
+  send: (call: CallOptions | undefined) => Promise<R>,
   lengthen: Lengthen,
 ): Promise<R> {
   const { keyspace, clock } = on.layer;
-  if (keyspace.spare === undefined) return sending;
-  const [ends, name] = [
-    OUTCOMES.get(keyspace) ?? new Map<string, Promise<unknown>>(),
-    nameOf(on, id),
-  ];
+  if (keyspace.spare === undefined) return send(call);
+  const [outcomes, name] = [OUTCOMES.get(keyspace) ?? new Map<string, OnItsWay>(), nameOf(on, id)];
+  const [before, time] = [outcomes.get(name), new CallTime(clock, call ?? {}, Infinity)];
+  const uploadMs = uploadMsOf(outcome);
+  let ready = before?.ready;
+  if (uploadMs >= SLOW_UPLOAD_MS) {
+    // The first attempt of a slow upload is usually cut off.
+    const [withinMs, signal] = [NEAR_MS + 2 * uploadMs, call?.signal];
+    const lengthening = lengthen({ claimMs: withinMs, withinMs }, { signal });
+    const waitMs = Math.min(ADVANCE_MS, (call?.timeoutMs ?? Infinity) / 4);
+    ready = Promise.all([ready, waitBounded(clock, lengthening, waitMs, signal)]);
+  }
+  const left = (): CallOptions | undefined =>
+    call?.timeoutMs === undefined ? call : { ...call, timeoutMs: time.requestTimeoutMs };
+  const sending = ready?.then(() => send(left())) ?? send(call);
   const ended = sending.catch(() => sleep(idle(clock), REPEAT_MS));
-  const end: Promise<unknown> = Promise.all([ends.get(name), ended]).then(
-    () => ends.get(name) === end && ends.delete(name),
+  const end: Promise<unknown> = Promise.all([before?.end, ended]).then(
+    () => outcomes.get(name)?.end === end && outcomes.delete(name),
   );
-  OUTCOMES.set(keyspace, ends.set(name, end));
-  return keepForUpload(on, outcome, sending, lengthen, NEAR_MS);
+  OUTCOMES.set(keyspace, outcomes.set(name, { ready, end }));
+  return keepForUpload(on, outcome, sending, lengthen);
 }
 
-/** Settles like `sending`, which stores `data`. Meanwhile, its claim keeps about `withinMs` (I2). */
+/** Settles like `sending`, which stores `data`. Keeps its claim alive meanwhile, and for a repetition. */
 export function keepForUpload<R>(
   on: Holder,
   data: unknown,
   sending: Promise<R>,
   lengthen: Lengthen,
-  withinMs: number,
 ): Promise<R> {
-  const { clock } = on.layer;
+  const { keyspace, clock } = on.layer;
   const beganAt = clock.monotonicMs();
-  let dueAt = beganAt;
-  const isDue = (): boolean => clock.monotonicMs() >= dueAt;
-  return lengthenIf(on, sending, isDue, async (options) => {
+  const lengthenWithin = (withinMs: number, options: RunOptions): Promise<number> => {
     // The upload may include a stored payload of unknown size, so the time grows with the wait.
     const waitedMs = Math.ceil(clock.monotonicMs() - beganAt);
     const claimMs = withinMs + Math.max(COVER_MS, uploadMsOf(data), 2 * waitedMs);
-    const leftMs = await lengthen({ claimMs, withinMs }, options);
-    dueAt = leftMs === 0 ? Infinity : clock.monotonicMs() + leftMs - withinMs;
+    return lengthen({ claimMs, withinMs }, options);
+  };
+  let dueAt = beganAt;
+  const isDue = (): boolean => clock.monotonicMs() >= dueAt;
+  return lengthenIf(on, sending, isDue, async (options) => {
+    const leftMs = await lengthenWithin(NEAR_MS, options);
+    dueAt = leftMs === 0 ? Infinity : clock.monotonicMs() + leftMs - NEAR_MS;
     return undefined;
+  }).catch((error: unknown) => {
+    const spare = QuorateError.is(error, "TIMEOUT") ? keyspace.spare?.() : undefined;
+    if (spare === undefined) throw error;
+    lengthenWithin(AFTER_TIMEOUT_MS, { [SPARE]: spare }).catch(() => {});
+    throw asIndefinite(error);
   });
 }
 
@@ -134,15 +163,10 @@ function lengthenIf<R>(
 ): Promise<R> {
   if (layer.keyspace.spare === undefined) return sending;
   let sentAt = -Infinity;
-  const send = async (spare: Keyspace): Promise<R | undefined> => {
+  return whileBlocked(layer, sending, async (spare) => {
     const now = layer.clock.monotonicMs();
     if (now < sentAt + BLOCKED_MS || !isDue()) return undefined;
     sentAt = now;
     return await lengthen({ [SPARE]: spare });
-  };
-  // A call with a short timeout could end before the first check.
-  const firstCheckMs = layer.keyspace.spare() === undefined ? undefined : 0;
-  return whileBlocked(layer, sending, send, firstCheckMs).catch((error: unknown) =>
-    Promise.reject(sentAt > -Infinity ? asIndefinite(error) : error),
-  );
+  }).catch((error: unknown) => Promise.reject(sentAt > -Infinity ? asIndefinite(error) : error));
 }

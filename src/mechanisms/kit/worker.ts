@@ -154,8 +154,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #longTurn: AbortController | undefined;
   /** True if a slow transfer has blocked the connection during the latest turn. */
   #wasBlocked = false;
-  /** True if a blocked turn may have claimed tasks. A stopped worker then tries once to give them back. */
+  /** True if a blocked turn may have claimed tasks. A stopped worker then tries to give them back. */
   #mayHold = false;
+  /** True if the latest turn went on the spare connection. */
+  #usesSpare = false;
   #hasWorked = false;
   /** True if the latest turn has waited for other writers, and has not succeeded. */
   #isContended = false;
@@ -263,7 +265,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         // Only the worker itself aborts a turn, to send the next one at once.
         const isAborted = error.code === "ABORTED";
         // A stopped worker that holds nothing does not wait for the backend.
-        const isDone = this.#attempts.size === 0 && !(this.#mayHold && (isAborted || !leaves));
+        const lacksSpare = this.#usesSpare && error.code === "UNAVAILABLE";
+        const triesAgain = this.#mayHold && (!leaves || isAborted || lacksSpare);
+        const isDone = this.#attempts.size === 0 && !triesAgain;
         if (error.code === "CLOSED" || (stopping.aborted && isDone)) return;
         this.flush();
         if (this.#pending.refused(error, this.#wasBlocked) || isAborted) continue;
@@ -346,6 +350,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
     const mayPass = !long && this.#pending.isSmall;
     const spare = mayPass && !isWorking ? this.#on.layer.keyspace.spare?.() : undefined;
+    this.#usesSpare = spare !== undefined;
     const passing = mayPass && spare === undefined ? new AbortController() : undefined;
     const request = {
       reports,
@@ -395,14 +400,19 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     this.#pollAt = Math.min(this.#pollAt, want === 0 ? 0 : now + reply.pollInMs);
     this.#renewalDueAt = this.#attempts.size > 0 ? sentAt + source.claimMs * RENEW_SHARE : Infinity;
     this.#renewAt = Math.min(this.#renewAt, this.#renewalDueAt);
-    const [claim, hasMore] = [this.#claim, reply.tasks.length > 0 && reply.pollInMs === 0];
+    if (this.#startBatchIfDue(reply, now))
+      await new Promise<void>((resolve) => this.#clock.soon(resolve));
+  }
+
+  #startBatchIfDue(reply: TurnReply<T> & { readonly is: "ok" }, now: number): boolean {
     const supply = {
-      hasMore,
+      hasMore: reply.tasks.length > 0 && reply.pollInMs === 0,
       mustDrain: reply.mustDrain === true,
       awaitsRoom: reply.awaitsRoom === true,
     };
-    if (claim?.isHeld() && this.#batches?.startIfDue(this.#waiting, claim, now, supply))
-      await new Promise<void>((resolve) => this.#clock.soon(resolve));
+    const claim = this.#claim;
+    if (claim?.isHeld() !== true) return false;
+    return this.#batches?.startIfDue(this.#waiting, claim, now, supply) === true;
   }
 
   /**

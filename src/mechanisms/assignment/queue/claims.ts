@@ -88,8 +88,6 @@ const REPLY_MS_MAX = 250;
  * It does not know the claim's deadline, so it cannot wait until that is near.
  */
 const CONTENDED = { afterMs: 200, everyMs: 5_000, claimMs: 10_000 };
-/** An extension with notes that a transfer holds up keeps this much of its claim, to last until the next. */
-const NOTES_WITHIN_MS = 30_000;
 /** A claim id is the name of the job and the token. */
 const CLAIM_ID = /^([a-k][0-9a-z]{1,11})-(\d{1,16})$/;
 
@@ -189,7 +187,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     if (notes.value !== undefined || notes.lines !== undefined) {
       this.#trackExtension(claimId, sending);
       const lengthen = this.#lengthen.bind(this, step);
-      return keepForUpload(this.#on, notes, sending, lengthen, NOTES_WITHIN_MS);
+      return keepForUpload(this.#on, notes, sending, lengthen);
     }
     return keepClaim(this.#on, claimId, sending, async (options) => {
       if (this.#extensionsOf(claimId) === undefined)
@@ -361,9 +359,13 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     if (extended) await extended;
     const timeoutMs = call.timeoutMs && time.requestTimeoutMs;
     const step = { do: "report", ...ref, ...outcome } as const;
-    const sending = this.#send<Reported>(step, { signal, timeoutMs });
-    const lengthen = this.#lengthen.bind(this, ref);
-    const reply = await keepForOutcome(this.#on, claimId, outcome, sending, lengthen);
+    const reply = await keepForOutcome(
+      this.#on,
+      claimId,
+      { outcome, call: { signal, timeoutMs } },
+      (options) => this.#send<Reported>(step, options),
+      this.#lengthen.bind(this, ref),
+    );
     if (reply.is === "ok") return { ok: true, duplicate: reply.duplicate };
     const reason = reply.reason === "timeout" ? "lost" : reply.reason;
     return { ...this.#refusal(ref, reply), reason };

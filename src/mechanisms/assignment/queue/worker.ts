@@ -202,7 +202,9 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const [turn, reports] = [++this.#turn, [...progress, ...outcomes]];
     const whole = { do: "turn", ...step, ...notices, turn, reports, payloadMax } as const;
     const { signal, spare, heartbeat: send } = request;
-    const call = { signal, timeoutMs, [SPARE]: spare };
+    // If the next turn passed the first, the backend would register this worker after it has left.
+    const mayEnd = turn > 1 || reports.length > 0;
+    const call = { signal: mayEnd ? signal : undefined, timeoutMs, [SPARE]: spare };
     const options = { ...call, [HEARTBEAT]: { send, mayPause: true } };
     const reply = await this.call(whole, options).catch((error: unknown) => {
       this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";

@@ -129,7 +129,10 @@ async function send<Fields>(
     keepClaim(on, claimId, sendWith(call), sendWith);
   const reply = await (step.do === "extend"
     ? afterOutcome(on, claimId, options ?? {}, renew)
-    : finishBeforeClose(on, keepForOutcome(on, claimId, step, sendWith(options), lengthen)));
+    : finishBeforeClose(
+        on,
+        keepForOutcome(on, claimId, { outcome: step, call: options }, sendWith, lengthen),
+      ));
   if (reply.is === "applied") return { ok: true, ...fieldsOf(reply) };
   return { ok: false, reason: "lost", why: `${name} is no longer held by this claim` };
 }
