@@ -17,7 +17,7 @@ import { lock } from "../../src/mechanisms/selection/lock/lock.ts";
 import { once } from "../../src/mechanisms/suppression/once/once.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { leaveWaiting } from "../support/shorthands.ts";
-import { wrapped } from "../support/wrapped.ts";
+import { lostReply, wrapped } from "../support/wrapped.ts";
 
 const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
 const STATUS = { kind: "status" } as const;
@@ -31,6 +31,7 @@ function blockable({ q, clock }: Virtual) {
     uploadMs: 0,
     /** How long the second client takes to open. */
     dialMs: 100,
+    refuses: false,
     dials: 0,
     open: 0,
     /** The arguments of the procedures that the second client has run. */
@@ -53,6 +54,7 @@ function blockable({ q, clock }: Virtual) {
   const open = async (signal: AbortSignal): Promise<Keyspace> => {
     link.dials++;
     await sleep(q.commitment.clock, link.dialMs, signal);
+    if (link.refuses) throw lostReply();
     link.open++;
     const close = async (): Promise<void> => void link.open--;
     const { keyspace } = wrapped(q, (inner) => ({
@@ -306,6 +308,32 @@ test("[PROC-SPARE] a call that has timed out behind a transfer leaves time to re
   await world.clock.advance(70_000);
   await assertHeld();
   await world.clock.advance(15_000);
+});
+
+test("[PROC-SPARE] a large outcome that is refused leaves no rejection unhandled, and no long claim", async () => {
+  await using world = await virtual();
+  const { jobs, pay, ids } = await claimBoth(world, 10_000);
+  const [result, signal] = ["x".repeat(400_000), AbortSignal.abort()];
+  await assert.rejects(jobs.complete(ids.job, { result, signal }), { code: "ABORTED" });
+  await assert.rejects(pay.finish(ids.key, result, { signal }), { code: "ABORTED" });
+  for (const options of [{ signal: {} as AbortSignal }, { timeoutMs: -1 }])
+    await assert.rejects(pay.finish(ids.key, result, options), { code: "INVALID" });
+  await assert.rejects(pay.finish(ids.key, "x".repeat(5 << 20)), { code: "TOO_LARGE" });
+  await world.clock.advance(17_000);
+  assert.equal((await pay.get("k"))?.state, "unknown");
+});
+
+test("[PROC-SPARE] an idle worker stops soon behind a transfer if the second client cannot open", async () => {
+  await using world = await virtual();
+  const [{ clock }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  link.refuses = true;
+  link.block(60_000);
+  const { done } = queue(on, "q").work(() => {}, { signal: stop.signal });
+  await clock.advance(500);
+  stop.abort();
+  await clock.runUntil(done);
+  assert.ok(clock.elapsedMs < 15_000, `it has taken ${clock.elapsedMs} ms`);
+  await clock.advance(60_000);
 });
 
 test("[PROC-SPARE] progress that follows a transfer does not lengthen its claim", async () => {

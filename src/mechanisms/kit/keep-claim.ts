@@ -1,6 +1,6 @@
 /**
  * Keeps a claim or lease alive while its holder's renewal or outcome waits behind a large transfer.
- * That call stays on the main connection, so it keeps its order.
+ * That call stays on the main connection, so the outcomes of one claim keep their order.
  *
  * Invariants:
  * - I1 A request on the spare connection only lengthens the claim, so it may arrive in any order.
@@ -109,10 +109,11 @@ export function keepForOutcome<R>(
   const uploadMs = uploadMsOf(outcome);
   let ready = before?.ready;
   if (uploadMs >= SLOW_UPLOAD_MS) {
+    const { signal, timeoutMs = TIMEOUT_MS } = call ?? {};
     // The first attempt of a slow upload is usually cut off.
-    const [withinMs, signal] = [NEAR_MS + 2 * uploadMs, call?.signal];
+    const withinMs = NEAR_MS + Math.ceil(Math.min(2 * uploadMs, timeoutMs));
     const lengthening = lengthen({ claimMs: withinMs, withinMs }, { signal });
-    const waitMs = Math.min(ADVANCE_MS, (call?.timeoutMs ?? Infinity) / 4);
+    const waitMs = Math.min(ADVANCE_MS, timeoutMs / 4);
     ready = Promise.all([ready, waitBounded(clock, lengthening, waitMs, signal)]);
   }
   const left = (): CallOptions | undefined =>

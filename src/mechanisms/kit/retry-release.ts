@@ -67,7 +67,10 @@ export function waitBounded(
   signal?: AbortSignal,
 ): Promise<void> {
   return new Promise((resolve) => {
-    if (signal?.aborted === true) return resolve();
+    if (signal?.aborted === true) {
+      promise.catch(() => {});
+      return resolve();
+    }
     const end = (): void => {
       cancel();
       stopListening();

@@ -265,8 +265,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         // Only the worker itself aborts a turn, to send the next one at once.
         const isAborted = error.code === "ABORTED";
         // A stopped worker that holds nothing does not wait for the backend.
-        const lacksSpare = this.#usesSpare && error.code === "UNAVAILABLE";
+        // If the spare connection fails, the worker tries once more, on the main one.
+        const lacksSpare = leaves && this.#usesSpare && error.code === "UNAVAILABLE";
         const triesAgain = this.#mayHold && (!leaves || isAborted || lacksSpare);
+        if (lacksSpare) this.#mayHold = false;
         const isDone = this.#attempts.size === 0 && !triesAgain;
         if (error.code === "CLOSED" || (stopping.aborted && isDone)) return;
         this.flush();

@@ -113,6 +113,7 @@ async function send<Fields>(
   options: CallOptions | undefined,
   fieldsOf: (reply: Applied) => Fields,
 ): Promise<({ readonly ok: true } & Fields) | OnceLost> {
+  requireCallOptions(on.object, options, {});
   const [, claim, name] = (typeof claimId === "string" && CLAIM_ID.exec(claimId)) || [];
   if (claim === undefined || name === undefined) {
     const remedy = "Give the claimId that begin has returned.";
