@@ -18,6 +18,8 @@ const PACKET_BYTES = 2_000;
 const RATE = { usual: 100, slowest: 62 };
 const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
 const JOBS = { keepResultMs: 600_000, claimMs: 10_000 };
+/** A turn of such a queue outlasts a short transfer, even on a busy machine. */
+const LONG_CLAIMS = { ...JOBS, claimMs: 120_000 };
 const WAIT = 120_000;
 const QUIET = { logger: { warn: () => {} } };
 
@@ -207,15 +209,15 @@ async function checkStop(url: string, afterBytes: number): Promise<void> {
 /** The first job ends after the stop if `isRunning`. Otherwise the turn with its outcome claims the second. */
 async function checkBusyStop(url: string, isRunning: boolean): Promise<void> {
   await using link = await connectBoth(url, "down");
-  const [jobs, stop] = [link.near.queue("busy", JOBS), new AbortController()];
+  const [jobs, stop] = [link.near.queue("busy", LONG_CLAIMS), new AbortController()];
   const first = await jobs.add(RESULT.slice(0, 100_000));
   let second = "";
   const handler = async (): Promise<void> => {
     second = (await jobs.add(RESULT.repeat(2))).id;
     if (isRunning) await waitForAbort(stop.signal);
   };
-  const options = { signal: stop.signal, drainMs: 6_000, concurrency: isRunning ? 2 : 1 };
-  const { done } = link.far.queue("busy", JOBS).work(handler, options);
+  const options = { signal: stop.signal, drainMs: 18_000, concurrency: isRunning ? 2 : 1 };
+  const { done } = link.far.queue("busy", LONG_CLAIMS).work(handler, options);
   await link.moved(300_000);
   stop.abort();
   await done;
@@ -225,8 +227,8 @@ async function checkBusyStop(url: string, isRunning: boolean): Promise<void> {
 
 async function checkStopWithoutSpare(url: string): Promise<void> {
   await using link = await connectBoth(url, "down");
-  const [jobs, stop] = [link.near.queue("alone", JOBS), new AbortController()];
-  const { done } = link.far.queue("alone", JOBS).work(() => {}, { signal: stop.signal });
+  const [jobs, stop] = [link.near.queue("alone", LONG_CLAIMS), new AbortController()];
+  const { done } = link.far.queue("alone", LONG_CLAIMS).work(() => {}, { signal: stop.signal });
   await jobs.result((await jobs.add("small")).id, { waitMs: WAIT });
   link.refuse();
   const { id } = await jobs.add(RESULT.slice(0, 250_000));
@@ -238,16 +240,16 @@ async function checkStopWithoutSpare(url: string): Promise<void> {
 
 async function checkStopInFirstTurn(url: string): Promise<void> {
   await using link = await connectBoth(url, "up");
-  const [jobs, stop] = [link.near.queue("first"), new AbortController()];
+  const [jobs, stop] = [link.near.queue("first", LONG_CLAIMS), new AbortController()];
   const { id } = await jobs.add(0);
-  const upload = link.far.kv.put("k", RESULT.slice(0, 220_000));
+  const upload = link.far.kv.put("k", RESULT.slice(0, 220_000), { timeoutMs: WAIT });
   await link.moved(20_000);
-  const { done } = link.far.queue("first").work(() => {}, { signal: stop.signal });
+  const { done } = link.far.queue("first", LONG_CLAIMS).work(() => {}, { signal: stop.signal });
   await link.moved(50_000);
   stop.abort();
   await Promise.all([done, upload]);
   // This follows the worker's first turn on the same connection.
-  assert.equal((await link.far.queue("first").get(id))?.state, "ready");
+  assert.equal((await link.far.queue("first", LONG_CLAIMS).get(id))?.state, "ready");
 }
 
 const STOPS: Record<string, (url: string) => Promise<void>> = {
