@@ -45,10 +45,14 @@ async function loadGrpc(): Promise<Grpc> {
   }
 }
 
-/** Creates a client for `endpoints` (`host:port`). Errors: BACKEND_MISSING (definite). */
+/**
+ * Creates a client for `endpoints` (`host:port`). With `endsWrites`, a write fails as soon as the client
+ * leaves its connection, as a read does. Errors: BACKEND_MISSING (definite).
+ */
 export async function grpcClient(
   endpoints: readonly string[],
   tls: EtcdTls | undefined,
+  { endsWrites = false }: { readonly endsWrites?: boolean } = {},
 ): Promise<GrpcClient> {
   const grpc = await loadGrpc();
   const create: CreateClient = (endpoint, target = endpoint) => {
@@ -58,7 +62,7 @@ export async function grpcClient(
     const client = new grpc.Client(target, own, channelOptions(endpoint, endpoints.length));
     return Object.assign(client, { sockets });
   };
-  return new GrpcJsClient(grpc, endpoints, create);
+  return new GrpcJsClient(grpc, endpoints, create, endsWrites);
 }
 
 /**
@@ -98,10 +102,22 @@ function credentials(grpc: Grpc, tls: EtcdTls | undefined): ChannelCredentials {
 const toBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
+/** A unary call in flight. */
+interface Flight {
+  /** The main client when the call began. `sender` is that client or its bulk client. */
+  readonly client: Client;
+  readonly sender: Client;
+  readonly sentAt: number;
+  readonly partialBytesBefore: number;
+  /** Set if the call ends when the client leaves its connection. */
+  readonly abandon: (() => void) | undefined;
+}
+
 class GrpcJsClient implements GrpcClient {
   readonly #grpc: Grpc;
   readonly #endpoints: readonly string[];
   readonly #create: CreateClient;
+  readonly #endsWrites: boolean;
   readonly #clients: Client[];
   /**
    * These connect at their first call. etcd sends 16 KiB of each stream in turn, so on a shared
@@ -117,8 +133,7 @@ class GrpcJsClient implements GrpcClient {
   #at = 0;
   /** The clients that have been asked whether they can serve requests, and have yet to reply. */
   readonly #probed = new Set<Client>();
-  /** Each of these ends a read in flight. */
-  readonly #reads = new Set<() => void>();
+  readonly #flights = new Set<Flight>();
   /** Each key ends an open stream. Its value was the main client when the stream began. */
   readonly #streams = new Map<() => void, Client>();
   /** The clients that the last redial replaced. They stay open, so that their writes can finish. */
@@ -130,8 +145,9 @@ class GrpcJsClient implements GrpcClient {
   /** The clients that await a reply, with the bytes that each had received at its last request. */
   readonly #expecting = new Map<Client, number>();
 
-  constructor(grpc: Grpc, endpoints: readonly string[], create: CreateClient) {
+  constructor(grpc: Grpc, endpoints: readonly string[], create: CreateClient, endsWrites: boolean) {
     this.#grpc = grpc;
+    this.#endsWrites = endsWrites;
     this.#endpoints = endpoints;
     this.#create = create;
     this.#clients = endpoints.map((each) => create(each));
@@ -148,7 +164,8 @@ class GrpcJsClient implements GrpcClient {
     return new Promise((resolve, reject) => {
       const settle = (error: ServiceError | null, response?: Uint8Array): void => {
         stopWaiting();
-        this.#reads.delete(abandon);
+        this.#flights.delete(flight);
+        sender.sockets.noteMessage(response?.length ?? 0);
         if (error === null && isRead) this.#refused.delete(sender);
         if (error === null) resolve(response ?? new Uint8Array());
         else reject(this.#handleError(client, sender, error));
@@ -167,7 +184,14 @@ class GrpcJsClient implements GrpcClient {
         reject(new GrpcStatus(UNAVAILABLE, "the member cannot serve requests", false));
         call.cancel();
       };
-      if (isRead) this.#reads.add(abandon);
+      const flight: Flight = {
+        client,
+        sender,
+        sentAt: performance.now(),
+        partialBytesBefore: sender.sockets.partialBytes,
+        abandon: isRead || this.#endsWrites ? abandon : undefined,
+      };
+      this.#flights.add(flight);
       this.#limitHandshake(sender, call, reject);
       this.#expectReply(sender);
     });
@@ -196,7 +220,10 @@ class GrpcJsClient implements GrpcClient {
     call.once("status", () => this.#streams.delete(abandon));
     this.#limitHandshake(sender, call, end);
     call.once("data", () => this.#refused.delete(sender));
-    call.on("data", (bytes: Buffer) => handler.received(bytes));
+    call.on("data", (bytes: Buffer) => {
+      sender.sockets.noteMessage(bytes.length);
+      handler.received(bytes);
+    });
     call.on("error", (error: ServiceError) => end(this.#handleError(client, sender, error)));
     call.on("end", () => end(new GrpcStatus(UNAVAILABLE, "the stream was ended", false)));
     return {
@@ -209,6 +236,16 @@ class GrpcJsClient implements GrpcClient {
       resume: () => call.resume(),
       cancel: () => call.cancel(),
     };
+  }
+
+  isBlocked(ms: number, bytes: number): boolean {
+    const sentBy = performance.now() - ms;
+    for (const { client, sender, sentAt, partialBytesBefore } of this.#flights) {
+      if (sentAt > sentBy) break;
+      if (client !== this.#client()) return true;
+      if (sender.sockets.partialBytes - partialBytesBefore >= bytes) return true;
+    }
+    return false;
   }
 
   /** Connects to all endpoints and selects the first that is ready. */
@@ -403,7 +440,7 @@ class GrpcJsClient implements GrpcClient {
       ].filter((client) => client !== main);
     }
     // A partitioned member holds its reads for seconds, and a renewal may wait for one of them.
-    for (const abandon of this.#reads) abandon();
+    for (const { abandon } of this.#flights) abandon?.();
   }
 
   /**

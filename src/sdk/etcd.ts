@@ -57,10 +57,11 @@ export function etcd(options: EtcdOptions = {}): Backend {
         import("../backends/etcd/etcd.ts"),
         import("../backends/etcd/compaction-check.ts"),
       ]);
-      const create = () => grpcClient(endpoints, options.tls);
-      const client = await create();
+      const client = await grpcClient(endpoints, options.tls);
+      // Renewals are small and are repeated, so none needs to wait on a dead connection.
+      const spareClient = () => grpcClient(endpoints, options.tls, { endsWrites: true });
       const opened = await openEtcd(
-        { client, spareClient: create, clock: hostClock, entropy: hostEntropy, label },
+        { client, spareClient, clock: hostClock, entropy: hostEntropy, label },
         signal,
       );
       if (logger !== undefined)

@@ -194,6 +194,21 @@ async function checkDownload(url: string): Promise<void> {
   assert.equal(end.ok && end.value, 1);
 }
 
+/** The download takes as long as a claim lasts. The first job runs until the second has begun. */
+async function checkBusyDownload(url: string): Promise<void> {
+  await using link = await connectBoth(url, "down");
+  const [jobs, done] = [link.near.queue("beside", JOBS), new AbortController()];
+  const first = await jobs.add("small");
+  const handler = async (job: { payload: unknown; signal: AbortSignal }): Promise<boolean> => {
+    if (job.payload !== "small") done.abort();
+    else await jobs.add(RESULT.slice(0, 1_000_000)).then(() => waitForAbort(done.signal));
+    return !job.signal.aborted;
+  };
+  link.far.queue("beside", JOBS).work(handler, { concurrency: 2 });
+  const end = await jobs.result(first.id, { waitMs: WAIT }).finally(() => done.abort());
+  assert.equal(end.ok && end.value, true);
+}
+
 /** With a larger `afterBytes`, the worker has begun its second download. */
 async function checkStop(url: string, afterBytes: number): Promise<void> {
   await using link = await connectBoth(url, "down");
@@ -238,18 +253,19 @@ async function checkStopWithoutSpare(url: string): Promise<void> {
   assert.equal((await jobs.get(id))?.state, "ready");
 }
 
+/** The upload outlasts the timeout of the turn. */
 async function checkStopInFirstTurn(url: string): Promise<void> {
   await using link = await connectBoth(url, "up");
-  const [jobs, stop] = [link.near.queue("first", LONG_CLAIMS), new AbortController()];
+  const [jobs, stop] = [link.near.queue("first"), new AbortController()];
   const { id } = await jobs.add(0);
-  const upload = link.far.kv.put("k", RESULT.slice(0, 220_000), { timeoutMs: WAIT });
+  const upload = link.far.kv.put("k", RESULT.slice(0, 700_000), { timeoutMs: WAIT });
   await link.moved(20_000);
-  const { done } = link.far.queue("first", LONG_CLAIMS).work(() => {}, { signal: stop.signal });
+  const { done } = link.far.queue("first").work(() => {}, { signal: stop.signal });
   await link.moved(50_000);
   stop.abort();
   await Promise.all([done, upload]);
   // This follows the worker's first turn on the same connection.
-  assert.equal((await link.far.queue("first", LONG_CLAIMS).get(id))?.state, "ready");
+  assert.equal((await link.far.queue("first").get(id))?.state, "ready");
 }
 
 const STOPS: Record<string, (url: string) => Promise<void>> = {
@@ -276,6 +292,7 @@ const CHECKS = {
   "a saga with a large input begins": checkSagaInput,
   "many medium uploads open the spare connection": checkMediumUploads,
   "a payload that takes 9 s to download runs in its first attempt": checkDownload,
+  "a busy worker takes a payload that takes 10 s to download": checkBusyDownload,
 };
 
 describe("slow transfers", { concurrency: true, timeout: 600_000 }, () => {

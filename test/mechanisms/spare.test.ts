@@ -1,6 +1,7 @@
 /** Tests in virtual time that renewals pass a transfer which blocks their connection. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../src/base/bytes.ts";
 import { sleep } from "../../src/base/ports/clock.ts";
 import { prng } from "../../src/base/prng.ts";
 import type { Lineage } from "../../src/contract/epoch.ts";
@@ -297,6 +298,37 @@ test("[PROC-SPARE] a worker that stops during a blocked first turn ends without 
   await clock.advance(3_000);
   assert.equal((await q.queue("q").get(id))?.state, "ready");
   await clock.advance(60_000);
+});
+
+test("[PROC-SPARE] a first turn that arrives after the second claims no job", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, stop] = [world, new AbortController()];
+  let deliver: (() => Promise<unknown>) | undefined;
+  const on = wrapped(q, (inner) => ({
+    batchesCalls: undefined,
+    run: (procedure, args, options) => {
+      if (deliver !== undefined) return inner.run(procedure, args, options);
+      deliver = () => inner.run(procedure, args, { prefix: options?.prefix });
+      return Promise.reject(lostReply());
+    },
+  }));
+  const { done } = queue(on, "q").work(() => {}, { signal: stop.signal });
+  await clock.advance(2_000);
+  assert.equal((await q.queue("q").explain()).workers, 1);
+  stop.abort();
+  await clock.runUntil(done);
+  const { id } = await q.queue("q").add(0);
+  assert.ok(deliver);
+  await deliver();
+  assert.equal((await q.queue("q").get(id))?.state, "ready");
+  const count = async (): Promise<number> => {
+    const everything = { kind: "range", key: utf8("\0"), end: utf8("\0") } as const;
+    const { kvs } = await q.commitment.keyspace.call(everything);
+    return kvs.filter(({ value }) => value.includes('"turn":')).length;
+  };
+  assert.equal(await count(), 1);
+  await clock.advance(100_000);
+  assert.equal(await count(), 0);
 });
 
 test("[PROC-SPARE] a call that has timed out behind a transfer leaves time to repeat it", async () => {

@@ -28,9 +28,9 @@ export class TcpProxy {
   port = 0;
   /**
    * Called with the data that a client sends. Returns the fault to inject. `swallow` forwards this
-   * data and then drops all traffic on the connection.
+   * data and then drops all traffic on the connection. `drop` drops this data too.
    */
-  onSent: (text: string) => Cut | "swallow" | undefined | void = () => {};
+  onSent: (text: string) => Cut | "swallow" | "drop" | undefined | void = () => {};
   cuts = 0;
   /** The number of connections that clients have opened or tried to open. */
   attempts = 0;
@@ -100,6 +100,7 @@ export class TcpProxy {
       const text = bytes.toString("latin1");
       this.inspect(link, text);
       const fault = cut === undefined ? this.onSent(text) : undefined;
+      if (fault === "drop") return void (link.swallows = true);
       if (fault === "swallow") link.swallows = true;
       else if (fault !== undefined) [cut, this.cuts] = [fault, this.cuts + 1];
       if (fault === "late") setTimeout(() => server.end(bytes), LATE_MS);

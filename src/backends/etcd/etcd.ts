@@ -158,12 +158,13 @@ class Etcd implements Keyspace {
       });
   }
 
-  /** Only an upload blocks the connection, because etcd sends parts of its replies in turn. */
   spare(): Keyspace | undefined {
-    const sentBy = this.#options.clock.monotonicMs() - BLOCKED_MS;
+    const { client, clock } = this.#options;
+    const sentBy = clock.monotonicMs() - BLOCKED_MS;
     let lateBytes = 0;
     for (const { sentAt, bytes } of this.#uploads) if (sentAt <= sentBy) lateBytes += bytes;
-    const isBlocked = lateBytes >= LARGE_BYTES;
+    const isBlocked =
+      lateBytes >= LARGE_BYTES || client.isBlocked?.(BLOCKED_MS, LARGE_BYTES) === true;
     return this.#spare?.get(isBlocked && this.#state === "connected");
   }
 

@@ -50,6 +50,11 @@ export interface GrpcClient {
     kind?: GrpcCallKind,
   ): Promise<Uint8Array>;
   duplex(path: string, handler: GrpcStreamHandler, isBulk?: boolean): GrpcStream;
+  /**
+   * True if a call has waited for `ms`, and either `bytes` of incomplete messages have arrived
+   * meanwhile, or the client has left the call's connection.
+   */
+  isBlocked?(ms: number, bytes: number): boolean;
   /** Resolves when the client is connected. Rejects with `GrpcStatus` on timeout. */
   ready(timeoutMs: number): Promise<void>;
   close(): void;

@@ -9,8 +9,6 @@
  *   for it gets half of a claim's time. It gets far more if renewals can pass its download.
  * - I4 A turn without room gets that time too, if renewals can pass it. Where clients run the
  *   procedures, such a turn can still move a payload or a saga's input.
- * - I5 On etcd, no download counts as blocking. An idle worker has nothing to renew, so each timeout
- *   there doubles its time instead.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
@@ -34,8 +32,6 @@ export class ClaimRoom {
   #place: WindowCall | undefined;
   /** The share of a claim's time that a turn with room gets (I3). */
   #claimShare = 0;
-  /** The share of an idle worker on etcd (I5). */
-  #idleShare = 0;
   #hasTimedOut = false;
 
   constructor({ clock, keyspace }: CommitmentLayer, askForTurn: () => void) {
@@ -50,20 +46,16 @@ export class ClaimRoom {
   /** Sends a turn that asks for `want` jobs. `send` gets its `payloadMax`, and its share of I3. */
   async turn(
     want: number,
-    isIdle: boolean,
     send: (payloadMax: number | undefined, claimShare: number) => Promise<TurnResult>,
   ): Promise<TurnResult> {
     if (want > 0 && this.#window.hasRoom && !this.#hasTimedOut) this.#reserve(() => {});
     const hasRoom = this.#place?.flight !== undefined;
     const smallMax = Math.floor(SMALL_BULK / Math.max(1, want));
-    // Only etcd uses the clocks of its clients.
-    const isIdleOnEtcd = want > 0 && isIdle && this.#keyspace.guarantee.time === "clients";
     const mayWait = hasRoom || (want > 0 && this.#claimShare === CLAIM_SHARE.blocked);
-    const share = Math.max(mayWait ? this.#claimShare : 0, isIdleOnEtcd ? this.#idleShare : 0);
     let bulk = 0;
     let needsRoom = false;
     try {
-      const reply = await send(hasRoom ? undefined : smallMax, share);
+      const reply = await send(hasRoom ? undefined : smallMax, mayWait ? this.#claimShare : 0);
       // The turn after a timeout may only fetch lost claims, so it does not show that the next is small.
       const keepsShare = this.#hasTimedOut && this.#claimShare === CLAIM_SHARE.blocked;
       this.#hasTimedOut = false;
@@ -71,14 +63,10 @@ export class ClaimRoom {
       for (const job of reply.jobs) bulk += bulkOf(job.payload);
       if (reply.jobs.length > 0) this.#bytes = Math.max(ROOM_MIN, bulk);
       needsRoom = reply.hasMetLarge === true;
-      if (!needsRoom && !keepsShare && want > 0 && bulk <= smallMax)
-        this.#claimShare = this.#idleShare = 0;
+      if (!needsRoom && !keepsShare && want > 0 && bulk <= smallMax) this.#claimShare = 0;
       return reply;
     } catch (error) {
-      if (!QuorateError.is(error, "TIMEOUT")) throw error;
-      if (hasRoom) this.#noteTimeout();
-      if (isIdleOnEtcd && this.#keyspace.connectionError?.() === undefined)
-        this.#idleShare = Math.min(2 * this.#idleShare, CLAIM_SHARE.blocked) || CLAIM_SHARE.usual;
+      if (hasRoom && QuorateError.is(error, "TIMEOUT")) this.#noteTimeout();
       throw error;
     } finally {
       if (needsRoom) this.#reserve(this.#askForTurn);

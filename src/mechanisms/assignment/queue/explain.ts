@@ -21,6 +21,7 @@ import {
   keys,
   partText,
   ranges,
+  RETIRED_TURN,
   SET_ASIDE,
   STATE_LETTERS,
   triesOf,
@@ -220,9 +221,9 @@ function workersIn({ entries }: Found): Pick<QueueExplanation, "workers" | "hold
   const [callers, held] = [new Set<string>(), new Map<string, number>()];
   let loops = 0;
   for (const entry of entries) {
-    const { by = "", claims = 0 } = workerOf(entry) ?? {};
+    const { by = "", claims = 0, turn } = workerOf(entry) ?? {};
     if (isCaller(entry.rest)) callers.add(by);
-    else loops++;
+    else if (turn !== RETIRED_TURN) loops++;
     if (claims > 0) held.set(by, (held.get(by) ?? 0) + claims);
   }
   const holders = [...held].slice(0, HOLDERS_MAX).map(([who, jobs]) => ({ who, jobs }));

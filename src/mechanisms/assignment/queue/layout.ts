@@ -489,6 +489,8 @@ const workerSchema = is.shape({
   passedTo: is.optional(is.key),
 });
 export type WorkerRecord = is.Read<typeof workerSchema>;
+/** The `turn` of a record that stands for no worker. It only keeps a late first turn from registering one. */
+export const RETIRED_TURN: number = Number.MAX_SAFE_INTEGER;
 
 /**
  * Callers of `claim` are stored as workers whose names start with these signs. Each job that they

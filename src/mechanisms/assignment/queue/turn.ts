@@ -13,7 +13,7 @@ import { RENEW_SHARE } from "../../kit/claim.ts";
 import * as is from "../../kit/schema.ts";
 import { claimForWorker } from "./alone.ts";
 import { type ClaimedJob, claimedJob, type ClaimResult, payloadBulk } from "./claiming.ts";
-import { keys, PRIORITY_MAX, ranges, triesOf, workerId, workerOf } from "./layout.ts";
+import { keys, PRIORITY_MAX, ranges, RETIRED_TURN, triesOf, workerId, workerOf } from "./layout.ts";
 import type { Jobs } from "./jobs.ts";
 import { confirmNotices, type FailedJob, takeNotices, wakeForNotices } from "./notices.ts";
 import { applyLateReport, applyReport, type Report, reportSchema } from "./reports.ts";
@@ -26,6 +26,8 @@ export interface Turn {
   readonly by: string;
   /** The sequence number of this turn, starting at 1. */
   readonly turn: number;
+  /** True if turn 1 has had no reply, so it may arrive after this one. */
+  readonly mayPassFirst?: boolean | undefined;
   /** The policy of the worker's definition, if it has one. */
   readonly policy?: DefinedPolicy | undefined;
   /** How long the worker stays registered without jobs, if that is more than `IDLE_MS`. */
@@ -83,6 +85,7 @@ const turnFields: is.FieldsOf<Turn> = {
   worker: workerId,
   by: is.shortText,
   turn: is.count,
+  mayPassFirst: is.optional(is.flag),
   policy: is.optional(policySchema),
   restMs: is.optional(is.durationMs),
   reports: is.list(reportSchema),
@@ -153,6 +156,7 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   // Claims are small and may use the reserve. Otherwise a store full of jobs could not drain.
   if (step.reports.every((report) => report.is === "release")) tx.useReserve("locks");
   const before = workerOf(jobs.get(keys.worker(worker)));
+  if (before === undefined && step.mayPassFirst === true) retireName(jobs, step);
   if (before === undefined ? turn !== 1 : before.turn >= turn) return { is: "lost" };
   const definition = leaves === true ? before?.definition : arrive(jobs, step.policy);
   const { claimMs, rate, tenantRate, keyRate } = jobs.policy;
@@ -206,6 +210,15 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   if (isAtLimit !== true) jobs.wakeIfReady();
   if (leaves === true) wakeForNotices(jobs);
   return claimed;
+}
+
+/** Stores a record that makes all turns of `worker` come too late. It expires like an idle worker. */
+function retireName(jobs: Jobs, { worker, by }: Turn): void {
+  // Claims show that turn 1 has arrived. A record would halt their expiry.
+  if (jobs.scan(ranges.claims(worker), 1).length > 0) return;
+  jobs.tx.useReserve("locks");
+  const until = Math.ceil(jobs.tx.now + IDLE_MS);
+  storeWorker(jobs, worker, { by, turn: RETIRED_TURN, claims: 0, until, graceMs: 0 }, undefined);
 }
 
 function pausedIn(jobs: Jobs): true | readonly string[] | undefined {

@@ -57,6 +57,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   #names = 0;
   #name = "";
   #turn = 0;
+  /** True once a turn of this name has succeeded. */
+  #isRegistered = false;
   /** True if the backend may have applied a turn whose reply never arrived. */
   #isReplyLost = false;
   /** The epoch of the last turn. If the store has lost a report, the worker must fetch that claim again. */
@@ -103,10 +105,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const [{ itemName }, worker] = [this.#on, this.#name];
     this.#restMs = this.#on.layer.clock.rest?.(this.#endRest);
     let full: QuorateError | undefined;
-    const [want, isIdle] = [this.#isReplyLost ? 1 : request.want, request.busyMs === undefined];
     const reply = await this.#room.turn(
-      want,
-      isIdle && request.reports.length === 0,
+      this.#isReplyLost ? 1 : request.want,
       (payloadMax, share) => {
         const timed =
           share === 0
@@ -200,11 +200,10 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const step = { worker, by, policy, restMs, want, bulkMax, busyMs, leaves };
     const notices = { told: request.told, wantsFailures: request.wantsFailures && !isFull };
     const [turn, reports] = [++this.#turn, [...progress, ...outcomes]];
-    const whole = { do: "turn", ...step, ...notices, turn, reports, payloadMax } as const;
+    const order = { turn, mayPassFirst: turn > 1 && !this.#isRegistered ? true : undefined };
+    const whole = { do: "turn", ...step, ...notices, ...order, reports, payloadMax } as const;
     const { signal, spare, heartbeat: send } = request;
-    // If the next turn passed the first, the backend would register this worker after it has left.
-    const mayEnd = turn > 1 || reports.length > 0;
-    const call = { signal: mayEnd ? signal : undefined, timeoutMs, [SPARE]: spare };
+    const call = { signal, timeoutMs, [SPARE]: spare };
     const options = { ...call, [HEARTBEAT]: { send, mayPause: true } };
     const reply = await this.call(whole, options).catch((error: unknown) => {
       this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
@@ -213,6 +212,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       throw error;
     });
     if (reply.is !== "claimed") return reply;
+    this.#isRegistered = true;
     this.policy = applyDefaults(on.prefix, reply.policy ?? policy);
     warnOfOtherPolicy(on, policy, reply.policy);
     this.#isReplyLost ||= this.#epoch !== epochOf(on.layer);
@@ -228,7 +228,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
 
   #rename(): void {
     this.#name = this.#id + this.#names++;
-    this.#turn = 0;
+    [this.#turn, this.#isRegistered] = [0, false];
   }
 
   async #watchCancellations(signal: AbortSignal): Promise<void> {
