@@ -8,6 +8,8 @@
  * - I2 A request fails as definite if the second client does not open in half of its timeout.
  * - I3 A reply counts only if both clients know the same lineage. Otherwise a session could outlive
  *   a failover that has lost its keys.
+ * - I4 If the second client does not open within `REOPEN_MS`, one more attempt begins beside the first.
+ *   A handshake that dies silently would otherwise outlast a claim.
  */
 import { fail, type Outcome, QuorateError } from "../base/errors.ts";
 import { type Clock, idle, sleep } from "../base/ports/clock.ts";
@@ -126,7 +128,14 @@ export class Spare {
 
   #dial(): AbortSignal {
     const [ended, { signal }] = [new AbortController(), this.#closing];
+    let attempts = 0;
+    const end = (): void => {
+      cancelSecond();
+      this.#opening = undefined;
+      ended.abort();
+    };
     const adopt = (client: Keyspace): void => {
+      if (ended.signal.aborted) return void client.close();
       this.#client = client;
       this.#movedAt = this.#clock.monotonicMs();
       this.#closeIfUnused();
@@ -134,13 +143,19 @@ export class Spare {
         if (state !== "connected" || signal.aborted)
           this.#clock.soon(() => void this.#drop(client));
       });
+      end();
     };
-    void this.#open(signal)
-      .then(adopt, () => void (this.#failedAt = this.#clock.monotonicMs()))
-      .then(() => {
-        this.#opening = undefined;
-        ended.abort();
-      });
+    const noteFailure = (): void => {
+      if (--attempts > 0 || ended.signal.aborted) return;
+      this.#failedAt = this.#clock.monotonicMs();
+      end();
+    };
+    const attempt = (): void => {
+      attempts++;
+      void this.#open(signal).then(adopt, noteFailure);
+    };
+    const cancelSecond = idle(this.#clock).after(REOPEN_MS, () => signal.aborted || attempt());
+    attempt();
     return ended.signal;
   }
 

@@ -63,8 +63,15 @@ const LAG_MS_MAX = 500;
 const OF_ONE_STORE = /^(MOVED|ASK|TRYAGAIN|CLUSTERDOWN|NOPERM)$/;
 const decoder = new TextDecoder();
 
+interface Sharing {
+  readonly isForSubscribers?: boolean;
+  /** A connection does not join an attempt that is older than this. */
+  readonly joinMsMax?: number;
+}
+
 /** Returns a function whose connections share the sockets that `dial` opens. */
-export function shareSockets(dial: Dial, isForSubscribers = false): OpenNode {
+export function shareSockets(dial: Dial, sharing: Sharing = {}): OpenNode {
+  const { isForSubscribers = false, joinMsMax = Infinity } = sharing;
   const sockets = new Map<string, SharedSocket>();
   const attempts = new Map<string, SharedSocket>();
   const pauses = new Map<string, { error: RedisError; ms: number; from: number }>();
@@ -100,7 +107,9 @@ export function shareSockets(dial: Dial, isForSubscribers = false): OpenNode {
     // A refused login ends `connect`, so nobody gets an old refusal.
     if (leftMs > 0) await sleep(hostClock, leftMs, signal);
     if (signal?.aborted === true) throw new RedisError("unsent", "the attempt was ended");
-    return await (attempts.get(key) ?? attempt(key, options)).join(events, limitMs, signal);
+    const pending = attempts.get(key);
+    const mayJoin = pending !== undefined && hostClock.monotonicMs() - pending.dialedAt < joinMsMax;
+    return await (mayJoin ? pending : attempt(key, options)).join(events, limitMs, signal);
   };
 }
 
@@ -141,6 +150,7 @@ interface Place {
 }
 
 class SharedSocket {
+  readonly dialedAt: number = hostClock.monotonicMs();
   readonly #socket: RedisSocket;
   readonly #openBeside: OpenNode;
   readonly #place: Place;
@@ -157,7 +167,7 @@ class SharedSocket {
 
   constructor(dial: Dial, options: NodeOptions, place: Place) {
     this.#place = place;
-    this.#openBeside = shareSockets(dial, true);
+    this.#openBeside = shareSockets(dial, { isForSubscribers: true });
     this.#socket = dial(options, {
       message: (channel, payload) => {
         for (const { events } of this.#channels.get(decoder.decode(channel)) ?? [])

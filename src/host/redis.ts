@@ -69,6 +69,8 @@ async function loadIoredis() {
 }
 
 const shared: Partial<Record<"main" | "spare", OpenNode>> = {};
+/** A spare connection dials again if its handshake hangs, and must then get a socket of its own. */
+const SHARING = { main: {}, spare: { joinMsMax: 2_000 } };
 
 /**
  * Returns the function that opens connections. Only connections with the same `use` share sockets.
@@ -82,7 +84,7 @@ export async function loadRedisDriver(use: keyof typeof shared = "main"): Promis
     // If its own SELECT fails, `ioredis` goes on in database 0.
     const client = new create({ ...options, ...PLAIN, db: 0, connectionName });
     return socketOf(client, Number(options["db"] ?? 0), events);
-  }));
+  }, SHARING[use]));
 }
 
 function socketOf(client: Client, db: number, events: RedisEvents): RedisSocket {

@@ -17,7 +17,8 @@ const PACKET_BYTES = 2_000;
 /** Rates in kB/s. The second is the slowest that Quorate supports. */
 const RATE = { usual: 100, slowest: 62 };
 const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
-const JOBS = { keepResultMs: 600_000, claimMs: 10_000 };
+const KEPT = { keepResultMs: 600_000 };
+const JOBS = { ...KEPT, claimMs: 10_000 };
 /** A turn of such a queue outlasts a short transfer, even on a busy machine. */
 const LONG_CLAIMS = { ...JOBS, claimMs: 120_000 };
 const WAIT = 120_000;
@@ -29,7 +30,7 @@ type Direction = "up" | "down";
 async function slowLink(backendUrl: string, direction: Direction, rate: number) {
   const url = new URL(backendUrl);
   const [port, sockets] = [Number(url.port), new Set<Socket>()];
-  let [free, movedBytes, fastBytes] = [Promise.resolve(), 0, 0];
+  let [free, movedBytes, fastBytes, toIgnore] = [Promise.resolve(), 0, 0, 0];
   const forward = async (from: Socket, to: Socket): Promise<void> => {
     for await (const bytes of from as AsyncIterable<Buffer>)
       for (let at = 0; at < bytes.length && !from.destroyed && !to.destroyed; at += PACKET_BYTES) {
@@ -40,6 +41,7 @@ async function slowLink(backendUrl: string, direction: Direction, rate: number) 
       }
   };
   const proxy = createServer({ noDelay: true }, (client) => {
+    if (toIgnore-- > 0) return void sockets.add(client.on("error", () => {}));
     const server = dial({ port, host: "127.0.0.1", noDelay: true });
     for (const each of [client, server]) sockets.add(each.on("error", () => {}));
     const [from, to] = direction === "up" ? [client, server] : [server, client];
@@ -61,6 +63,10 @@ async function slowLink(backendUrl: string, direction: Direction, rate: number) 
     fastBytes: () => fastBytes,
     /** Refuses new connections. */
     refuse: () => void proxy.close(),
+    /** Accepts the next `count` connections, and never answers them. */
+    ignore: (count: number) => void (toIgnore = count),
+    stall: (ms: number) => void (free = free.then(() => sleep(ms))),
+    slowBytes: () => movedBytes,
     connections: () => sockets.size / 2,
     [Symbol.dispose]: (): void => {
       for (const socket of sockets) socket.destroy();
@@ -186,6 +192,20 @@ async function checkManualResult(url: string): Promise<void> {
   assert.ok((await completed.finally(() => clearInterval(timer))).ok);
 }
 
+async function checkDeadHandshake(url: string): Promise<void> {
+  await using link = await connectBoth(url, "up");
+  const [jobs, others] = [link.far.queue("handshake"), link.near.queue("handshake")];
+  await others.add(0);
+  const [job] = (await jobs.claim()).jobs;
+  assert.ok(job);
+  const upload = link.far.kv.put("k", RESULT.slice(0, 1_000_000), { timeoutMs: WAIT });
+  await link.moved(50_000);
+  link.ignore(1);
+  const completed = jobs.complete(job.claimId, { timeoutMs: WAIT });
+  assert.deepEqual((await others.claim({ waitMs: 12_000 })).jobs, []);
+  assert.ok((await Promise.all([completed, upload]))[0].ok);
+}
+
 async function checkDownload(url: string): Promise<void> {
   await using link = await connectBoth(url, "down");
   const { id } = await link.near.queue("download", JOBS).add(RESULT.slice(0, 900_000));
@@ -194,19 +214,37 @@ async function checkDownload(url: string): Promise<void> {
   assert.equal(end.ok && end.value, 1);
 }
 
-/** The download takes as long as a claim lasts. The first job runs until the second has begun. */
-async function checkBusyDownload(url: string): Promise<void> {
+/** The first job runs until the second has begun. Without a stall, a claim lasts as long as the download. */
+async function checkBusyDownload(url: string, stallMs: number): Promise<void> {
   await using link = await connectBoth(url, "down");
-  const [jobs, done] = [link.near.queue("beside", JOBS), new AbortController()];
+  const [name, done] = [`beside-${stallMs}`, new AbortController()];
+  const queueOf = (q: typeof link.near) => q.queue(name, stallMs ? KEPT : JOBS);
+  const jobs = queueOf(link.near);
   const first = await jobs.add("small");
   const handler = async (job: { payload: unknown; signal: AbortSignal }): Promise<boolean> => {
-    if (job.payload !== "small") done.abort();
-    else await jobs.add(RESULT.slice(0, 1_000_000)).then(() => waitForAbort(done.signal));
+    if (job.payload === "small") {
+      const before = link.slowBytes();
+      await jobs.add(RESULT.slice(0, 1_000_000));
+      await link.moved(before + 10_000);
+      link.stall(stallMs);
+      await waitForAbort(done.signal);
+    } else done.abort();
     return !job.signal.aborted;
   };
-  link.far.queue("beside", JOBS).work(handler, { concurrency: 2 });
+  queueOf(link.far).work(handler, { concurrency: 2 });
   const end = await jobs.result(first.id, { waitMs: WAIT }).finally(() => done.abort());
   assert.equal(end.ok && end.value, true);
+}
+
+async function checkBacklog(url: string): Promise<void> {
+  await using link = await connectBoth(url, "down");
+  const [jobs, payload] = [link.near.queue("backlog", KEPT), RESULT.slice(0, 30_000)];
+  const ids: string[] = [];
+  while (ids.length < 60) ids.push((await jobs.add(payload)).id);
+  link.far.queue("backlog", KEPT).work(() => {}, { concurrency: ids.length });
+  assert.ok((await jobs.result(ids[4] as string, { waitMs: WAIT })).ok);
+  const backlogs = link.slowBytes() / (ids.length * payload.length);
+  assert.ok(backlogs < 2, `the worker has downloaded the backlog ${backlogs} times`);
 }
 
 /** With a larger `afterBytes`, the worker has begun its second download. */
@@ -240,12 +278,15 @@ async function checkBusyStop(url: string, isRunning: boolean): Promise<void> {
   assert.deepEqual(states, ["done", "ready"]);
 }
 
-async function checkStopWithoutSpare(url: string): Promise<void> {
+async function checkStopWithoutSpare(url: string, hangs: boolean): Promise<void> {
   await using link = await connectBoth(url, "down");
-  const [jobs, stop] = [link.near.queue("alone", LONG_CLAIMS), new AbortController()];
-  const { done } = link.far.queue("alone", LONG_CLAIMS).work(() => {}, { signal: stop.signal });
+  // With short turns, the worker gives up the spare connection before its handshake has failed.
+  const policy = hangs ? KEPT : LONG_CLAIMS;
+  const [jobs, stop] = [link.near.queue("alone", policy), new AbortController()];
+  const { done } = link.far.queue("alone", policy).work(() => {}, { signal: stop.signal });
   await jobs.result((await jobs.add("small")).id, { waitMs: WAIT });
-  link.refuse();
+  if (hangs) link.ignore(Infinity);
+  else link.refuse();
   const { id } = await jobs.add(RESULT.slice(0, 250_000));
   await link.moved(50_000);
   stop.abort();
@@ -272,7 +313,8 @@ const STOPS: Record<string, (url: string) => Promise<void>> = {
   "an upload that holds up its first turn": checkStopInFirstTurn,
   "its first download": (url) => checkStop(url, 200_000),
   "its second download": (url) => checkStop(url, 1_400_000),
-  "a download without a spare connection": checkStopWithoutSpare,
+  "a download without a spare connection": (url) => checkStopWithoutSpare(url, false),
+  "a download while the spare connection hangs": (url) => checkStopWithoutSpare(url, true),
   "a download beside a running job": (url) => checkBusyStop(url, true),
   "a download that follows a large job": (url) => checkBusyStop(url, false),
 };
@@ -288,11 +330,16 @@ const CHECKS = {
   "a lease is extended beside an upload": checkLease,
   "a claim is extended beside an upload, without a download of its payload": checkHeartbeat,
   "a large result of a manual claim is stored, although a timer extends it": checkManualResult,
+  "an outcome keeps its claim if the handshake of the spare connection dies": checkDeadHandshake,
   "a kept job with a large payload ends": checkKeptPayload,
   "a saga with a large input begins": checkSagaInput,
   "many medium uploads open the spare connection": checkMediumUploads,
   "a payload that takes 9 s to download runs in its first attempt": checkDownload,
-  "a busy worker takes a payload that takes 10 s to download": checkBusyDownload,
+  "a busy worker takes a payload that takes 10 s to download": (url: string) =>
+    checkBusyDownload(url, 0),
+  "a busy worker takes a large payload after a stall": (url: string) =>
+    checkBusyDownload(url, 4_000),
+  "a worker does not download a whole backlog for each job": checkBacklog,
 };
 
 describe("slow transfers", { concurrency: true, timeout: 600_000 }, () => {

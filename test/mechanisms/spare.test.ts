@@ -82,6 +82,23 @@ test("[PROC-SPARE] a session outlasts a long transfer, and its second client is 
   assert.deepEqual([signal.aborted, link.open], [false, 0]);
 });
 
+for (const refusesLate of [false, true])
+  test(`[PROC-SPARE] a session outlasts a handshake that ${refusesLate ? "dies" : "stalls"}`, async () => {
+    await using world = await virtual();
+    const [{ clock }, { link, startSession }] = [world, blockable(world)];
+    const { signal } = await startSession();
+    link.dialMs = 10_000;
+    link.block(30_000);
+    while (link.dials === 0) await clock.advance(100);
+    link.dialMs = 100;
+    await clock.advance(5_000);
+    link.refuses = refusesLate;
+    await clock.advance(20_000);
+    assert.deepEqual([signal.aborted, link.dials, link.open], [false, 2, 1]);
+    await clock.advance(30_000);
+    assert.equal(link.open, 0);
+  });
+
 test("[PROC-SPARE] a store with another lineage does not renew a session", async () => {
   await using world = await virtual();
   const { link, startSession } = blockable(world);

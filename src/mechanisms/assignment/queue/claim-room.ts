@@ -9,6 +9,10 @@
  *   for it gets half of a claim's time. It gets far more if renewals can pass its download.
  * - I4 A turn without room gets that time too, if renewals can pass it. Where clients run the
  *   procedures, such a turn can still move a payload or a saga's input.
+ * - I5 On etcd, renewals may be unable to pass a download. An idle worker has nothing to renew, so
+ *   each timeout there also doubles its time.
+ * - I6 A turn asks for no more jobs than should fit into its reply. Where clients run the procedures,
+ *   it downloads all jobs that it asks for, even those that it does not claim.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
@@ -32,7 +36,11 @@ export class ClaimRoom {
   #place: WindowCall | undefined;
   /** The share of a claim's time that a turn with room gets (I3). */
   #claimShare = 0;
+  /** The share of an idle worker on etcd (I5). */
+  #idleShare = 0;
   #hasTimedOut = false;
+  /** The mean bulk of the latest jobs. It is infinite after a blocked turn has timed out (I6). */
+  #jobBulk = 0;
 
   constructor({ clock, keyspace }: CommitmentLayer, askForTurn: () => void) {
     [this.#clock, this.#keyspace, this.#askForTurn] = [clock, keyspace, askForTurn];
@@ -43,30 +51,44 @@ export class ClaimRoom {
     return this.#place !== undefined && this.#place.flight === undefined;
   }
 
+  /** Returns how many of `want` jobs a turn should ask for (I6). */
+  fit(want: number, bulkMax: number): number {
+    return Math.min(want, Math.max(1, Math.ceil(bulkMax / this.#jobBulk)));
+  }
+
   /** Sends a turn that asks for `want` jobs. `send` gets its `payloadMax`, and its share of I3. */
   async turn(
     want: number,
+    isIdle: boolean,
     send: (payloadMax: number | undefined, claimShare: number) => Promise<TurnResult>,
   ): Promise<TurnResult> {
     if (want > 0 && this.#window.hasRoom && !this.#hasTimedOut) this.#reserve(() => {});
     const hasRoom = this.#place?.flight !== undefined;
     const smallMax = Math.floor(SMALL_BULK / Math.max(1, want));
+    // Only etcd uses the clocks of its clients.
+    const isIdleOnEtcd = want > 0 && isIdle && this.#keyspace.guarantee.time === "clients";
     const mayWait = hasRoom || (want > 0 && this.#claimShare === CLAIM_SHARE.blocked);
+    const share = Math.max(mayWait ? this.#claimShare : 0, isIdleOnEtcd ? this.#idleShare : 0);
     let bulk = 0;
     let needsRoom = false;
     try {
-      const reply = await send(hasRoom ? undefined : smallMax, mayWait ? this.#claimShare : 0);
+      const reply = await send(hasRoom ? undefined : smallMax, share);
       // The turn after a timeout may only fetch lost claims, so it does not show that the next is small.
       const keepsShare = this.#hasTimedOut && this.#claimShare === CLAIM_SHARE.blocked;
       this.#hasTimedOut = false;
       if (reply.is !== "claimed") return reply;
       for (const job of reply.jobs) bulk += bulkOf(job.payload);
-      if (reply.jobs.length > 0) this.#bytes = Math.max(ROOM_MIN, bulk);
+      if (reply.jobs.length > 0)
+        [this.#bytes, this.#jobBulk] = [Math.max(ROOM_MIN, bulk), bulk / reply.jobs.length];
       needsRoom = reply.hasMetLarge === true;
-      if (!needsRoom && !keepsShare && want > 0 && bulk <= smallMax) this.#claimShare = 0;
+      if (!needsRoom && !keepsShare && want > 0 && bulk <= smallMax)
+        this.#claimShare = this.#idleShare = 0;
       return reply;
     } catch (error) {
-      if (hasRoom && QuorateError.is(error, "TIMEOUT")) this.#noteTimeout();
+      if (!QuorateError.is(error, "TIMEOUT")) throw error;
+      if (want > 0) this.#noteTimeout(hasRoom);
+      if (isIdleOnEtcd && this.#keyspace.connectionError?.() === undefined)
+        this.#idleShare = Math.min(2 * this.#idleShare, CLAIM_SHARE.blocked) || CLAIM_SHARE.usual;
       throw error;
     } finally {
       if (needsRoom) this.#reserve(this.#askForTurn);
@@ -75,8 +97,10 @@ export class ClaimRoom {
     }
   }
 
-  #noteTimeout(): void {
+  #noteTimeout(hadRoom: boolean): void {
     const isBlocked = this.#keyspace.spare?.() !== undefined;
+    if (isBlocked) this.#jobBulk = Infinity;
+    else if (!hadRoom) return;
     this.#claimShare = isBlocked ? CLAIM_SHARE.blocked : CLAIM_SHARE.usual;
     this.#hasTimedOut = true;
   }

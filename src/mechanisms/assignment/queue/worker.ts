@@ -105,20 +105,18 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const [{ itemName }, worker] = [this.#on, this.#name];
     this.#restMs = this.#on.layer.clock.rest?.(this.#endRest);
     let full: QuorateError | undefined;
-    const reply = await this.#room.turn(
-      this.#isReplyLost ? 1 : request.want,
-      (payloadMax, share) => {
-        const timed =
-          share === 0
-            ? request
-            : { ...request, timeoutMs: Math.max(request.timeoutMs, share * this.claimMs) };
-        return this.#send(timed, false, payloadMax).catch((error: unknown) => {
-          if (!QuorateError.is(error, "QUOTA")) throw error;
-          full = error;
-          return this.#send(timed, true, payloadMax);
-        });
-      },
-    );
+    const want = this.#room.fit(request.want, request.bulkMax);
+    const isIdle = request.busyMs === undefined && request.reports.length === 0;
+    const send = (payloadMax: number | undefined, share: number): Promise<TurnResult> => {
+      const timeoutMs = Math.max(request.timeoutMs, share * this.claimMs);
+      const fitted = { ...request, want, timeoutMs };
+      return this.#send(fitted, false, payloadMax).catch((error: unknown) => {
+        if (!QuorateError.is(error, "QUOTA")) throw error;
+        full = error;
+        return this.#send(fitted, true, payloadMax);
+      });
+    };
+    const reply = await this.#room.turn(this.#isReplyLost ? 1 : want, isIdle, send);
     this.#isReplyLost &&= reply.is === "claimed" && reply.hasMetLarge === true;
     if (reply.is !== "claimed") {
       this.#rename();
