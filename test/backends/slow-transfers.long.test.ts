@@ -280,7 +280,7 @@ async function checkBusyStop(url: string, isRunning: boolean): Promise<void> {
 
 async function checkStopWithoutSpare(url: string, hangs: boolean): Promise<void> {
   await using link = await connectBoth(url, "down");
-  // With short turns, the worker gives up the spare connection before its handshake has failed.
+  // Short turns time out before the handshake has failed.
   const policy = hangs ? KEPT : LONG_CLAIMS;
   const [jobs, stop] = [link.near.queue("alone", policy), new AbortController()];
   const { done } = link.far.queue("alone", policy).work(() => {}, { signal: stop.signal });
@@ -288,6 +288,19 @@ async function checkStopWithoutSpare(url: string, hangs: boolean): Promise<void>
   if (hangs) link.ignore(Infinity);
   else link.refuse();
   const { id } = await jobs.add(RESULT.slice(0, 250_000));
+  await link.moved(50_000);
+  stop.abort();
+  await done;
+  assert.equal((await jobs.get(id))?.state, "ready");
+}
+
+/** The download outlasts a try on the main connection. */
+async function checkStopWithLateSpare(url: string): Promise<void> {
+  await using link = await connectBoth(url, "down");
+  const [jobs, stop] = [link.near.queue("late"), new AbortController()];
+  const { id } = await jobs.add(RESULT);
+  link.ignore(1);
+  const { done } = link.far.queue("late").work(() => {}, { signal: stop.signal });
   await link.moved(50_000);
   stop.abort();
   await done;
@@ -315,6 +328,7 @@ const STOPS: Record<string, (url: string) => Promise<void>> = {
   "its second download": (url) => checkStop(url, 1_400_000),
   "a download without a spare connection": (url) => checkStopWithoutSpare(url, false),
   "a download while the spare connection hangs": (url) => checkStopWithoutSpare(url, true),
+  "a download whose spare connection opens late": checkStopWithLateSpare,
   "a download beside a running job": (url) => checkBusyStop(url, true),
   "a download that follows a large job": (url) => checkBusyStop(url, false),
 };

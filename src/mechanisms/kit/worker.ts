@@ -158,8 +158,6 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #mayHold = false;
   /** True if the latest turn went on the spare connection. */
   #usesSpare = false;
-  /** True once a stopped worker has failed to leave through the spare connection. */
-  #lacksSpare = false;
   #hasWorked = false;
   /** True if the latest turn has waited for other writers, and has not succeeded. */
   #isContended = false;
@@ -267,10 +265,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         // Only the worker itself aborts a turn, to send the next one at once.
         const isAborted = error.code === "ABORTED";
         // A stopped worker that holds nothing does not wait for the backend.
-        // If the spare connection fails, the worker tries once more, on the main one.
+        // It waits for a spare connection that is still opening. If that fails, it tries the main one.
         const lacksSpare = leaves && this.#usesSpare && error.code === "UNAVAILABLE";
         const triesAgain = this.#mayHold && (!leaves || isAborted || lacksSpare);
-        if (lacksSpare) [this.#mayHold, this.#lacksSpare] = [false, true];
+        if (lacksSpare && this.#on.layer.keyspace.spare?.() === undefined) this.#mayHold = false;
         const isDone = this.#attempts.size === 0 && !triesAgain;
         if (error.code === "CLOSED" || (stopping.aborted && isDone)) return;
         this.flush();
@@ -352,7 +350,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
     const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
     const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
-    const mayPass = !long && !this.#lacksSpare && this.#pending.isSmall;
+    const mayPass = !long && this.#pending.isSmall;
     const spare = mayPass && !isWorking ? this.#on.layer.keyspace.spare?.() : undefined;
     this.#usesSpare = spare !== undefined;
     const passing = mayPass && spare === undefined ? new AbortController() : undefined;
