@@ -287,7 +287,7 @@ async function checkStopWithoutSpare(url: string, hangs: boolean): Promise<void>
   await jobs.result((await jobs.add("small")).id, { waitMs: WAIT });
   if (hangs) link.ignore(Infinity);
   else link.refuse();
-  const { id } = await jobs.add(RESULT.slice(0, 250_000));
+  const { id } = await jobs.add(RESULT.slice(0, hangs ? 250_000 : 700_000));
   await link.moved(50_000);
   stop.abort();
   await done;

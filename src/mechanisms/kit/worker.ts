@@ -158,6 +158,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #mayHold = false;
   /** True if the latest turn went on the spare connection. */
   #usesSpare = false;
+  /** True once the spare connection of a stopped worker has failed. Its last try must not be aborted. */
+  #lacksSpare = false;
   #hasWorked = false;
   /** True if the latest turn has waited for other writers, and has not succeeded. */
   #isContended = false;
@@ -268,7 +270,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         // It waits for a spare connection that is still opening. If that fails, it tries the main one.
         const lacksSpare = leaves && this.#usesSpare && error.code === "UNAVAILABLE";
         const triesAgain = this.#mayHold && (!leaves || isAborted || lacksSpare);
-        if (lacksSpare && this.#on.layer.keyspace.spare?.() === undefined) this.#mayHold = false;
+        if (lacksSpare && this.#on.layer.keyspace.spare?.() === undefined)
+          [this.#mayHold, this.#lacksSpare] = [false, true];
         const isDone = this.#attempts.size === 0 && !triesAgain;
         if (error.code === "CLOSED" || (stopping.aborted && isDone)) return;
         this.flush();
@@ -350,7 +353,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
     const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
     const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
-    const mayPass = !long && this.#pending.isSmall;
+    const mayPass = !long && !this.#lacksSpare && this.#pending.isSmall;
     const spare = mayPass && !isWorking ? this.#on.layer.keyspace.spare?.() : undefined;
     this.#usesSpare = spare !== undefined;
     const passing = mayPass && spare === undefined ? new AbortController() : undefined;
