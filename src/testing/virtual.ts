@@ -65,7 +65,8 @@ export interface Virtual extends AsyncDisposable {
   another(service: string): Promise<VirtualProcess>;
   /**
    * Runs `work` in a fake transaction, which every process can pass as `{ tx }`. Commits if `work`
-   * resolves, and rolls back if it throws. The transaction runs no SQL.
+   * resolves, and rolls back if it throws. The transaction runs no SQL. Workers see its jobs 50
+   * virtual ms after the commit, so call `clock.advance(50)` before you check what they did.
    */
   transaction<T>(work: (tx: SqlTransaction) => T | PromiseLike<T>): Promise<T>;
   /** Closes all connections and the embedded store. */
