@@ -140,7 +140,7 @@ export interface Keyspace {
   hasSlowQueue?(): boolean;
   /**
    * Returns a client for renewals while a large transfer blocks this one. Its requests keep no order
-   * with those of this client. See `spare.ts`.
+   * with those of this client. It has a `connectionError` until it is open. See `spare.ts`.
    */
   spare?(): Keyspace | undefined;
   /** How many keys a commit should touch. Defined while a larger commit would delay renewals. */

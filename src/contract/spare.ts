@@ -8,7 +8,7 @@
  * - I2 A request fails as definite if the second client does not open in half of its timeout.
  * - I3 A reply counts only if both clients know the same lineage. Otherwise a session could outlive
  *   a failover that has lost its keys.
- * - I4 If the second client does not open within `REOPEN_MS`, one more attempt begins beside the first.
+ * - I4 While the second client opens, further attempts begin beside the first, at `REDIAL_AT_MS`.
  *   A handshake that dies silently would otherwise outlast a claim.
  */
 import { fail, type Outcome, QuorateError } from "../base/errors.ts";
@@ -27,6 +27,7 @@ const STALLED_MS = 1_500;
 /** A transfer that is cut off is followed by a new connection, and often by its next attempt. */
 const LINGER_MS = 5_000;
 const REOPEN_MS = 3_000;
+const REDIAL_AT_MS = [3_000, 5_000];
 const UNUSED_MS = 15_000;
 
 export class Spare {
@@ -61,6 +62,7 @@ export class Spare {
         this.#use(options, (each, left) => each.run(procedure, args, left)),
       watch: (request, options) => main.watch(request, options),
       observe: (listener) => main.observe(listener),
+      connectionError: () => (this.#client === undefined ? this.#notOpen() : undefined),
       close: () => this.close(),
     };
   }
@@ -99,8 +101,7 @@ export class Spare {
     if (this.#requests++ === 0) this.#movedAt = beganAt;
     try {
       const client = this.#client ?? (await this.#awaitOpen(timeoutMs / 2, signal));
-      if (client === undefined)
-        throw this.#unavailable("has no connection for renewals", "definite");
+      if (client === undefined) throw this.#notOpen();
       const leftMs = Math.max(1, Math.ceil(beganAt + timeoutMs - this.#clock.monotonicMs()));
       const reply = await send(client, { ...options, timeoutMs: leftMs } as O);
       this.#requireSameLineage(client);
@@ -130,14 +131,15 @@ export class Spare {
     const [ended, { signal }] = [new AbortController(), this.#closing];
     let attempts = 0;
     const end = (): void => {
-      cancelSecond();
+      for (const cancel of redials) cancel();
       this.#opening = undefined;
       ended.abort();
     };
     const adopt = (client: Keyspace): void => {
       if (ended.signal.aborted) return void client.close();
       this.#client = client;
-      this.#movedAt = this.#clock.monotonicMs();
+      // A client that opens late is still needed: the main one may be waiting for a new connection.
+      this.#movedAt = this.#blockedAt = this.#clock.monotonicMs();
       this.#closeIfUnused();
       client.observe((state) => {
         if (state !== "connected" || signal.aborted)
@@ -154,7 +156,9 @@ export class Spare {
       attempts++;
       void this.#open(signal).then(adopt, noteFailure);
     };
-    const cancelSecond = idle(this.#clock).after(REOPEN_MS, () => signal.aborted || attempt());
+    const redials = REDIAL_AT_MS.map((ms) =>
+      idle(this.#clock).after(ms, () => signal.aborted || attempt()),
+    );
     attempt();
     return ended.signal;
   }
@@ -164,6 +168,10 @@ export class Spare {
     this.#failedAt = this.#clock.monotonicMs();
     void this.#drop(client);
     throw this.#unavailable("has changed in a failover or a restore", "indefinite");
+  }
+
+  #notOpen(): QuorateError {
+    return this.#unavailable("has no connection for renewals", "definite");
   }
 
   #unavailable(what: string, outcome: Outcome): QuorateError {

@@ -70,7 +70,7 @@ async function loadIoredis() {
 
 const shared: Partial<Record<"main" | "spare", OpenNode>> = {};
 /** A spare connection dials again if its handshake hangs, and must then get a socket of its own. */
-const SHARING = { main: {}, spare: { joinMsMax: 2_000 } };
+const SHARING = { main: {}, spare: { joinMsMax: 1_500 } };
 
 /**
  * Returns the function that opens connections. Only connections with the same `use` share sockets.

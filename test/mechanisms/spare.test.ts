@@ -16,12 +16,14 @@ import { openSession } from "../../src/mechanisms/membership/session/session.ts"
 import { inventory } from "../../src/mechanisms/selection/inventory/inventory.ts";
 import { lock } from "../../src/mechanisms/selection/lock/lock.ts";
 import { once } from "../../src/mechanisms/suppression/once/once.ts";
+import { define } from "../../src/sdk/index.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { leaveWaiting } from "../support/shorthands.ts";
 import { lostReply, wrapped } from "../support/wrapped.ts";
 
 const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
 const STATUS = { kind: "status" } as const;
+const PATIENT = { timeoutMs: 300_000 };
 
 /** Returns a connection whose requests wait while `link.blockedUntil` is in the future. */
 function blockable({ q, clock }: Virtual) {
@@ -30,8 +32,11 @@ function blockable({ q, clock }: Virtual) {
     /** How long each request takes on a free link, and how long a large one blocks it. */
     delayMs: 0,
     uploadMs: 0,
+    /** Like a download on etcd, this counts as blocking, although requests pass. */
+    downloads: false,
     /** How long the second client takes to open. */
     dialMs: 100,
+    spareDelayMs: 0,
     refuses: false,
     dials: 0,
     open: 0,
@@ -50,7 +55,7 @@ function blockable({ q, clock }: Virtual) {
     batchesCalls: undefined,
     call: (...all) => free().then(() => inner.call(...all)),
     run: (...all) => free(all[1]).then(() => inner.run(...all)),
-    spare: () => spare.get(isBlocked()),
+    spare: () => spare.get(isBlocked() || link.downloads),
   }));
   const open = async (signal: AbortSignal): Promise<Keyspace> => {
     link.dials++;
@@ -59,7 +64,11 @@ function blockable({ q, clock }: Virtual) {
     link.open++;
     const close = async (): Promise<void> => void link.open--;
     const { keyspace } = wrapped(q, (inner) => ({
-      run: (...all) => (link.passed.push(JSON.stringify(all[1])), inner.run(...all)),
+      run: async (...all) => {
+        link.passed.push(JSON.stringify(all[1]));
+        if (link.spareDelayMs > 0) await clock.sleep(link.spareDelayMs);
+        return await inner.run(...all);
+      },
     })).commitment;
     return { ...keyspace, lineage: () => link.spareLineage, close };
   };
@@ -98,6 +107,31 @@ for (const refusesLate of [false, true])
     await clock.advance(30_000);
     assert.equal(link.open, 0);
   });
+
+test("[PROC-SPARE] an outcome keeps its claim if new connections hang for 4 s", async () => {
+  await using world = await virtual();
+  const [{ clock }, { link, jobs, ids }] = [world, await claimBoth(world, 10_000)];
+  // The transfer is cut off, and the first client then hangs too.
+  Object.assign(link, { dialMs: 10_000, delayMs: 20_000 }).block(2_000);
+  const completed = jobs.complete(ids.job, PATIENT);
+  await clock.advance(4_250);
+  link.dialMs = 100;
+  await clock.advance(6_250);
+  assert.deepEqual((await world.q.queue("q").claim({ waitMs: 0 })).jobs, []);
+  assert.ok((await clock.runUntil(completed)).ok);
+});
+
+test("[PROC-SPARE] an outcome keeps its claim if the second client is silent for 7 s", async () => {
+  await using world = await virtual();
+  const [{ clock }, { link, jobs, ids }] = [world, await claimBoth(world, 10_000)];
+  link.block(20_000);
+  const completed = jobs.complete(ids.job, PATIENT);
+  await clock.advance(3_500);
+  link.spareDelayMs = 7_000;
+  await clock.advance(7_000);
+  assert.deepEqual((await world.q.queue("q").claim({ waitMs: 0 })).jobs, []);
+  assert.ok((await clock.runUntil(completed)).ok);
+});
 
 test("[PROC-SPARE] a store with another lineage does not renew a session", async () => {
   await using world = await virtual();
@@ -257,8 +291,6 @@ async function claimBoth(world: Virtual, claimMs: number) {
   return { link, jobs, pay, ids: { job: job.claimId, key: begun.claimId }, revision, assertHeld };
 }
 
-const PATIENT = { timeoutMs: 300_000 };
-
 for (const bytes of [1, 100_000])
   test(`[PROC-SPARE] outcomes of ${bytes} bytes keep claims that have 2 s left`, async () => {
     await using world = await virtual();
@@ -317,9 +349,24 @@ test("[PROC-SPARE] a worker that stops during a blocked first turn ends without 
   await clock.advance(60_000);
 });
 
-test("[PROC-SPARE] a first turn that arrives after the second claims no job", async () => {
+test("[PROC-SPARE] a stopped worker stores an outcome on the first client if the second hangs", async () => {
   await using world = await virtual();
-  const [{ clock, q }, stop] = [world, new AbortController()];
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000 };
+  const { id } = await q.queue("q", policy).add(0);
+  const options = { signal: stop.signal, drainMs: 10_000 };
+  const { done } = queue(on, "q", policy).work(() => clock.sleep(2_000), options);
+  await clock.advance(1_000);
+  Object.assign(link, { downloads: true, delayMs: 1_000, dialMs: 30_000 });
+  stop.abort();
+  await clock.runUntil(done);
+  assert.equal((await q.queue("q", policy).get(id))?.state, "done");
+  await clock.advance(60_000);
+});
+
+/** Runs a worker whose first turn never arrives, and stops it. Returns a function that delivers that turn. */
+async function loseFirstTurn({ clock, q }: Virtual): Promise<() => Promise<unknown>> {
+  const stop = new AbortController();
   let deliver: (() => Promise<unknown>) | undefined;
   const on = wrapped(q, (inner) => ({
     batchesCalls: undefined,
@@ -334,8 +381,28 @@ test("[PROC-SPARE] a first turn that arrives after the second claims no job", as
   assert.equal((await q.queue("q").explain()).workers, 1);
   stop.abort();
   await clock.runUntil(done);
-  const { id } = await q.queue("q").add(0);
   assert.ok(deliver);
+  return deliver;
+}
+
+test("[PROC-SPARE] a refused worker name does not keep a schedule from missing times", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, Jobs] = [world, define.queue("q")];
+  await loseFirstTurn(world);
+  const every = q.schedule("s", { everyMs: 10_000, overlap: "skip" });
+  await every.addTo(Jobs, 0);
+  await every.runNow();
+  await clock.advance(55_000);
+  let runs = 0;
+  q.queue(Jobs).work(() => void runs++);
+  await clock.advance(20_000);
+  assert.ok(runs <= 4, `${runs} jobs have run`);
+});
+
+test("[PROC-SPARE] a first turn that arrives after the second claims no job", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, deliver] = [world, await loseFirstTurn(world)];
+  const { id } = await q.queue("q").add(0);
   await deliver();
   assert.equal((await q.queue("q").get(id))?.state, "ready");
   const count = async (): Promise<number> => {
@@ -368,7 +435,8 @@ test("[PROC-SPARE] a large outcome that is refused leaves no rejection unhandled
   for (const options of [{ signal: {} as AbortSignal }, { timeoutMs: -1 }])
     await assert.rejects(pay.finish(ids.key, result, options), { code: "INVALID" });
   await assert.rejects(pay.finish(ids.key, "x".repeat(5 << 20)), { code: "TOO_LARGE" });
-  await world.clock.advance(17_000);
+  // The last call has extended the claim to its timeout of 10 s, and 9 s more.
+  await world.clock.advance(20_000);
   assert.equal((await pay.get("k"))?.state, "unknown");
 });
 

@@ -35,8 +35,8 @@ export interface Lengthening {
 /** Resolves with the time that the claim has left, in ms. That is 0 if it has ended. */
 type Lengthen = (step: Lengthening, options: RunOptions) => Promise<number>;
 
-/** A request on the spare connection needs several round trips on a full link. */
-const NEAR_MS = 6_000;
+/** This leaves time to replace a spare connection that has died silently, and to send a request on it. */
+const NEAR_MS = 9_000;
 /** The caller has at least this long to repeat a call that has timed out. */
 const AFTER_TIMEOUT_MS = 40_000;
 const COVER_MS = 60_000;

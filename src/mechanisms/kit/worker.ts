@@ -8,7 +8,8 @@
  * - I3 The worker yields to the event loop after starting each handler. After `SLICE_MS` of
  *   starting handlers, it takes any turn that is due.
  * - I4 Once a turn has succeeded, only a stop ends the worker.
- * - I5 After a stop, a small turn passes a large transfer, which may outlast `drainMs`.
+ * - I5 After a stop, a small turn passes a large transfer, which may outlast `drainMs`. Outcomes stay
+ *   on the main connection until the spare one is open, because that may never happen.
  */
 import { fail, QuorateError } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
@@ -19,6 +20,7 @@ import {
   type OptionNames,
 } from "../../contract/call-options.ts";
 import { isStoreReplaced } from "../../contract/gone.ts";
+import type { Keyspace } from "../../contract/keyspace.ts";
 import { whileBlocked } from "../../contract/spare.ts";
 import { Attempt, type AttemptContext, type ErrorListener } from "./attempt.ts";
 import { AttemptBatches, type Batching } from "./attempt-batches.ts";
@@ -158,7 +160,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #mayHold = false;
   /** True if the latest turn went on the spare connection. */
   #usesSpare = false;
-  /** True once the spare connection of a stopped worker has failed. Its last try must not be aborted. */
+  /** True once the spare connection of a leaving worker has failed. */
   #lacksSpare = false;
   #hasWorked = false;
   /** True if the latest turn has waited for other writers, and has not succeeded. */
@@ -270,8 +272,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         // It waits for a spare connection that is still opening. If that fails, it tries the main one.
         const lacksSpare = leaves && this.#usesSpare && error.code === "UNAVAILABLE";
         const triesAgain = this.#mayHold && (!leaves || isAborted || lacksSpare);
-        if (lacksSpare && this.#on.layer.keyspace.spare?.() === undefined)
-          [this.#mayHold, this.#lacksSpare] = [false, true];
+        this.#lacksSpare ||= lacksSpare && this.#on.layer.keyspace.spare?.() === undefined;
         const isDone = this.#attempts.size === 0 && !triesAgain;
         if (error.code === "CLOSED" || (stopping.aborted && isDone)) return;
         this.flush();
@@ -289,6 +290,14 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       if (leaves && this.#attempts.size === 0) return;
       await (this.#mayStart ? this.#startSome() : this.#sleep());
     }
+  }
+
+  /** The connection on which a stopped worker should pass a transfer, if there is one (I5). */
+  get #spare(): Keyspace | undefined {
+    const spare = this.#on.layer.keyspace.spare?.();
+    const isOpen = spare?.connectionError?.() === undefined;
+    // A leaving worker ends if a turn times out, so it tries the blocked connection last.
+    return isOpen || (this.#mayLeave && !this.#lacksSpare) ? spare : undefined;
   }
 
   get #mayLeave(): boolean {
@@ -353,8 +362,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
     const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
     const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
-    const mayPass = !long && !this.#lacksSpare && this.#pending.isSmall;
-    const spare = mayPass && !isWorking ? this.#on.layer.keyspace.spare?.() : undefined;
+    const mayPass = !long && this.#pending.isSmall;
+    const spare = mayPass && !isWorking ? this.#spare : undefined;
     this.#usesSpare = spare !== undefined;
     const passing = mayPass && spare === undefined ? new AbortController() : undefined;
     const request = {
@@ -470,13 +479,15 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     want: number,
   ): Promise<readonly [R, number]> {
     const { source } = this.#context;
-    const { claimMs } = source;
+    const [{ claimMs }, stopping] = [source, this.#stopping.signal];
+    // A turn from before the stop may be the download itself, so it does not wait for the spare.
+    const beganBeforeStop = !stopping.aborted;
     // Without attempts, the turn itself may have claimed tasks.
     let renewedAt = Math.min(sentAt, this.#renewalDueAt - claimMs * RENEW_SHARE);
     const reply = await whileBlocked(this.#on.layer, turn, async () => {
       this.#wasBlocked = true;
       this.#mayHold ||= want > 0;
-      if (this.#stopping.signal.aborted) passing?.abort();
+      if (stopping.aborted && (beganBeforeStop || this.#spare !== undefined)) passing?.abort();
       const now = this.#clock.monotonicMs();
       const dueAt = renewedAt + claimMs * (this.#pending.isSmall ? RENEW_SHARE : 1 / 2);
       if (now < dueAt || !(await source.renew(timeoutMs))) return undefined;

@@ -9,11 +9,12 @@
  * - I4 Other keys are deleted only while no job was added. The counters, the history and the policy go last.
  * - I5 A pause or a policy that is set meanwhile stays. Its key is appended to the mark, after a `/`.
  */
+import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { deleteEnding } from "./endings.ts";
 import { detachChildren } from "./flows.ts";
 import type { Jobs } from "./jobs.ts";
-import { jobAt, jobNumber, keys, ranges, STATE_LETTERS } from "./layout.ts";
+import { hasWorkers, jobAt, jobNumber, keys, ranges, STATE_LETTERS } from "./layout.ts";
 import { confirmNotices } from "./notices.ts";
 import { dropWorker } from "./worker-records.ts";
 
@@ -114,7 +115,8 @@ function finish(jobs: Jobs, isUnused: boolean, kept: readonly string[]): void {
   if (isUnused) jobs.history.delete();
   if (kept.includes(keys.paused)) jobs.put(keys.paused, "");
   // Keep the policy's record if workers have registered again, because it counts them.
-  if (isUnused && !kept.includes(keys.policy) && jobs.scan(ranges.workers, 1).length === 0)
+  const workers = (jobs.prefix + ranges.workers) as Bytes;
+  if (isUnused && !kept.includes(keys.policy) && !hasWorkers(jobs.tx, workers))
     jobs.delete(keys.policy);
   jobs.wakeIfReady();
 }

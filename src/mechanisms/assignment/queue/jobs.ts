@@ -46,12 +46,14 @@ import {
   readHeader,
   readJob,
   requireRoom,
+  RETIRED_TURN,
   SET_ASIDE,
   STATE_LETTERS,
   type TimedKind,
   type Tries,
   triesOf,
   triesText,
+  workerOf,
 } from "./layout.ts";
 import { addNotice, type FailedJob } from "./notices.ts";
 import { Tenants } from "./tenants.ts";
@@ -365,7 +367,8 @@ export class Jobs {
   }
 
   hasWorker(worker: string): boolean {
-    return this.get(keys.worker(worker)) !== undefined;
+    const kv = this.get(keys.worker(worker));
+    return kv !== undefined && workerOf(kv)?.turn !== RETIRED_TURN;
   }
 
   /** Returns the name of a job that workers refuse. */

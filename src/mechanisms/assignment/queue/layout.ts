@@ -46,13 +46,13 @@
  * - `a/<instant><job>`: a ready message of an outbox, by its latest failure. It may have started since.
  * - `ap`: when the next failed message may go before new ones, and the number of the last one that did.
  */
-import { text, utf8, type Bytes } from "../../../base/bytes.ts";
+import { after, text, utf8, type Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { RECORD_STEPS_MAX, requireParsable } from "../../../contract/budget.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import { type AttemptRecord, historySchema, LOST_BEFORE_ALONE } from "../../kit/attempt-history.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
-import { decodeKeyPart } from "../../kit/name.ts";
+import { decodeKeyPart, prefixEnd } from "../../kit/name.ts";
 import { readJson, record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import type { Start } from "../../kit/when.ts";
@@ -516,6 +516,20 @@ export function isCaller(worker: string): boolean {
 /** An unreadable worker counts as gone. */
 export function workerOf(kv: { readonly value: Bytes } | undefined): WorkerRecord | undefined {
   return kv && readJson(kv.value, workerSchema);
+}
+
+const RETIRED_READS_MAX = 8;
+
+/** True if `range`, the full prefix of a queue's workers, has a record that is not retired. */
+export function hasWorkers(tx: Tx, range: Bytes): boolean {
+  // Each turn changes its worker's record, so this reads no more of them than it must.
+  for (let [from, reads] = [range, 0]; reads < RETIRED_READS_MAX; reads++) {
+    const [kv] = tx.range(from, prefixEnd(range), { limit: 1 });
+    if (kv === undefined) return false;
+    if (workerOf(kv)?.turn !== RETIRED_TURN) return true;
+    from = after(kv.key);
+  }
+  return true;
 }
 
 /** Encodes a job number as the name used in keys. Names sort in numeric order. */

@@ -16,10 +16,10 @@ import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { ProcedureName, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure, unwrapStep } from "../../kit/batch.ts";
-import { prefixEnd, prefixOf } from "../../kit/name.ts";
+import { prefixOf } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { QUEUE } from "../queue/definition.ts";
-import { jobRecord, keys, ranges } from "../queue/layout.ts";
+import { hasWorkers, jobRecord, keys, ranges } from "../queue/layout.ts";
 import { type JobPart, missingParts } from "../queue/policy.ts";
 import { jobsOf, queueSteps } from "../queue/procedures.ts";
 import {
@@ -266,8 +266,7 @@ export function stateOfJob(
   const pauses = [keys.paused, keys.pausedTenant(tenant, true), keys.pausedTenant(tenant, false)];
   if (isAwaited && pauses.some(get)) return "queued";
   const workers = (queuePrefix(queue) + ranges.workers) as Bytes;
-  if (tx.may("read", workers) && tx.range(workers, prefixEnd(workers), { limit: 1 }).length > 0)
-    return "open";
+  if (tx.may("read", workers) && hasWorkers(tx, workers)) return "open";
   if (isAwaited) return "queued";
   return tx.may("write", waiting.key) ? "stranded" : "ended";
 }
