@@ -364,6 +364,27 @@ test("[PROC-SPARE] a stopped worker stores an outcome on the first client if the
   await clock.advance(60_000);
 });
 
+for (const [what, { bytes, endsAtMs, stopsAtMs, drainMs }] of Object.entries({
+  "of 40 kB": { bytes: 40_000, endsAtMs: 1_200, stopsAtMs: 1_000, drainMs: 8_000 },
+  "that comes after drainMs": { bytes: 1, endsAtMs: 2_000, stopsAtMs: 1_000, drainMs: 0 },
+  "that has timed out before": { bytes: 40_000, endsAtMs: 200, stopsAtMs: 15_000, drainMs: 3_000 },
+}))
+  test(`[PROC-SPARE] a stopped worker's outcome ${what} passes a transfer`, async () => {
+    await using world = await virtual();
+    const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+    const policy = { keepResultMs: 600_000 };
+    const { id } = await q.queue("q", policy).add(0);
+    const handler = () => clock.sleep(endsAtMs).then(() => "r".repeat(bytes));
+    const { done } = queue(on, "q", policy).work(handler, { signal: stop.signal, drainMs });
+    await clock.advance(100);
+    Object.assign(link, { dialMs: 400 }).block(60_000);
+    await clock.advance(stopsAtMs - 100);
+    stop.abort();
+    await clock.runUntil(done);
+    assert.equal((await q.queue("q", policy).get(id))?.state, "done");
+    await clock.advance(120_000);
+  });
+
 /** Runs a worker whose first turn never arrives, and stops it. Returns a function that delivers that turn. */
 async function loseFirstTurn({ clock, q }: Virtual): Promise<() => Promise<unknown>> {
   const stop = new AbortController();

@@ -158,6 +158,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #wasBlocked = false;
   /** True if a blocked turn may have claimed tasks. A stopped worker then tries to give them back. */
   #mayHold = false;
+  /** True if the worker has aborted the latest turn, so that the next can pass a transfer (I5). */
+  #gaveWay = false;
   /** True if the latest turn went on the spare connection. */
   #usesSpare = false;
   /** True once the spare connection of a leaving worker has failed. */
@@ -276,6 +278,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         const isDone = this.#attempts.size === 0 && !triesAgain;
         if (error.code === "CLOSED" || (stopping.aborted && isDone)) return;
         this.flush();
+        // The outcomes of a turn that only waited behind a transfer are not to blame.
+        if (isAborted && this.#gaveWay) continue;
         if (this.#pending.refused(error, this.#wasBlocked) || isAborted) continue;
         const isOutage = isTransient(error) && error.code !== "QUOTA";
         if (!this.#hasWorked && !isOutage && error.code !== "QUOTA") throw error;
@@ -362,10 +366,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
     const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
     const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
-    const mayPass = !long && this.#pending.isSmall;
+    const mayPass = this.#pending.isSmall;
     const spare = mayPass && !isWorking ? this.#spare : undefined;
     this.#usesSpare = spare !== undefined;
-    const passing = mayPass && spare === undefined ? new AbortController() : undefined;
+    const passing = mayPass && !spare ? (long?.aborter ?? new AbortController()) : undefined;
     const request = {
       reports,
       progress,
@@ -382,7 +386,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         this.#isContended ? CONTENDED_TURN_MS : 0,
         starvedMs,
       ),
-      signal: (long ?? passing)?.signal,
+      signal: (long?.aborter ?? passing)?.signal,
       spare,
       heartbeat: (mayHaveCommitted: boolean) => {
         if (long !== undefined) return Promise.resolve(false);
@@ -392,10 +396,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         return this.#heartbeat(now, timeoutMs, !mayHaveCommitted);
       },
     };
-    this.#isContended = this.#wasBlocked = false;
+    this.#isContended = this.#wasBlocked = this.#gaveWay = false;
     const turn = source.turn(request);
     const [reply, renewedAt] = long
-      ? [await turn, 0]
+      ? [await this.#passIfBlocked(turn, passing), 0]
       : await this.#renewWhileBlocked(turn, sentAt, timeoutMs, passing, want);
     sentAt = Math.max(sentAt, renewedAt);
     [this.#isContended, this.#starvedAt] = [false, undefined];
@@ -436,15 +440,15 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   async #prepareLongTurn(
     timeoutMs: number,
     extraMs: number,
-  ): Promise<{ readonly signal: AbortSignal; readonly coversUntil: number } | undefined> {
+  ): Promise<{ readonly aborter: AbortController; readonly coversUntil: number } | undefined> {
     const [{ source }, sentAt] = [this.#context, this.#clock.monotonicMs()];
     if (this.#pending.delaysOthers) return undefined;
-    const { signal } = (this.#longTurn = new AbortController());
+    const aborter = (this.#longTurn = new AbortController());
     const longMs = Math.ceil((timeoutMs + extraMs) / SAFE_SHARE + source.claimMs);
     const isRenewed = await source.renew(timeoutMs, longMs).catch(() => undefined);
     if (isRenewed === undefined) return undefined;
     if (isRenewed) this.#claim?.renewed(sentAt, longMs);
-    return { signal, coversUntil: isRenewed ? sentAt + timeoutMs + extraMs : 0 };
+    return { aborter, coversUntil: isRenewed ? sentAt + timeoutMs + extraMs : 0 };
   }
 
   /** A stopped worker has too little time to let one large outcome delay the others. */
@@ -487,7 +491,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const reply = await whileBlocked(this.#on.layer, turn, async () => {
       this.#wasBlocked = true;
       this.#mayHold ||= want > 0;
-      if (stopping.aborted && (beganBeforeStop || this.#spare !== undefined)) passing?.abort();
+      if (stopping.aborted && (beganBeforeStop || this.#spare !== undefined))
+        this.#giveWay(passing);
       const now = this.#clock.monotonicMs();
       const dueAt = renewedAt + claimMs * (this.#pending.isSmall ? RENEW_SHARE : 1 / 2);
       if (now < dueAt || !(await source.renew(timeoutMs))) return undefined;
@@ -495,6 +500,20 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       return undefined;
     });
     return [reply, source.claimMs === claimMs ? renewedAt : 0];
+  }
+
+  /** Returns the reply of a long turn. It needs no renewal, but it may be small enough for I5. */
+  #passIfBlocked<R>(turn: Promise<R>, passing: AbortController | undefined): Promise<R> {
+    if (passing === undefined) return turn;
+    return whileBlocked(this.#on.layer, turn, async () => {
+      if (this.#stopping.signal.aborted && this.#spare !== undefined) this.#giveWay(passing);
+      return undefined;
+    });
+  }
+
+  #giveWay(passing: AbortController | undefined): void {
+    this.#gaveWay = passing !== undefined;
+    passing?.abort();
   }
 
   /** Returns false if a later turn has renewed the claim meanwhile. */
