@@ -385,6 +385,61 @@ for (const [what, { bytes, endsAtMs, stopsAtMs, drainMs }] of Object.entries({
     await clock.advance(120_000);
   });
 
+const several = (count: number, job: { payload?: number; result?: number; endsAtMs: number }) =>
+  Array.from({ length: count }, () => job);
+
+for (const [what, jobs] of Object.entries({
+  "that pile up": [{ endsAtMs: 500 }, ...several(10, { result: 10_000, endsAtMs: 1_100 })],
+  "whose payloads are large together": several(8, { payload: 10_000, endsAtMs: 1_100 }),
+  "that were sent in one large turn": several(8, { payload: 10_000, endsAtMs: 500 }),
+  "that follow a large one": [
+    { endsAtMs: 500 },
+    { result: 70_000, endsAtMs: 1_100 },
+    ...several(3, { endsAtMs: 1_100 }),
+  ],
+}) as [string, ReturnType<typeof several>][])
+  test(`[PROC-SPARE] a stopped worker's small outcomes ${what} pass a transfer`, async () => {
+    await using world = await virtual();
+    const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+    const policy = { keepResultMs: 600_000 };
+    const near = q.queue("q", policy);
+    const small: string[] = [];
+    for (const { payload = 0, result = 0, endsAtMs } of jobs) {
+      const { id } = await near.add({ result, endsAtMs, text: "p".repeat(payload) });
+      if (result < LARGE_BYTES) small.push(id);
+    }
+    const { done } = queue<{ result: number; endsAtMs: number }>(on, "q", policy).work(
+      ({ payload }) =>
+        clock.sleep(payload.endsAtMs - clock.elapsedMs).then(() => "r".repeat(payload.result)),
+      { signal: stop.signal, drainMs: 3_000, concurrency: jobs.length },
+    );
+    await clock.advance(100);
+    Object.assign(link, { dialMs: 400 }).block(60_000);
+    await clock.advance(900);
+    stop.abort();
+    await clock.runUntil(done);
+    for (const id of small) assert.equal((await near.get(id))?.state, "done", `job ${id}`);
+    await clock.advance(120_000);
+  });
+
+for (const part of ["result", "payload"])
+  test(`[PROC-SPARE] a ${part} of 60,000 characters and 180 kB stays off the second client`, async () => {
+    await using world = await virtual();
+    const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+    const policy = { keepResultMs: 600_000 };
+    const textOf = (each: string): string => (each === part ? "漢".repeat(60_000) : "");
+    const { id } = await q.queue("q", policy).add(textOf("payload"));
+    const handler = () => clock.sleep(1_100).then(() => textOf("result"));
+    const { done } = queue(on, "q", policy).work(handler, { signal: stop.signal });
+    await clock.advance(1_000);
+    link.block(2_500);
+    stop.abort();
+    await clock.runUntil(done);
+    assert.equal((await q.queue("q", policy).get(id))?.state, "done");
+    assert.equal(link.passed.filter((args) => args.includes('"reports":[{')).length, 0);
+    await clock.advance(60_000);
+  });
+
 /** Runs a worker whose first turn never arrives, and stops it. Returns a function that delivers that turn. */
 async function loseFirstTurn({ clock, q }: Virtual): Promise<() => Promise<unknown>> {
   const stop = new AbortController();

@@ -14,7 +14,9 @@
  * - I6 An outcome ends its claim, so it is never sent before the progress of its attempt.
  *   Progress that holds back an outcome is dropped sooner, because a late outcome can repeat work.
  * - I7 After a stop, very large outcomes go last, because they may use up the remaining time.
+ *   Behind a transfer, the outcomes that can pass it go first, in small turns.
  */
+import { utf8 } from "../../base/bytes.ts";
 import type { QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
@@ -36,7 +38,7 @@ import { isTransient } from "./transient.ts";
 
 interface Reporter {
   /** Where clients run the procedures, an outcome can upload the task's payload again. */
-  readonly task: Bulky;
+  readonly task: Bulky & { readonly payload?: unknown };
   readonly outcome: Outcome<unknown> | undefined;
   progress: object | undefined;
   fail(error: unknown): void;
@@ -72,6 +74,8 @@ const DEFERRED_MAX = 1_000;
 export const SMALL_BULK: number = 2 << 10;
 /** A turn may wait for the batch before it, so a shorter delay does not show a full link. */
 const TURN_DELAY_MS = 450;
+/** Several outcomes that pass a transfer stay below this size, because they share the link with it. */
+const PASSING_BYTES = 32 << 10;
 const WINDOWS = new WeakMap<Keyspace, TurnWindows>();
 
 type TurnWindows = Record<"outcomes" | "payloads", SendWindow>;
@@ -183,11 +187,43 @@ export class PendingOutcomes<A extends Reporter> {
   }
 
   get isSmall(): boolean {
+    return totalBulk(this.#sent.map((item) => this.#trafficOf(item))) < LARGE_BYTES;
+  }
+
+  /**
+   * How long a blocked turn should wait before its outcomes pass the transfer. A large turn may be
+   * that transfer itself. It is Infinity if an item can never pass.
+   */
+  get passesAfterMs(): number {
+    if (this.isSmall) return 0;
+    const sizes = this.#sent.map((item) => this.#trafficOf(item));
+    const mayPass = sizes.every(({ bulk }) => bulk < LARGE_BYTES);
+    const hasOutcome = this.#sent.some((item) => item.hasOutcome);
+    return mayPass && hasOutcome ? uploadMs(totalBulk(sizes)) : Infinity;
+  }
+
+  #trafficOf(item: Item<A>): { readonly bulk: number } {
+    const { task, outcome } = item.attempt;
     // Only a Quorate server overlaps requests. It runs the procedures, so no payload is sent again.
-    const tasks = this.#connection.overlapsRequests
-      ? []
-      : this.#sent.map(({ attempt }) => attempt.task);
-    return totalBulk([...this.#sent.map(sizeOfItem), ...tasks]) < LARGE_BYTES;
+    const movesPayload = this.#connection.overlapsRequests !== true;
+    const bulk = totalBulk([sizeOfItem(item), movesPayload ? task : {}]);
+    if (!this.#isStopping || bulk === 0 || bulk >= LARGE_BYTES) return { bulk };
+    // The estimate counts characters. Text that is not ASCII could then fill the spare connection.
+    const data = [item.progress, item.hasOutcome && outcome, movesPayload && task.payload];
+    return { bulk: Math.max(bulk, bytesOf(data)) };
+  }
+
+  /** The outcomes that should pass a transfer in the next turn (I7). */
+  get #passing(): [A, Bulky][] {
+    if (!this.#isStopping || this.#connection.spare?.() === undefined) return [];
+    let total = 0;
+    return this.#sendable.filter(([attempt]) => {
+      if (attempt.outcome === undefined || total >= PASSING_BYTES) return false;
+      const { bulk } = this.#trafficOf({ attempt, progress: attempt.progress, hasOutcome: true });
+      const fits = total + bulk < (total === 0 ? LARGE_BYTES : PASSING_BYTES);
+      if (fits) total += bulk;
+      return fits;
+    });
   }
 
   /** How many tasks this turn may claim. On a slow link, more would pile up outcomes. */
@@ -244,11 +280,12 @@ export class PendingOutcomes<A extends Reporter> {
       return (this.#sent = []);
     }
     const isDue = this.#deferred.size > 0 && this.#sentAt >= this.#deferredUntil;
-    const [due] = isDue ? this.#deferred.keys() : [];
+    const passing = this.#passing;
+    const [due] = isDue && passing.length === 0 ? this.#deferred.keys() : [];
     const oldest =
       due && pendingBulk(due) > SLOW_UPLOAD_BYTES && this.#mustHurry() ? undefined : due;
     if (oldest !== undefined) this.#turnIs = "deferred";
-    const fresh = oldest === undefined ? this.#sendable : [];
+    const fresh = passing.length > 0 ? passing : oldest === undefined ? this.#sendable : [];
     const sizes = fresh.map(([, size]) => size);
     const most = Math.min(this.limit, this.#place?.flight ? this.#place.count : Infinity);
     const count = this.#batchLimit.count(sizes, most);
@@ -399,4 +436,13 @@ function pendingBulk({ outcome, progress }: Reporter): number {
 
 function sizeOfItem({ attempt, progress, hasOutcome }: Item<Reporter>): Bulky {
   return { bulk: bulkOf(progress) + (hasOutcome ? bulkOf(attempt.outcome) : 0) };
+}
+
+/** Returns 0 if `data` is not JSON, because a handler can change its payload. */
+function bytesOf(data: unknown): number {
+  try {
+    return utf8(JSON.stringify(data)).length;
+  } catch {
+    return 0;
+  }
 }

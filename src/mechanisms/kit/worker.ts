@@ -366,8 +366,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
     const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
     const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
-    const mayPass = this.#pending.isSmall;
-    const spare = mayPass && !isWorking ? this.#spare : undefined;
+    const { passesAfterMs } = this.#pending;
+    const mayPass = passesAfterMs < Infinity;
+    const spare = passesAfterMs === 0 && !isWorking ? this.#spare : undefined;
     this.#usesSpare = spare !== undefined;
     const passing = mayPass && !spare ? (long?.aborter ?? new AbortController()) : undefined;
     const request = {
@@ -491,10 +492,11 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const reply = await whileBlocked(this.#on.layer, turn, async () => {
       this.#wasBlocked = true;
       this.#mayHold ||= want > 0;
-      if (stopping.aborted && (beganBeforeStop || this.#spare !== undefined))
+      const [now, { isSmall, passesAfterMs }] = [this.#clock.monotonicMs(), this.#pending];
+      const isDue = stopping.aborted && now >= sentAt + passesAfterMs;
+      if (isDue && ((beganBeforeStop && isSmall) || this.#spare !== undefined))
         this.#giveWay(passing);
-      const now = this.#clock.monotonicMs();
-      const dueAt = renewedAt + claimMs * (this.#pending.isSmall ? RENEW_SHARE : 1 / 2);
+      const dueAt = renewedAt + claimMs * (isSmall ? RENEW_SHARE : 1 / 2);
       if (now < dueAt || !(await source.renew(timeoutMs))) return undefined;
       this.#noteRenewal((renewedAt = now), claimMs);
       return undefined;
@@ -506,7 +508,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #passIfBlocked<R>(turn: Promise<R>, passing: AbortController | undefined): Promise<R> {
     if (passing === undefined) return turn;
     return whileBlocked(this.#on.layer, turn, async () => {
-      if (this.#stopping.signal.aborted && this.#spare !== undefined) this.#giveWay(passing);
+      const mayPass = this.#stopping.signal.aborted && this.#pending.isSmall;
+      if (mayPass && this.#spare !== undefined) this.#giveWay(passing);
       return undefined;
     });
   }

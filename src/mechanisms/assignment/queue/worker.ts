@@ -139,6 +139,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
         lost,
         worker,
         tokenBase,
+        payload: job.payload,
         bulk: bulkOf(job.payload),
         // Job numbers start again if the queue is deleted or a backup is restored.
         // An edited job is other work, so a handler of its old payload must not get its claim.
