@@ -11,6 +11,7 @@
  * - I4 While the second client opens, further attempts begin beside the first, at `REDIAL_AT_MS`.
  *   A handshake that dies silently would otherwise outlast a claim.
  */
+import { utf8 } from "../base/bytes.ts";
 import { fail, type Outcome, QuorateError } from "../base/errors.ts";
 import { type Clock, idle, sleep } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
@@ -29,6 +30,14 @@ const LINGER_MS = 5_000;
 const REOPEN_MS = 3_000;
 const REDIAL_AT_MS = [3_000, 5_000];
 const UNUSED_MS = 15_000;
+
+/**
+ * Returns the bytes of JSON data whose `bulkOf` is `bulk`, unless it is clearly small or large.
+ * `bulkOf` counts characters, so text that is not ASCII could fill the second client.
+ */
+export function exactBulk(data: unknown, bulk: number): number {
+  return bulk === 0 || bulk >= LARGE_BYTES ? bulk : utf8(JSON.stringify(data)).length;
+}
 
 export class Spare {
   /** Sends `call` and `run` through the second client. */

@@ -2,81 +2,22 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
-import { sleep } from "../../src/base/ports/clock.ts";
-import { prng } from "../../src/base/prng.ts";
-import type { Lineage } from "../../src/contract/epoch.ts";
-import type { Keyspace } from "../../src/contract/keyspace.ts";
-import { bulkOf } from "../../src/contract/send-window.ts";
-import { LARGE_BYTES, Spare } from "../../src/contract/spare.ts";
 import { group } from "../../src/mechanisms/assignment/group/group.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { schedule } from "../../src/mechanisms/assignment/schedule/schedule.ts";
 import { registry } from "../../src/mechanisms/membership/registry/registry.ts";
-import { openSession } from "../../src/mechanisms/membership/session/session.ts";
 import { inventory } from "../../src/mechanisms/selection/inventory/inventory.ts";
 import { lock } from "../../src/mechanisms/selection/lock/lock.ts";
 import { once } from "../../src/mechanisms/suppression/once/once.ts";
 import { define } from "../../src/sdk/index.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
+import { blockable } from "../support/blockable.ts";
 import { leaveWaiting } from "../support/shorthands.ts";
 import { lostReply, wrapped } from "../support/wrapped.ts";
 
 const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
 const STATUS = { kind: "status" } as const;
 const PATIENT = { timeoutMs: 300_000 };
-
-/** Returns a connection whose requests wait while `link.blockedUntil` is in the future. */
-function blockable({ q, clock }: Virtual) {
-  const link = {
-    blockedUntil: 0,
-    /** How long each request takes on a free link, and how long a large one blocks it. */
-    delayMs: 0,
-    uploadMs: 0,
-    /** Like a download on etcd, this counts as blocking, although requests pass. */
-    downloads: false,
-    /** How long the second client takes to open. */
-    dialMs: 100,
-    spareDelayMs: 0,
-    refuses: false,
-    dials: 0,
-    open: 0,
-    /** The arguments of the procedures that the second client has run. */
-    passed: [] as string[],
-    spareLineage: undefined as Lineage | undefined,
-    block: (ms: number) => void (link.blockedUntil = clock.elapsedMs + ms),
-  };
-  const isBlocked = (): boolean => clock.elapsedMs < link.blockedUntil;
-  const free = async (args?: unknown): Promise<void> => {
-    if (link.uploadMs > 0 && bulkOf(args) >= LARGE_BYTES) link.block(link.uploadMs);
-    if (link.delayMs > 0) await clock.sleep(link.delayMs);
-    if (isBlocked()) await clock.sleep(link.blockedUntil - clock.elapsedMs);
-  };
-  const on = wrapped(q, (inner) => ({
-    batchesCalls: undefined,
-    call: (...all) => free().then(() => inner.call(...all)),
-    run: (...all) => free(all[1]).then(() => inner.run(...all)),
-    spare: () => spare.get(isBlocked() || link.downloads),
-  }));
-  const open = async (signal: AbortSignal): Promise<Keyspace> => {
-    link.dials++;
-    await sleep(q.commitment.clock, link.dialMs, signal);
-    if (link.refuses) throw lostReply();
-    link.open++;
-    const close = async (): Promise<void> => void link.open--;
-    const { keyspace } = wrapped(q, (inner) => ({
-      run: async (...all) => {
-        link.passed.push(JSON.stringify(all[1]));
-        if (link.spareDelayMs > 0) await clock.sleep(link.spareDelayMs);
-        return await inner.run(...all);
-      },
-    })).commitment;
-    return { ...keyspace, lineage: () => link.spareLineage, close };
-  };
-  const spare: Spare = new Spare(on.commitment.keyspace, q.commitment.clock, open);
-  const startSession = () =>
-    openSession(on.commitment.keyspace, q.commitment.clock, { ttlMs: 10_000, entropy: prng(1) });
-  return { on, link, spare, startSession };
-}
 
 test("[PROC-SPARE] a session outlasts a long transfer, and its second client is open only then", async () => {
   await using world = await virtual();
@@ -348,97 +289,6 @@ test("[PROC-SPARE] a worker that stops during a blocked first turn ends without 
   assert.equal((await q.queue("q").get(id))?.state, "ready");
   await clock.advance(60_000);
 });
-
-test("[PROC-SPARE] a stopped worker stores an outcome on the first client if the second hangs", async () => {
-  await using world = await virtual();
-  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
-  const policy = { keepResultMs: 600_000 };
-  const { id } = await q.queue("q", policy).add(0);
-  const options = { signal: stop.signal, drainMs: 10_000 };
-  const { done } = queue(on, "q", policy).work(() => clock.sleep(2_000), options);
-  await clock.advance(1_000);
-  Object.assign(link, { downloads: true, delayMs: 1_000, dialMs: 30_000 });
-  stop.abort();
-  await clock.runUntil(done);
-  assert.equal((await q.queue("q", policy).get(id))?.state, "done");
-  await clock.advance(60_000);
-});
-
-for (const [what, { bytes, endsAtMs, stopsAtMs, drainMs }] of Object.entries({
-  "of 40 kB": { bytes: 40_000, endsAtMs: 1_200, stopsAtMs: 1_000, drainMs: 8_000 },
-  "that comes after drainMs": { bytes: 1, endsAtMs: 2_000, stopsAtMs: 1_000, drainMs: 0 },
-  "that has timed out before": { bytes: 40_000, endsAtMs: 200, stopsAtMs: 15_000, drainMs: 3_000 },
-}))
-  test(`[PROC-SPARE] a stopped worker's outcome ${what} passes a transfer`, async () => {
-    await using world = await virtual();
-    const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
-    const policy = { keepResultMs: 600_000 };
-    const { id } = await q.queue("q", policy).add(0);
-    const handler = () => clock.sleep(endsAtMs).then(() => "r".repeat(bytes));
-    const { done } = queue(on, "q", policy).work(handler, { signal: stop.signal, drainMs });
-    await clock.advance(100);
-    Object.assign(link, { dialMs: 400 }).block(60_000);
-    await clock.advance(stopsAtMs - 100);
-    stop.abort();
-    await clock.runUntil(done);
-    assert.equal((await q.queue("q", policy).get(id))?.state, "done");
-    await clock.advance(120_000);
-  });
-
-const several = (count: number, job: { payload?: number; result?: number; endsAtMs: number }) =>
-  Array.from({ length: count }, () => job);
-
-for (const [what, jobs] of Object.entries({
-  "that pile up": [{ endsAtMs: 500 }, ...several(10, { result: 10_000, endsAtMs: 1_100 })],
-  "whose payloads are large together": several(8, { payload: 10_000, endsAtMs: 1_100 }),
-  "that were sent in one large turn": several(8, { payload: 10_000, endsAtMs: 500 }),
-  "that follow a large one": [
-    { endsAtMs: 500 },
-    { result: 70_000, endsAtMs: 1_100 },
-    ...several(3, { endsAtMs: 1_100 }),
-  ],
-}) as [string, ReturnType<typeof several>][])
-  test(`[PROC-SPARE] a stopped worker's small outcomes ${what} pass a transfer`, async () => {
-    await using world = await virtual();
-    const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
-    const policy = { keepResultMs: 600_000 };
-    const near = q.queue("q", policy);
-    const small: string[] = [];
-    for (const { payload = 0, result = 0, endsAtMs } of jobs) {
-      const { id } = await near.add({ result, endsAtMs, text: "p".repeat(payload) });
-      if (result < LARGE_BYTES) small.push(id);
-    }
-    const { done } = queue<{ result: number; endsAtMs: number }>(on, "q", policy).work(
-      ({ payload }) =>
-        clock.sleep(payload.endsAtMs - clock.elapsedMs).then(() => "r".repeat(payload.result)),
-      { signal: stop.signal, drainMs: 3_000, concurrency: jobs.length },
-    );
-    await clock.advance(100);
-    Object.assign(link, { dialMs: 400 }).block(60_000);
-    await clock.advance(900);
-    stop.abort();
-    await clock.runUntil(done);
-    for (const id of small) assert.equal((await near.get(id))?.state, "done", `job ${id}`);
-    await clock.advance(120_000);
-  });
-
-for (const part of ["result", "payload"])
-  test(`[PROC-SPARE] a ${part} of 60,000 characters and 180 kB stays off the second client`, async () => {
-    await using world = await virtual();
-    const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
-    const policy = { keepResultMs: 600_000 };
-    const textOf = (each: string): string => (each === part ? "漢".repeat(60_000) : "");
-    const { id } = await q.queue("q", policy).add(textOf("payload"));
-    const handler = () => clock.sleep(1_100).then(() => textOf("result"));
-    const { done } = queue(on, "q", policy).work(handler, { signal: stop.signal });
-    await clock.advance(1_000);
-    link.block(2_500);
-    stop.abort();
-    await clock.runUntil(done);
-    assert.equal((await q.queue("q", policy).get(id))?.state, "done");
-    assert.equal(link.passed.filter((args) => args.includes('"reports":[{')).length, 0);
-    await clock.advance(60_000);
-  });
 
 /** Runs a worker whose first turn never arrives, and stops it. Returns a function that delivers that turn. */
 async function loseFirstTurn({ clock, q }: Virtual): Promise<() => Promise<unknown>> {

@@ -14,9 +14,8 @@
  * - I6 An outcome ends its claim, so it is never sent before the progress of its attempt.
  *   Progress that holds back an outcome is dropped sooner, because a late outcome can repeat work.
  * - I7 After a stop, very large outcomes go last, because they may use up the remaining time.
- *   Behind a transfer, the outcomes that can pass it go first, in small turns.
+ *   Behind a transfer, the outcomes that can pass it go first, in short turns. They need no room.
  */
-import { utf8 } from "../../base/bytes.ts";
 import type { QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
@@ -31,14 +30,14 @@ import {
   uploadMsOf,
   type WindowCall,
 } from "../../contract/send-window.ts";
-import { LARGE_BYTES } from "../../contract/spare.ts";
+import { exactBulk, LARGE_BYTES } from "../../contract/spare.ts";
 import { exceedsLimit } from "./batch.ts";
 import { type Outcome, unstorableResult } from "./outcome.ts";
 import { isTransient } from "./transient.ts";
 
 interface Reporter {
   /** Where clients run the procedures, an outcome can upload the task's payload again. */
-  readonly task: Bulky & { readonly payload?: unknown };
+  readonly task: Bulky & { readonly keptBulk?: number | undefined };
   readonly outcome: Outcome<unknown> | undefined;
   progress: object | undefined;
   fail(error: unknown): void;
@@ -51,6 +50,12 @@ interface Item<A> {
   readonly attempt: A;
   readonly progress: object | undefined;
   readonly hasOutcome: boolean;
+}
+
+/** The bytes that a turn may send and receive. A link can be slow in one direction only. */
+interface Traffic {
+  readonly up: number;
+  readonly down: number;
 }
 
 interface Refusal {
@@ -74,8 +79,14 @@ const DEFERRED_MAX = 1_000;
 export const SMALL_BULK: number = 2 << 10;
 /** A turn may wait for the batch before it, so a shorter delay does not show a full link. */
 const TURN_DELAY_MS = 450;
-/** Several outcomes that pass a transfer stay below this size, because they share the link with it. */
-const PASSING_BYTES = 32 << 10;
+const LARGE: Traffic = { up: LARGE_BYTES, down: LARGE_BYTES };
+/** Several outcomes that pass a transfer stay below this size, until a turn has measured the link. */
+const PASSING: Traffic = { up: LARGE_BYTES / 2, down: LARGE_BYTES / 2 };
+/** Later turns are sized to take this long, because renewals wait behind them. */
+const PASSING_MS = 2_000;
+const PASSING_GROWTH_MAX = 4;
+/** How often outcomes that wait for room after a stop check whether they can pass a transfer. */
+const RECHECK_MS = 250;
 const WINDOWS = new WeakMap<Keyspace, TurnWindows>();
 
 type TurnWindows = Record<"outcomes" | "payloads", SendWindow>;
@@ -118,6 +129,14 @@ export class PendingOutcomes<A extends Reporter> {
   #isStopping = false;
   /** True if a transfer has blocked a turn that failed, and no turn with items has succeeded since. */
   #wasBlocked = false;
+  /** The traffic of each item in the latest turn. */
+  #traffic: readonly Traffic[] = [];
+  /** True if the latest turn was sized to pass a transfer. */
+  #passes = false;
+  /** Set once such a turn has succeeded. */
+  #passingLimit: Traffic | undefined;
+  /** True if the latest turn carries an item that needs room in the window. */
+  #usesRoom = false;
   readonly #window: SendWindow;
   /** The place in the window for the first `count` fresh outcomes. */
   #place: (WindowCall & { readonly count: number }) | undefined;
@@ -186,8 +205,9 @@ export class PendingOutcomes<A extends Reporter> {
     return this.#wasBlocked && outcome !== undefined && bulk >= LARGE_BYTES ? bulk : 0;
   }
 
+  /** True if the turn may pass a transfer. */
   get isSmall(): boolean {
-    return totalBulk(this.#sent.map((item) => this.#trafficOf(item))) < LARGE_BYTES;
+    return this.#passes || isBelow(totalOf(this.#traffic), LARGE);
   }
 
   /**
@@ -196,34 +216,39 @@ export class PendingOutcomes<A extends Reporter> {
    */
   get passesAfterMs(): number {
     if (this.isSmall) return 0;
-    const sizes = this.#sent.map((item) => this.#trafficOf(item));
-    const mayPass = sizes.every(({ bulk }) => bulk < LARGE_BYTES);
+    const mayPass = this.#traffic.every((each) => isBelow(each, LARGE));
     const hasOutcome = this.#sent.some((item) => item.hasOutcome);
-    return mayPass && hasOutcome ? uploadMs(totalBulk(sizes)) : Infinity;
+    const { up, down } = totalOf(this.#traffic);
+    return mayPass && hasOutcome ? uploadMs(Math.max(up, down)) : Infinity;
   }
 
-  #trafficOf(item: Item<A>): { readonly bulk: number } {
-    const { task, outcome } = item.attempt;
+  #trafficOf(item: Item<A>): Traffic {
+    const [{ progress, hasOutcome, attempt }, { bulk = 0 }] = [item, sizeOfItem(item)];
+    const { task, outcome } = attempt;
+    const own = this.#isStopping ? exactBulk([progress, hasOutcome && outcome], bulk) : bulk;
     // Only a Quorate server overlaps requests. It runs the procedures, so no payload is sent again.
-    const movesPayload = this.#connection.overlapsRequests !== true;
-    const bulk = totalBulk([sizeOfItem(item), movesPayload ? task : {}]);
-    if (!this.#isStopping || bulk === 0 || bulk >= LARGE_BYTES) return { bulk };
-    // The estimate counts characters. Text that is not ASCII could then fill the spare connection.
-    const data = [item.progress, item.hasOutcome && outcome, movesPayload && task.payload];
-    return { bulk: Math.max(bulk, bytesOf(data)) };
+    if (this.#connection.overlapsRequests === true) return { up: own, down: 0 };
+    const down = task.bulk ?? 0;
+    const isSuccess = outcome?.is === "done" && progress === undefined;
+    return { up: own + (task.keptBulk ?? (isSuccess ? 0 : down)), down };
   }
 
   /** The outcomes that should pass a transfer in the next turn (I7). */
   get #passing(): [A, Bulky][] {
-    if (!this.#isStopping || this.#connection.spare?.() === undefined) return [];
-    let total = 0;
-    return this.#sendable.filter(([attempt]) => {
-      if (attempt.outcome === undefined || total >= PASSING_BYTES) return false;
-      const { bulk } = this.#trafficOf({ attempt, progress: attempt.progress, hasOutcome: true });
-      const fits = total + bulk < (total === 0 ? LARGE_BYTES : PASSING_BYTES);
-      if (fits) total += bulk;
-      return fits;
-    });
+    const spare = this.#isStopping ? this.#connection.spare?.() : undefined;
+    // If turns succeed without the spare connection, small ones would only wait more often.
+    if (spare === undefined || (this.#passingLimit && spare.connectionError?.())) return [];
+    const [passing, limit]: [[A, Bulky][], Traffic] = [[], this.#passingLimit ?? PASSING];
+    let total = totalOf([]);
+    for (const [attempt, size] of this.#fresh) {
+      if (attempt.outcome === undefined) continue;
+      const traffic = this.#trafficOf({ attempt, progress: attempt.progress, hasOutcome: true });
+      if (!isBelow(traffic, LARGE)) continue;
+      total = totalOf([total, traffic]);
+      if (passing.length > 0 && !isBelow(total, limit)) break;
+      passing.push([attempt, size]);
+    }
+    return passing;
   }
 
   /** How many tasks this turn may claim. On a slow link, more would pile up outcomes. */
@@ -234,7 +259,10 @@ export class PendingOutcomes<A extends Reporter> {
   /** The monotonic time at which an outcome should be sent next. */
   get dueAt(): number {
     if ((this.lacksRoom ? this.#sendable.length : this.#fresh.size) > 0) return 0;
-    return this.#deferred.size > 0 ? this.#deferredUntil : Infinity;
+    const deferredAt = this.#deferred.size > 0 ? this.#deferredUntil : Infinity;
+    if (!(this.lacksRoom && this.#isStopping)) return deferredAt;
+    if (this.#passing.length > 0) return 0;
+    return Math.min(deferredAt, this.#clock.monotonicMs() + RECHECK_MS);
   }
 
   /** Call it when the attempt has new progress or an outcome. */
@@ -271,39 +299,56 @@ export class PendingOutcomes<A extends Reporter> {
 
   /** Returns the items for the next turn. Call `stored` or `refused` with its result. */
   take(renewAt: number): readonly Item<A>[] {
-    this.#sentAt = this.#clock.monotonicMs();
+    [this.#sentAt, this.#passes, this.#usesRoom] = [this.#clock.monotonicMs(), false, false];
+    this.#sent = this.#choose(renewAt);
+    this.#traffic = this.#sent.map((item) => this.#trafficOf(item));
+    return this.#sent;
+  }
+
+  #choose(renewAt: number): readonly Item<A>[] {
     const when = this.#renewsFirst;
     [this.#renewsFirst, this.#turnIs] = [undefined, "usual"];
     if (when === "always" || (when === "ifDue" && this.#sentAt >= renewAt)) {
       this.#turnIs = "renewal";
       [this.#isBehind, this.#sentBulk] = [true, 0];
-      return (this.#sent = []);
+      return [];
     }
     const isDue = this.#deferred.size > 0 && this.#sentAt >= this.#deferredUntil;
     const passing = this.#passing;
-    const [due] = isDue && passing.length === 0 ? this.#deferred.keys() : [];
+    this.#passes = passing.length > 0;
+    const [due] = isDue && !this.#passes ? this.#deferred.keys() : [];
     const oldest =
       due && pendingBulk(due) > SLOW_UPLOAD_BYTES && this.#mustHurry() ? undefined : due;
     if (oldest !== undefined) this.#turnIs = "deferred";
-    const fresh = passing.length > 0 ? passing : oldest === undefined ? this.#sendable : [];
-    const sizes = fresh.map(([, size]) => size);
+    const fresh = this.#passes ? passing : oldest === undefined ? this.#sendable : [];
+    const sizes = fresh.map(([attempt, size]) => this.#withKept(attempt, size));
     const most = Math.min(this.limit, this.#place?.flight ? this.#place.count : Infinity);
     const count = this.#batchLimit.count(sizes, most);
     this.#isBehind = count < Math.min(sizes.length, this.limit);
     this.#sentBulk = totalBulk(sizes.slice(0, count));
-    const attempts = oldest === undefined ? fresh.slice(0, count).map(([a]) => a) : [oldest];
+    const chosen = fresh.slice(0, count);
+    this.#usesRoom = chosen.some(([, { bulk = 0 }]) => bulk > 0);
+    const attempts = oldest === undefined ? chosen.map(([a]) => a) : [oldest];
     // A refusal of this turn would be blamed on its item, so progress goes without its outcome.
     const isAlone = this.limit === 1;
-    return (this.#sent = attempts.map((attempt) => {
+    return attempts.map((attempt) => {
       const { progress, outcome } = attempt;
       return { attempt, progress, hasOutcome: outcome !== undefined && !(isAlone && progress) };
-    }));
+    });
+  }
+
+  /** Adds a payload that the outcome uploads again. Many small ones could fill a slow link. */
+  #withKept({ task: { keptBulk = 0 }, outcome }: A, size: Bulky): Bulky {
+    const isSent = keptBulk > 0 && outcome?.is === "done" && !this.#connection.overlapsRequests;
+    return isSent ? { bulk: (size.bulk ?? 0) + keptBulk } : size;
   }
 
   stored(claimed: readonly Bulky[]): void {
     const bulk = Math.max(this.#sentBulk, totalBulk(claimed));
-    this.#batchLimit.note(bulk, this.#clock.monotonicMs() - this.#sentAt, true);
-    if (this.#sentBulk > 0) this.release(true);
+    const tookMs = this.#clock.monotonicMs() - this.#sentAt;
+    this.#batchLimit.note(bulk, tookMs, true);
+    if (this.#passes) this.#passingLimit = passingLimitAfter(totalOf(this.#traffic), tookMs);
+    if (this.#usesRoom) this.release(true);
     this.#successes++;
     this.#turnIs = "usual";
     this.#limit = Math.min(TURN_MAX, this.#limit * GROWTH);
@@ -329,6 +374,7 @@ export class PendingOutcomes<A extends Reporter> {
   refused(error: QuorateError, wasBlocked: boolean): boolean {
     const [{ code }, { limit }, turnIs] = [error, this, this.#turnIs];
     this.#turnIs = "usual";
+    this.#passingLimit &&= PASSING;
     if (turnIs !== "deferred") this.release();
     this.#batchLimit.note(0, this.#clock.monotonicMs() - this.#sentAt, false);
     const isRefused = code === "QUOTA" || !isTransient(error);
@@ -438,11 +484,18 @@ function sizeOfItem({ attempt, progress, hasOutcome }: Item<Reporter>): Bulky {
   return { bulk: bulkOf(progress) + (hasOutcome ? bulkOf(attempt.outcome) : 0) };
 }
 
-/** Returns 0 if `data` is not JSON, because a handler can change its payload. */
-function bytesOf(data: unknown): number {
-  try {
-    return utf8(JSON.stringify(data)).length;
-  } catch {
-    return 0;
-  }
+function totalOf(all: readonly Traffic[]): Traffic {
+  let [up, down] = [0, 0];
+  for (const each of all) [up, down] = [up + each.up, down + each.down];
+  return { up, down };
+}
+
+function isBelow({ up, down }: Traffic, limit: Traffic): boolean {
+  return up < limit.up && down < limit.down;
+}
+
+/** Returns the limit for the next turn that passes a transfer. It assumes that bytes took all the time. */
+function passingLimitAfter({ up, down }: Traffic, tookMs: number): Traffic {
+  const factor = Math.min(PASSING_MS / Math.max(1, tookMs), PASSING_GROWTH_MAX);
+  return { up: Math.max(PASSING.up, up * factor), down: Math.max(PASSING.down, down * factor) };
 }

@@ -15,8 +15,8 @@ export interface Task extends Traceable, Bulky {
   readonly key: string;
   /** Names the work in messages, such as `job #17`. */
   readonly label: string;
-  /** The data whose size `bulk` estimates. */
-  readonly payload?: unknown;
+  /** The result of `exactBulk` for the payload, if a success stores the payload again. */
+  readonly keptBulk?: number | undefined;
   readonly attempt: number;
   /** The number of the last attempt. A failure of that attempt is final. */
   readonly lastAttempt: number;

@@ -15,6 +15,7 @@ import { id63 } from "../../../base/ports/entropy.ts";
 import { epochOf } from "../../../contract/epoch.ts";
 import { type CallOptions, HEARTBEAT, SPARE } from "../../../contract/keyspace.ts";
 import { bulkOf } from "../../../contract/send-window.ts";
+import { exactBulk } from "../../../contract/spare.ts";
 import { hasLostTooMany, processName } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
 import { followRange } from "../../kit/follow.ts";
@@ -131,7 +132,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const { tokenBase, idleSince, paused, mustDrain, pauseMs = idleTurnMs } = reply;
     const taskOf = (job: ClaimedJob): JobTask => {
       const { name, attempt, attempts, lost = 0, aloneMs, claimIsStart = reply.hasRate } = job;
-      const id = formatJobId(name, job);
+      const [id, bulk] = [formatJobId(name, job), bulkOf(job.payload)];
       return this.describe({
         job,
         id,
@@ -139,8 +140,9 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
         lost,
         worker,
         tokenBase,
-        payload: job.payload,
-        bulk: bulkOf(job.payload),
+        bulk,
+        // Measure now, because the handler can change the payload.
+        keptBulk: job.hasResult && exactBulk(job.payload, bulk),
         // Job numbers start again if the queue is deleted or a backup is restored.
         // An edited job is other work, so a handler of its old payload must not get its claim.
         key: `${name} ${job.addedAt} ${job.salt} ${job.editedAt}`,

@@ -1,0 +1,212 @@
+/** Tests in virtual time that a stopped worker stores its outcomes during a transfer. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { LARGE_BYTES } from "../../src/contract/spare.ts";
+import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
+import { type Virtual, virtual } from "../../src/testing/index.ts";
+import { blockable } from "../support/blockable.ts";
+import { wrapped } from "../support/wrapped.ts";
+
+test("[PROC-SPARE] a stopped worker stores an outcome on the first client if the second hangs", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000 };
+  const { id } = await q.queue("q", policy).add(0);
+  const options = { signal: stop.signal, drainMs: 10_000 };
+  const { done } = queue(on, "q", policy).work(() => clock.sleep(2_000), options);
+  await clock.advance(1_000);
+  Object.assign(link, { downloads: true, delayMs: 1_000, dialMs: 30_000 });
+  stop.abort();
+  await clock.runUntil(done);
+  assert.equal((await q.queue("q", policy).get(id))?.state, "done");
+  await clock.advance(60_000);
+});
+
+for (const [what, { bytes, endsAtMs, stopsAtMs, drainMs }] of Object.entries({
+  "of 40 kB": { bytes: 40_000, endsAtMs: 1_200, stopsAtMs: 1_000, drainMs: 8_000 },
+  "that comes after drainMs": { bytes: 1, endsAtMs: 2_000, stopsAtMs: 1_000, drainMs: 0 },
+  "that has timed out before": { bytes: 40_000, endsAtMs: 200, stopsAtMs: 15_000, drainMs: 3_000 },
+}))
+  test(`[PROC-SPARE] a stopped worker's outcome ${what} passes a transfer`, async () => {
+    await using world = await virtual();
+    const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+    const policy = { keepResultMs: 600_000 };
+    const { id } = await q.queue("q", policy).add(0);
+    const handler = () => clock.sleep(endsAtMs).then(() => "r".repeat(bytes));
+    const { done } = queue(on, "q", policy).work(handler, { signal: stop.signal, drainMs });
+    await clock.advance(100);
+    Object.assign(link, { dialMs: 400 }).block(60_000);
+    await clock.advance(stopsAtMs - 100);
+    stop.abort();
+    await clock.runUntil(done);
+    assert.equal((await q.queue("q", policy).get(id))?.state, "done");
+    await clock.advance(120_000);
+  });
+
+const several = (count: number, job: { payload?: number; result?: number; endsAtMs: number }) =>
+  Array.from({ length: count }, () => job);
+
+for (const [what, jobs] of Object.entries({
+  "that pile up": [{ endsAtMs: 500 }, ...several(10, { result: 10_000, endsAtMs: 1_100 })],
+  "whose payloads are large together": several(8, { payload: 10_000, endsAtMs: 1_100 }),
+  "that were sent in one large turn": several(8, { payload: 10_000, endsAtMs: 500 }),
+  "that follow a large one": [
+    { endsAtMs: 500 },
+    { result: 70_000, endsAtMs: 1_100 },
+    ...several(3, { endsAtMs: 1_100 }),
+  ],
+}) as [string, ReturnType<typeof several>][])
+  test(`[PROC-SPARE] a stopped worker's small outcomes ${what} pass a transfer`, async () => {
+    await using world = await virtual();
+    const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+    const policy = { keepResultMs: 600_000 };
+    const near = q.queue("q", policy);
+    const small: string[] = [];
+    for (const { payload = 0, result = 0, endsAtMs } of jobs) {
+      const { id } = await near.add({ result, endsAtMs, text: "p".repeat(payload) });
+      if (result < LARGE_BYTES) small.push(id);
+    }
+    const { done } = queue<{ result: number; endsAtMs: number }>(on, "q", policy).work(
+      ({ payload }) =>
+        clock.sleep(payload.endsAtMs - clock.elapsedMs).then(() => "r".repeat(payload.result)),
+      { signal: stop.signal, drainMs: 3_000, concurrency: jobs.length },
+    );
+    await clock.advance(100);
+    Object.assign(link, { dialMs: 400 }).block(60_000);
+    await clock.advance(900);
+    stop.abort();
+    await clock.runUntil(done);
+    for (const id of small) assert.equal((await near.get(id))?.state, "done", `job ${id}`);
+    await clock.advance(120_000);
+  });
+
+type Link = ReturnType<typeof blockable>["link"];
+interface Stop {
+  readonly jobs: number;
+  readonly text?: string;
+  readonly resultBytes?: number;
+  readonly change?: (payload: { text: string }) => void;
+  /** Runs when the transfer begins. */
+  readonly begin?: (link: Link, world: Virtual) => unknown;
+}
+
+const STOPS: Record<string, Stop> = {
+  "whose handlers have enlarged their payloads": {
+    jobs: 3,
+    text: "p".repeat(400),
+    resultBytes: 1,
+    change: (payload) => (payload.text = "p".repeat(100_000)),
+  },
+  "whose payloads are not ASCII and not stored again": { jobs: 3, text: "漢".repeat(25_000) },
+  "with many payloads, on a link with a long round trip": {
+    jobs: 60,
+    text: "p".repeat(20_000),
+    begin: (link) => (link.spareDelayMs = 500),
+  },
+  "with many results, on a link with a long round trip": {
+    jobs: 60,
+    resultBytes: 17_000,
+    begin: (link) => (link.spareDelayMs = 500),
+  },
+  "between short transfers, if the second client never opens": {
+    jobs: 24,
+    text: "p".repeat(20_000),
+    begin: async (link, { clock }) => {
+      link.dialMs = 60_000;
+      for (let n = 0; n < 10; n++) {
+        link.block(2_000);
+        await clock.sleep(2_000);
+      }
+    },
+  },
+};
+
+for (const [what, { jobs, text = "", resultBytes, change, begin }] of Object.entries(STOPS))
+  test(`[PROC-SPARE] a stop during a transfer stores the outcomes of jobs ${what}`, async () => {
+    await using world = await virtual();
+    const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+    const policy = resultBytes === undefined ? {} : { keepResultMs: 600_000 };
+    const near = q.queue("q", policy);
+    for (let n = 0; n < jobs; n++) await near.add({ text });
+    const { done } = queue<{ text: string }>(on, "q", policy).work(
+      async ({ payload }) => {
+        change?.(payload);
+        await clock.sleep(5_100 - clock.elapsedMs);
+        return "r".repeat(resultBytes ?? 0);
+      },
+      { signal: stop.signal, drainMs: 8_000, concurrency: jobs },
+    );
+    await clock.advance(4_000);
+    assert.equal((await near.explain()).running, jobs);
+    link.block(60_000);
+    void begin?.(link, world);
+    await clock.advance(1_000);
+    stop.abort();
+    await clock.runUntil(done);
+    const { running, ready } = await near.explain();
+    assert.deepEqual({ running, ready }, { running: 0, ready: 0 });
+    await clock.advance(120_000);
+  });
+
+test("[PROC-SPARE] a stopped worker's small outcomes pass another worker's large result", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000 };
+  const resultAt = (ms: number, bytes: number) => () =>
+    clock.sleep(ms - clock.elapsedMs).then(() => "r".repeat(bytes));
+  await q.queue("large", policy).add(0);
+  const { id } = await q.queue("small", policy).add(0);
+  link.uploadMs = 40_000;
+  queue(on, "large", policy).work(resultAt(500, 1_200_000), { signal: stop.signal });
+  const small = queue(on, "small", policy).work(resultAt(1_000, 10_000), { signal: stop.signal });
+  await clock.advance(1_100);
+  stop.abort();
+  await clock.runUntil(small.done);
+  assert.equal((await q.queue("small", policy).get(id))?.state, "done");
+  assert.ok(clock.elapsedMs < 2_500, `the stop ended at ${clock.elapsedMs} ms`);
+  await clock.advance(120_000);
+});
+
+test("the first turns of a worker limit the kept payloads that its outcomes store again", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, stop, policy] = [world, new AbortController(), { keepResultMs: 600_000 }];
+  const counts: number[] = [];
+  const on = wrapped(q, (inner) => ({
+    run: (...all) => {
+      counts.push(JSON.stringify(all[1]).split('"is":"done"').length - 1);
+      return inner.run(...all);
+    },
+  }));
+  for (let n = 0; n < 30; n++) await q.queue("q", policy).add("p".repeat(20_000));
+  const { done } = queue(on, "q", policy).work(() => clock.sleep(5_000 - clock.elapsedMs), {
+    signal: stop.signal,
+    concurrency: 30,
+  });
+  await clock.advance(6_000);
+  stop.abort();
+  await clock.runUntil(done);
+  const turns = counts.filter((count) => count > 0);
+  assert.equal(
+    turns.reduce((sum, count) => sum + count),
+    30,
+  );
+  assert.ok(Math.max(...turns.slice(0, 2)) <= 10, `outcomes in each turn: ${turns.join(", ")}`);
+});
+
+for (const part of ["result", "payload"])
+  test(`[PROC-SPARE] a ${part} of 60,000 characters and 180 kB stays off the second client`, async () => {
+    await using world = await virtual();
+    const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+    const policy = { keepResultMs: 600_000 };
+    const textOf = (each: string): string => (each === part ? "漢".repeat(60_000) : "");
+    const { id } = await q.queue("q", policy).add(textOf("payload"));
+    const handler = () => clock.sleep(1_100).then(() => textOf("result"));
+    const { done } = queue(on, "q", policy).work(handler, { signal: stop.signal });
+    await clock.advance(1_000);
+    link.block(2_500);
+    stop.abort();
+    await clock.runUntil(done);
+    assert.equal((await q.queue("q", policy).get(id))?.state, "done");
+    assert.equal(link.passed.filter((args) => args.includes('"reports":[{')).length, 0);
+    await clock.advance(60_000);
+  });
