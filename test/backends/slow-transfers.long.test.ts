@@ -322,6 +322,33 @@ async function checkStopInFirstTurn(url: string): Promise<void> {
   assert.equal((await link.far.queue("first").get(id))?.state, "ready");
 }
 
+async function checkKeptAtStop(url: string): Promise<void> {
+  using link = await slowLink(url, "up", RATE.slowest);
+  await using near = await connect(url, QUIET);
+  await using far = await connect(link.url, QUIET);
+  const [jobs, stop, count] = [near.queue("kept-at-stop", KEPT), new AbortController(), 30];
+  for (let n = 0; n < count; n++) await jobs.add("p".repeat(8_000));
+  const stopped = waitForAbort(stop.signal);
+  let started = 0;
+  const { done } = far.queue("kept-at-stop", KEPT).work(
+    async () => {
+      started++;
+      await stopped;
+    },
+    { signal: stop.signal, concurrency: count, drainMs: WAIT },
+  );
+  await until(
+    () => started === count,
+    () => `only ${started} jobs have started`,
+  );
+  const before = link.fastBytes();
+  stop.abort();
+  await done;
+  const bytes = link.fastBytes() - before;
+  assert.equal((await jobs.explain()).running, 0);
+  assert.ok(bytes < 2.5 * count * 8_000, `the stop has downloaded ${bytes} bytes`);
+}
+
 const STOPS: Record<string, (url: string) => Promise<void>> = {
   "an upload that holds up its first turn": checkStopInFirstTurn,
   "its first download": (url) => checkStop(url, 200_000),
@@ -354,6 +381,7 @@ const CHECKS = {
   "a busy worker takes a large payload after a stall": (url: string) =>
     checkBusyDownload(url, 4_000),
   "a worker does not download a whole backlog for each job": checkBacklog,
+  "a stop with kept jobs does not download their neighbours again and again": checkKeptAtStop,
 };
 
 describe("slow transfers", { concurrency: true, timeout: 600_000 }, () => {

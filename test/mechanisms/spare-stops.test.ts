@@ -167,6 +167,46 @@ test("[PROC-SPARE] a stopped worker's small outcomes pass another worker's large
   await clock.advance(120_000);
 });
 
+test("[PROC-SPARE] stopped workers take turns on the second client", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000 };
+  const names = Array.from({ length: 8 }, (_, n) => `q${n}`);
+  for (const name of names) await q.queue(name, policy).add(0);
+  const handler = () => clock.sleep(2_000 - clock.elapsedMs).then(() => "r".repeat(50_000));
+  const workers = names.map((name) =>
+    queue(on, name, policy).work(handler, { signal: stop.signal }),
+  );
+  await clock.advance(1_000);
+  Object.assign(link, { spareDelayMs: 1_000 }).block(60_000);
+  stop.abort();
+  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+  for (const name of names) assert.equal((await q.queue(name, policy).explain()).running, 0);
+  assert.ok(link.spareBulkMax < LARGE_BYTES, `${link.spareBulkMax} bytes were in flight`);
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] small outcomes pass together after a large one has timed out", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000 };
+  for (let n = 0; n <= 40; n++) await q.queue("q", policy).add(n);
+  const { done } = queue<number>(on, "q", policy).work(
+    async ({ payload }) => {
+      await clock.sleep((payload === 0 ? 1_100 : 6_000) - clock.elapsedMs);
+      return payload === 0 ? "r".repeat(100_000) : 1;
+    },
+    { signal: stop.signal, concurrency: 41, drainMs: 10_000 },
+  );
+  await clock.advance(1_000);
+  Object.assign(link, { spareDelayMs: 1_000, timesOut: true }).block(60_000);
+  await clock.advance(6_000);
+  stop.abort();
+  await clock.runUntil(done);
+  assert.equal((await q.queue("q", policy).explain()).running, 1);
+  await clock.advance(120_000);
+});
+
 test("the first turns of a worker limit the kept payloads that its outcomes store again", async () => {
   await using world = await virtual();
   const [{ clock, q }, stop, policy] = [world, new AbortController(), { keepResultMs: 600_000 }];

@@ -1,4 +1,5 @@
 /** A connection in virtual time that a transfer can block, with its second client. */
+import { fail } from "../../src/base/errors.ts";
 import { sleep } from "../../src/base/ports/clock.ts";
 import { prng } from "../../src/base/prng.ts";
 import type { Lineage } from "../../src/contract/epoch.ts";
@@ -22,10 +23,15 @@ export function blockable({ q, clock }: Virtual) {
     dialMs: 100,
     spareDelayMs: 0,
     refuses: false,
+    /** If set, a blocked procedure fails after its timeout. */
+    timesOut: false,
     dials: 0,
     open: 0,
     /** The arguments of the procedures that the second client has run. */
     passed: [] as string[],
+    /** The bulk of the requests that are in flight on the second client, and its maximum. */
+    spareBulk: 0,
+    spareBulkMax: 0,
     spareLineage: undefined as Lineage | undefined,
     block: (ms: number) => void (link.blockedUntil = clock.elapsedMs + ms),
   };
@@ -38,7 +44,16 @@ export function blockable({ q, clock }: Virtual) {
   const on = wrapped(q, (inner) => ({
     batchesCalls: undefined,
     call: (...all) => free().then(() => inner.call(...all)),
-    run: (...all) => free(all[1]).then(() => inner.run(...all)),
+    run: async (...all) => {
+      const timeoutMs = all[2]?.timeoutMs ?? Infinity;
+      if (link.timesOut && clock.elapsedMs + timeoutMs < link.blockedUntil) {
+        await sleep(q.commitment.clock, timeoutMs, all[2]?.signal);
+        const code = all[2]?.signal?.aborted === true ? "ABORTED" : "TIMEOUT";
+        throw fail(code, { object: "link", what: "is blocked", remedy: "Try again." });
+      }
+      await free(all[1]);
+      return await inner.run(...all);
+    },
     spare: () => spare.get(isBlocked() || link.downloads),
   }));
   const open = async (signal: AbortSignal): Promise<Keyspace> => {
@@ -50,7 +65,9 @@ export function blockable({ q, clock }: Virtual) {
     const { keyspace } = wrapped(q, (inner) => ({
       run: async (...all) => {
         link.passed.push(JSON.stringify(all[1]));
+        link.spareBulkMax = Math.max(link.spareBulkMax, (link.spareBulk += bulkOf(all[1])));
         if (link.spareDelayMs > 0) await clock.sleep(link.spareDelayMs);
+        link.spareBulk -= bulkOf(all[1]);
         return await inner.run(...all);
       },
     })).commitment;

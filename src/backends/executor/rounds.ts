@@ -273,6 +273,8 @@ export class Rounds {
 
   /** Only the executor reads far ahead, because only it will run the next calls of all clients. */
   #scansFor(misses: readonly Read[], fetches: number): SyncRequest["scans"] {
+    // On a spare connection, renewals would wait behind the records of neighbouring keys.
+    if (this.#options.isSpare === true) return scansFor(misses, Math.min(fetches, 1));
     return [...scansFor(misses, fetches), ...(this.#role.isHeld ? sequentialScans(misses) : [])];
   }
 

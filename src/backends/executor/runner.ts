@@ -51,6 +51,8 @@ export interface RunnerOptions {
   /** The procedures that clients run for each other. Any other runs only in its caller's process. */
   readonly procedures: ProcedureSet;
   readonly policy: RolePolicy;
+  /** True for the second client of a connection. See `Spare`. */
+  readonly isSpare?: boolean | undefined;
   /** Returns the reason why the backend is not replying, if known. */
   readonly connectionError?: () => QuorateError | undefined;
 }

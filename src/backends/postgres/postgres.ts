@@ -248,6 +248,7 @@ class Postgres extends CommandClient {
       label,
       procedures: procedureSet([...options.procedures.values(), this.#mover.move]),
       policy: options.policy,
+      isSpare: options.isSpare,
       connectionError: () => this.connectionError(),
     });
     this.renewals = spareOf(this, options);

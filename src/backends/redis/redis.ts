@@ -88,6 +88,7 @@ export interface RedisOptions {
   /** The procedures that this client runs for others while it is the executor. */
   readonly procedures: ProcedureSet;
   readonly policy: RolePolicy;
+  readonly isSpare?: boolean;
   /** Names this client in `status` while it is the executor. */
   readonly clientName: string;
   /** Bounds the extra time for a slow reply. See `ReplyTimer`. */
@@ -196,7 +197,13 @@ class Redis extends CommandClient {
       connectionError: () => this.connectionError(),
     });
     const { connectSpare: connect } = options;
-    const spare = { ...options, connectSpare: undefined, creates: false, policy: NEVER };
+    const spare = {
+      ...options,
+      connectSpare: undefined,
+      creates: false,
+      policy: NEVER,
+      isSpare: true,
+    };
     this.renewals =
       connect &&
       new Spare(this, options.clock, (signal) =>

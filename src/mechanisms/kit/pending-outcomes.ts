@@ -14,7 +14,8 @@
  * - I6 An outcome ends its claim, so it is never sent before the progress of its attempt.
  *   Progress that holds back an outcome is dropped sooner, because a late outcome can repeat work.
  * - I7 After a stop, very large outcomes go last, because they may use up the remaining time.
- *   Behind a transfer, the outcomes that can pass it go first, in short turns. They need no room.
+ *   Behind a transfer, the outcomes that can pass it go first, in short turns.
+ *   These have a window of their own, because the transfer may fill the other one.
  */
 import type { QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -58,6 +59,8 @@ interface Traffic {
   readonly down: number;
 }
 
+type Passing<A> = readonly [attempt: A, size: Bulky, traffic: Traffic];
+
 interface Refusal {
   readonly code: string;
   /** The number of successful turns before it. */
@@ -89,12 +92,16 @@ const PASSING_GROWTH_MAX = 4;
 const RECHECK_MS = 250;
 const WINDOWS = new WeakMap<Keyspace, TurnWindows>();
 
-type TurnWindows = Record<"outcomes" | "payloads", SendWindow>;
+type TurnWindows = Record<"outcomes" | "passing" | "payloads", SendWindow>;
 
-/** Returns the windows that the workers of a connection share, one for each direction. */
+/** Returns the windows that the workers of a connection share. */
 export function turnWindows(clock: Clock, connection: Keyspace): TurnWindows {
   const create = (): SendWindow => new SendWindow(clock, Infinity, TURN_DELAY_MS);
-  const windows = WINDOWS.get(connection) ?? { outcomes: create(), payloads: create() };
+  const windows = WINDOWS.get(connection) ?? {
+    outcomes: create(),
+    passing: create(),
+    payloads: create(),
+  };
   // An edge runtime may drop a worker, which then never frees its room.
   if (connection.spansRequests !== true) WINDOWS.set(connection, windows);
   return windows;
@@ -137,12 +144,12 @@ export class PendingOutcomes<A extends Reporter> {
   #passingLimit: Traffic | undefined;
   /** True if the latest turn carries an item that needs room in the window. */
   #usesRoom = false;
-  readonly #window: SendWindow;
-  /** The place in the window for the first `count` fresh outcomes. */
-  #place: (WindowCall & { readonly count: number }) | undefined;
+  readonly #windows: TurnWindows;
+  /** The place in a window for the next `count` outcomes. */
+  #place: (WindowCall & { readonly count: number; readonly window: SendWindow }) | undefined;
 
   constructor(clock: Clock, connection: Keyspace) {
-    this.#window = turnWindows(clock, connection).outcomes;
+    this.#windows = turnWindows(clock, connection);
     this.#clock = clock;
     this.#connection = connection;
     this.#batchLimit = new BatchLimit(clock);
@@ -163,6 +170,7 @@ export class PendingOutcomes<A extends Reporter> {
 
   get #sendable(): [A, Bulky][] {
     const all = [...this.#fresh];
+    if (this.lacksRoom && this.#place?.window === this.#windows.passing) return [];
     if (this.lacksRoom) return all.filter(([, { bulk }]) => bulk === 0);
     return this.#mustHurry() ? all.filter(([, { bulk = 0 }]) => bulk <= SLOW_UPLOAD_BYTES) : all;
   }
@@ -184,7 +192,7 @@ export class PendingOutcomes<A extends Reporter> {
   get limit(): number {
     // A limit of 1 would blame a failed turn on its item.
     const most = Math.max(2, Math.ceil((this.#connection.keysMax?.() ?? Infinity) / KEYS_PER_ITEM));
-    return this.#turnIs !== "usual" || this.#suspect !== undefined
+    return this.#turnIs !== "usual" || (this.#suspect !== undefined && !this.#passes)
       ? 1
       : Math.min(Math.floor(this.#limit), this.#searchLimit, most);
   }
@@ -234,11 +242,11 @@ export class PendingOutcomes<A extends Reporter> {
   }
 
   /** The outcomes that should pass a transfer in the next turn (I7). */
-  get #passing(): [A, Bulky][] {
+  get #passing(): Passing<A>[] {
     const spare = this.#isStopping ? this.#connection.spare?.() : undefined;
     // If turns succeed without the spare connection, small ones would only wait more often.
     if (spare === undefined || (this.#passingLimit && spare.connectionError?.())) return [];
-    const [passing, limit]: [[A, Bulky][], Traffic] = [[], this.#passingLimit ?? PASSING];
+    const [passing, limit]: [Passing<A>[], Traffic] = [[], this.#passingLimit ?? PASSING];
     let total = totalOf([]);
     for (const [attempt, size] of this.#fresh) {
       if (attempt.outcome === undefined) continue;
@@ -246,7 +254,7 @@ export class PendingOutcomes<A extends Reporter> {
       if (!isBelow(traffic, LARGE)) continue;
       total = totalOf([total, traffic]);
       if (passing.length > 0 && !isBelow(total, limit)) break;
-      passing.push([attempt, size]);
+      passing.push([attempt, size, traffic]);
     }
     return passing;
   }
@@ -261,7 +269,6 @@ export class PendingOutcomes<A extends Reporter> {
     if ((this.lacksRoom ? this.#sendable.length : this.#fresh.size) > 0) return 0;
     const deferredAt = this.#deferred.size > 0 ? this.#deferredUntil : Infinity;
     if (!(this.lacksRoom && this.#isStopping)) return deferredAt;
-    if (this.#passing.length > 0) return 0;
     return Math.min(deferredAt, this.#clock.monotonicMs() + RECHECK_MS);
   }
 
@@ -276,13 +283,20 @@ export class PendingOutcomes<A extends Reporter> {
 
   /** Asks for room for the next outcomes if they are large, and calls `send` when they have it. */
   reserve(send: () => void): void {
-    if (this.#place !== undefined) return;
-    const sizes = [...this.#fresh.values()];
-    const count = this.#batchLimit.count(sizes, this.limit);
+    const passing = this.#passing;
+    const passes = passing.length > 0;
+    const window = passes ? this.#windows.passing : this.#windows.outcomes;
+    if (this.#place?.window === window) return;
+    this.release();
+    // Outcomes that pass a transfer count twice, because they get only half of the link.
+    const sizes = passes
+      ? passing.map(([, , traffic]) => ({ bulk: 2 * Math.max(traffic.up, traffic.down) }))
+      : [...this.#fresh.values()];
+    const count = passes ? sizes.length : this.#batchLimit.count(sizes, this.limit);
     const bytes = totalBulk(sizes.slice(0, count));
     if (bytes <= SMALL_BULK) return;
-    const place = { bytes, count, send, isWanted: (): boolean => this.#place === place };
-    this.#window.add((this.#place = place), this.#clock.monotonicMs());
+    const place = { bytes, count, window, send, isWanted: (): boolean => this.#place === place };
+    window.add((this.#place = place), this.#clock.monotonicMs());
   }
 
   /** Makes the deferred items due soon, because a stopped worker has little time left. */
@@ -293,7 +307,7 @@ export class PendingOutcomes<A extends Reporter> {
   }
 
   release(hasReply = false): void {
-    if (this.#place !== undefined) this.#window.remove(this.#place, hasReply);
+    this.#place?.window.remove(this.#place, hasReply);
     this.#place = undefined;
   }
 
@@ -314,7 +328,7 @@ export class PendingOutcomes<A extends Reporter> {
       return [];
     }
     const isDue = this.#deferred.size > 0 && this.#sentAt >= this.#deferredUntil;
-    const passing = this.#passing;
+    const passing = this.lacksRoom ? [] : this.#passing;
     this.#passes = passing.length > 0;
     const [due] = isDue && !this.#passes ? this.#deferred.keys() : [];
     const oldest =
@@ -327,7 +341,7 @@ export class PendingOutcomes<A extends Reporter> {
     this.#isBehind = count < Math.min(sizes.length, this.limit);
     this.#sentBulk = totalBulk(sizes.slice(0, count));
     const chosen = fresh.slice(0, count);
-    this.#usesRoom = chosen.some(([, { bulk = 0 }]) => bulk > 0);
+    this.#usesRoom = this.#passes || chosen.some(([, { bulk = 0 }]) => bulk > 0);
     const attempts = oldest === undefined ? chosen.map(([a]) => a) : [oldest];
     // A refusal of this turn would be blamed on its item, so progress goes without its outcome.
     const isAlone = this.limit === 1;
@@ -348,7 +362,8 @@ export class PendingOutcomes<A extends Reporter> {
     const tookMs = this.#clock.monotonicMs() - this.#sentAt;
     this.#batchLimit.note(bulk, tookMs, true);
     if (this.#passes) this.#passingLimit = passingLimitAfter(totalOf(this.#traffic), tookMs);
-    if (this.#usesRoom) this.release(true);
+    // The window for passing turns must not grow, because renewals wait behind them.
+    if (this.#usesRoom) this.release(!this.#passes);
     this.#successes++;
     this.#turnIs = "usual";
     this.#limit = Math.min(TURN_MAX, this.#limit * GROWTH);
