@@ -167,24 +167,25 @@ test("[PROC-SPARE] a stopped worker's small outcomes pass another worker's large
   await clock.advance(120_000);
 });
 
-test("[PROC-SPARE] stopped workers take turns on the second client", async () => {
-  await using world = await virtual();
-  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
-  const policy = { keepResultMs: 600_000 };
-  const names = Array.from({ length: 8 }, (_, n) => `q${n}`);
-  for (const name of names) await q.queue(name, policy).add(0);
-  const handler = () => clock.sleep(2_000 - clock.elapsedMs).then(() => "r".repeat(50_000));
-  const workers = names.map((name) =>
-    queue(on, name, policy).work(handler, { signal: stop.signal }),
-  );
-  await clock.advance(1_000);
-  Object.assign(link, { spareDelayMs: 1_000 }).block(60_000);
-  stop.abort();
-  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
-  for (const name of names) assert.equal((await q.queue(name, policy).explain()).running, 0);
-  assert.ok(link.spareBulkMax < LARGE_BYTES, `${link.spareBulkMax} bytes were in flight`);
-  await clock.advance(120_000);
-});
+for (const drainMs of [25_000, 5_000])
+  test(`[PROC-SPARE] workers that stop within ${drainMs} ms take turns on the second client`, async () => {
+    await using world = await virtual();
+    const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+    const policy = { keepResultMs: 600_000 };
+    const names = Array.from({ length: 8 }, (_, n) => `q${n}`);
+    for (const name of names) await q.queue(name, policy).add(0);
+    const handler = () => clock.sleep(2_000 - clock.elapsedMs).then(() => "r".repeat(50_000));
+    const workers = names.map((name) =>
+      queue(on, name, policy).work(handler, { signal: stop.signal, drainMs }),
+    );
+    await clock.advance(1_000);
+    Object.assign(link, { spareDelayMs: 300 }).block(60_000);
+    stop.abort();
+    await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+    for (const name of names) assert.equal((await q.queue(name, policy).explain()).running, 0);
+    assert.ok(link.spareBulkMax < LARGE_BYTES, `${link.spareBulkMax} bytes were in flight`);
+    await clock.advance(120_000);
+  });
 
 test("[PROC-SPARE] small outcomes pass together after a large one has timed out", async () => {
   await using world = await virtual();
@@ -204,6 +205,25 @@ test("[PROC-SPARE] small outcomes pass together after a large one has timed out"
   stop.abort();
   await clock.runUntil(done);
   assert.equal((await q.queue("q", policy).explain()).running, 1);
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] the records of many tiny outcomes do not fill the second client", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000 };
+  for (let n = 0; n < 100; n++) await q.queue("q", policy).add(n);
+  const { done } = queue(on, "q", policy).work(() => clock.sleep(2_000 - clock.elapsedMs), {
+    signal: stop.signal,
+    concurrency: 100,
+  });
+  await clock.advance(1_000);
+  Object.assign(link, { spareDelayMs: 2_000 }).block(60_000);
+  stop.abort();
+  await clock.runUntil(done);
+  assert.equal((await q.queue("q", policy).explain()).running, 0);
+  const most = Math.max(...link.passed.map((args) => args.split('"is":"done"').length - 1));
+  assert.ok(most <= 50, `one turn had ${most} outcomes`);
   await clock.advance(120_000);
 });
 
@@ -231,6 +251,30 @@ test("the first turns of a worker limit the kept payloads that its outcomes stor
     30,
   );
   assert.ok(Math.max(...turns.slice(0, 2)) <= 10, `outcomes in each turn: ${turns.join(", ")}`);
+});
+
+test("on a distant link, the turns that store kept payloads again grow quickly", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, stop, policy] = [world, new AbortController(), { keepResultMs: 600_000 }];
+  const on = wrapped(q, (inner) => ({
+    // A turn with several outcomes needs more round trips.
+    run: async (...all) => {
+      const count = JSON.stringify(all[1]).split('"is":"done"').length - 1;
+      await clock.sleep(300 * Math.min(count, 2) + (count > 1 ? 10 : 0));
+      return await inner.run(...all);
+    },
+  }));
+  for (let n = 0; n < 100; n++) await q.queue("q", policy).add("p".repeat(30_000));
+  const { done } = queue(on, "q", policy).work(() => clock.sleep(5_000 - clock.elapsedMs), {
+    signal: stop.signal,
+    concurrency: 100,
+    drainMs: 3_000,
+  });
+  await clock.advance(4_900);
+  stop.abort();
+  await clock.runUntil(done);
+  assert.equal((await q.queue("q", policy).explain()).running, 0);
+  await clock.advance(60_000);
 });
 
 for (const part of ["result", "payload"])

@@ -242,13 +242,9 @@ class Postgres extends CommandClient {
       isNotified: () => this.isNotified(),
     });
     this.runner = new Runner({
+      ...options,
       backend: link,
-      clock,
-      entropy,
-      label,
       procedures: procedureSet([...options.procedures.values(), this.#mover.move]),
-      policy: options.policy,
-      isSpare: options.isSpare,
       connectionError: () => this.connectionError(),
     });
     this.renewals = spareOf(this, options);

@@ -85,9 +85,15 @@ const TURN_DELAY_MS = 450;
 const LARGE: Traffic = { up: LARGE_BYTES, down: LARGE_BYTES };
 /** Several outcomes that pass a transfer stay below this size, until a turn has measured the link. */
 const PASSING: Traffic = { up: LARGE_BYTES / 2, down: LARGE_BYTES / 2 };
+/** The same for the kept payloads that other turns upload again. */
+const KEPT_BYTES = 128 << 10;
 /** Later turns are sized to take this long, because renewals wait behind them. */
-const PASSING_MS = 2_000;
-const PASSING_GROWTH_MAX = 4;
+const TURN_MS = 2_000;
+const RESIZE_MAX = 8;
+/** A window admits calls until it is full. With this weight, passing turns stay near its size. */
+const PASSING_WEIGHT = 1.5;
+/** About what a client uploads for the keys and records of an outcome, beside its data. */
+const RECORD_BYTES = 700;
 /** How often outcomes that wait for room after a stop check whether they can pass a transfer. */
 const RECHECK_MS = 250;
 const WINDOWS = new WeakMap<Keyspace, TurnWindows>();
@@ -142,8 +148,8 @@ export class PendingOutcomes<A extends Reporter> {
   #passes = false;
   /** Set once such a turn has succeeded. */
   #passingLimit: Traffic | undefined;
-  /** True if the latest turn carries an item that needs room in the window. */
-  #usesRoom = false;
+  /** The bytes of kept payloads that one turn may upload again. */
+  #keptLimit = KEPT_BYTES;
   readonly #windows: TurnWindows;
   /** The place in a window for the next `count` outcomes. */
   #place: (WindowCall & { readonly count: number; readonly window: SendWindow }) | undefined;
@@ -168,9 +174,19 @@ export class PendingOutcomes<A extends Reporter> {
     return this.#place !== undefined && this.#place.flight === undefined;
   }
 
+  /** True if outcomes wait for the passing turns of other workers. */
+  get waitsToPass(): boolean {
+    return this.lacksRoom && this.#place?.window === this.#windows.passing;
+  }
+
+  /** The time that a passing turn gets in addition, because it can wait for those of others. */
+  get passingMs(): number {
+    return this.#passes && this.#place !== undefined ? TURN_MS : 0;
+  }
+
   get #sendable(): [A, Bulky][] {
     const all = [...this.#fresh];
-    if (this.lacksRoom && this.#place?.window === this.#windows.passing) return [];
+    if (this.waitsToPass) return [];
     if (this.lacksRoom) return all.filter(([, { bulk }]) => bulk === 0);
     return this.#mustHurry() ? all.filter(([, { bulk = 0 }]) => bulk <= SLOW_UPLOAD_BYTES) : all;
   }
@@ -237,8 +253,8 @@ export class PendingOutcomes<A extends Reporter> {
     // Only a Quorate server overlaps requests. It runs the procedures, so no payload is sent again.
     if (this.#connection.overlapsRequests === true) return { up: own, down: 0 };
     const down = task.bulk ?? 0;
-    const isSuccess = outcome?.is === "done" && progress === undefined;
-    return { up: own + (task.keptBulk ?? (isSuccess ? 0 : down)), down };
+    const onlyDeletes = outcome?.is === "done" && !progress && task.keptBulk === undefined;
+    return { up: own + (onlyDeletes ? 0 : RECORD_BYTES + (task.keptBulk ?? down)), down };
   }
 
   /** The outcomes that should pass a transfer in the next turn (I7). */
@@ -281,16 +297,21 @@ export class PendingOutcomes<A extends Reporter> {
     this.#fresh.set(attempt, { bulk: Math.max(bulk, pendingBulk(attempt)) });
   }
 
-  /** Asks for room for the next outcomes if they are large, and calls `send` when they have it. */
-  reserve(send: () => void): void {
+  /**
+   * Asks for room for the next outcomes if they are large, and calls `send` when they have it.
+   * In a hurry, only those that pass a transfer wait, because renewals share their connection.
+   */
+  reserve(hurries: boolean, send: () => void): void {
     const passing = this.#passing;
     const passes = passing.length > 0;
+    if (hurries && !passes) return this.release();
     const window = passes ? this.#windows.passing : this.#windows.outcomes;
     if (this.#place?.window === window) return;
     this.release();
-    // Outcomes that pass a transfer count twice, because they get only half of the link.
     const sizes = passes
-      ? passing.map(([, , traffic]) => ({ bulk: 2 * Math.max(traffic.up, traffic.down) }))
+      ? passing.map(([, , traffic]) => ({
+          bulk: PASSING_WEIGHT * Math.max(traffic.up, traffic.down),
+        }))
       : [...this.#fresh.values()];
     const count = passes ? sizes.length : this.#batchLimit.count(sizes, this.limit);
     const bytes = totalBulk(sizes.slice(0, count));
@@ -313,7 +334,7 @@ export class PendingOutcomes<A extends Reporter> {
 
   /** Returns the items for the next turn. Call `stored` or `refused` with its result. */
   take(renewAt: number): readonly Item<A>[] {
-    [this.#sentAt, this.#passes, this.#usesRoom] = [this.#clock.monotonicMs(), false, false];
+    [this.#sentAt, this.#passes] = [this.#clock.monotonicMs(), false];
     this.#sent = this.#choose(renewAt);
     this.#traffic = this.#sent.map((item) => this.#trafficOf(item));
     return this.#sent;
@@ -335,14 +356,12 @@ export class PendingOutcomes<A extends Reporter> {
       due && pendingBulk(due) > SLOW_UPLOAD_BYTES && this.#mustHurry() ? undefined : due;
     if (oldest !== undefined) this.#turnIs = "deferred";
     const fresh = this.#passes ? passing : oldest === undefined ? this.#sendable : [];
-    const sizes = fresh.map(([attempt, size]) => this.#withKept(attempt, size));
+    const sizes = fresh.map(([, size]) => size);
     const most = Math.min(this.limit, this.#place?.flight ? this.#place.count : Infinity);
-    const count = this.#batchLimit.count(sizes, most);
+    const count = Math.min(this.#batchLimit.count(sizes, most), this.#countKept(fresh));
     this.#isBehind = count < Math.min(sizes.length, this.limit);
     this.#sentBulk = totalBulk(sizes.slice(0, count));
-    const chosen = fresh.slice(0, count);
-    this.#usesRoom = this.#passes || chosen.some(([, { bulk = 0 }]) => bulk > 0);
-    const attempts = oldest === undefined ? chosen.map(([a]) => a) : [oldest];
+    const attempts = oldest === undefined ? fresh.slice(0, count).map(([a]) => a) : [oldest];
     // A refusal of this turn would be blamed on its item, so progress goes without its outcome.
     const isAlone = this.limit === 1;
     return attempts.map((attempt) => {
@@ -351,19 +370,24 @@ export class PendingOutcomes<A extends Reporter> {
     });
   }
 
-  /** Adds a payload that the outcome uploads again. Many small ones could fill a slow link. */
-  #withKept({ task: { keptBulk = 0 }, outcome }: A, size: Bulky): Bulky {
-    const isSent = keptBulk > 0 && outcome?.is === "done" && !this.#connection.overlapsRequests;
-    return isSent ? { bulk: (size.bulk ?? 0) + keptBulk } : size;
+  /** Returns how many of the first outcomes fit, with the payloads that they upload again. */
+  #countKept(fresh: readonly (readonly [A, ...unknown[]])[]): number {
+    if (this.#passes || this.#connection.overlapsRequests === true) return Infinity;
+    let left = this.#keptLimit;
+    const end = fresh.findIndex(([{ task, outcome }]) => {
+      if (outcome?.is === "done") left -= task.keptBulk ?? 0;
+      return left < 0;
+    });
+    return end < 0 ? Infinity : Math.max(1, end);
   }
 
   stored(claimed: readonly Bulky[]): void {
     const bulk = Math.max(this.#sentBulk, totalBulk(claimed));
     const tookMs = this.#clock.monotonicMs() - this.#sentAt;
     this.#batchLimit.note(bulk, tookMs, true);
-    if (this.#passes) this.#passingLimit = passingLimitAfter(totalOf(this.#traffic), tookMs);
+    this.#resize(tookMs);
     // The window for passing turns must not grow, because renewals wait behind them.
-    if (this.#usesRoom) this.release(!this.#passes);
+    if (this.#passes || this.#sentBulk > 0) this.release(!this.#passes);
     this.#successes++;
     this.#turnIs = "usual";
     this.#limit = Math.min(TURN_MAX, this.#limit * GROWTH);
@@ -385,11 +409,22 @@ export class PendingOutcomes<A extends Reporter> {
     if (this.#fresh.size === 0) this.#searchLimit = Infinity;
   }
 
+  /** Sizes later turns to take `TURN_MS`. It assumes that the bytes of this turn took all its time. */
+  #resize(tookMs: number): void {
+    const factor = Math.min(TURN_MS / Math.max(1, tookMs), RESIZE_MAX);
+    const sent = totalOf(this.#traffic);
+    const [up, down] = [sent.up * factor, sent.down * factor];
+    if (this.#passes)
+      this.#passingLimit = { up: Math.max(PASSING.up, up), down: Math.max(PASSING.down, down) };
+    else this.#keptLimit = Math.max(factor < 1 ? KEPT_BYTES : this.#keptLimit, up);
+  }
+
   /** Returns true if the next turn is different, so that it can follow at once. */
   refused(error: QuorateError, wasBlocked: boolean): boolean {
     const [{ code }, { limit }, turnIs] = [error, this, this.#turnIs];
     this.#turnIs = "usual";
     this.#passingLimit &&= PASSING;
+    if (wasBlocked) this.#keptLimit = KEPT_BYTES;
     if (turnIs !== "deferred") this.release();
     this.#batchLimit.note(0, this.#clock.monotonicMs() - this.#sentAt, false);
     const isRefused = code === "QUOTA" || !isTransient(error);
@@ -507,10 +542,4 @@ function totalOf(all: readonly Traffic[]): Traffic {
 
 function isBelow({ up, down }: Traffic, limit: Traffic): boolean {
   return up < limit.up && down < limit.down;
-}
-
-/** Returns the limit for the next turn that passes a transfer. It assumes that bytes took all the time. */
-function passingLimitAfter({ up, down }: Traffic, tookMs: number): Traffic {
-  const factor = Math.min(PASSING_MS / Math.max(1, tookMs), PASSING_GROWTH_MAX);
-  return { up: Math.max(PASSING.up, up * factor), down: Math.max(PASSING.down, down * factor) };
 }

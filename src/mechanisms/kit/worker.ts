@@ -260,8 +260,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const warnOf = waitWarner(this.#on, "a worker");
     for (;;) {
       const leaves = this.#mayLeave;
-      if (this.#clock.monotonicMs() >= this.#hurriesAt) this.#pending.release();
-      else this.#pending.reserve(() => this.#wake());
+      this.#pending.reserve(this.#clock.monotonicMs() >= this.#hurriesAt, () => this.#wake());
       try {
         if (leaves || this.#msUntilTurn() <= 0) await this.#turn(leaves);
         backoff = undefined;
@@ -327,7 +326,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     if (this.#mayLeave) return 0;
     const pollAt = this.#capacity > 0 ? Math.max(this.#pollAt, this.#claimsFrom) : Infinity;
     const batchAt = this.#batches?.dueAt(this.#waiting) ?? Infinity;
-    const hurryAt = this.#pending.lacksRoom ? this.#hurriesAt : Infinity;
+    const { lacksRoom, waitsToPass } = this.#pending;
+    const hurryAt = lacksRoom && !waitsToPass ? this.#hurriesAt : Infinity;
     const turnAt = Math.min(this.#pending.dueAt, this.#renewAt, pollAt, batchAt, hurryAt);
     return turnAt - this.#clock.monotonicMs();
   }
@@ -383,7 +383,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       isStopped: !isWorking,
       leaves,
       timeoutMs: Math.max(
-        timeoutMs + (long ? extraMs : 0),
+        timeoutMs + (long ? extraMs : spare ? this.#pending.passingMs : 0),
         this.#isContended ? CONTENDED_TURN_MS : 0,
         starvedMs,
       ),
