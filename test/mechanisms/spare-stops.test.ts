@@ -172,14 +172,14 @@ for (const drainMs of [25_000, 5_000])
     await using world = await virtual();
     const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
     const policy = { keepResultMs: 600_000 };
-    const names = Array.from({ length: 8 }, (_, n) => `q${n}`);
+    const names = Array.from({ length: 5 }, (_, n) => `q${n}`);
     for (const name of names) await q.queue(name, policy).add(0);
     const handler = () => clock.sleep(2_000 - clock.elapsedMs).then(() => "r".repeat(50_000));
     const workers = names.map((name) =>
       queue(on, name, policy).work(handler, { signal: stop.signal, drainMs }),
     );
     await clock.advance(1_000);
-    Object.assign(link, { spareDelayMs: 300 }).block(60_000);
+    Object.assign(link, { spareDelayMs: 1_000 }).block(60_000);
     stop.abort();
     await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
     for (const name of names) assert.equal((await q.queue(name, policy).explain()).running, 0);
@@ -253,27 +253,65 @@ test("the first turns of a worker limit the kept payloads that its outcomes stor
   assert.ok(Math.max(...turns.slice(0, 2)) <= 10, `outcomes in each turn: ${turns.join(", ")}`);
 });
 
-test("on a distant link, the turns that store kept payloads again grow quickly", async () => {
-  await using world = await virtual();
-  const [{ clock, q }, stop, policy] = [world, new AbortController(), { keepResultMs: 600_000 }];
-  const on = wrapped(q, (inner) => ({
-    // A turn with several outcomes needs more round trips.
-    run: async (...all) => {
-      const count = JSON.stringify(all[1]).split('"is":"done"').length - 1;
-      await clock.sleep(300 * Math.min(count, 2) + (count > 1 ? 10 : 0));
-      return await inner.run(...all);
-    },
-  }));
-  for (let n = 0; n < 100; n++) await q.queue("q", policy).add("p".repeat(30_000));
-  const { done } = queue(on, "q", policy).work(() => clock.sleep(5_000 - clock.elapsedMs), {
-    signal: stop.signal,
-    concurrency: 100,
-    drainMs: 3_000,
+for (const drainMs of [0, 8_000])
+  test(`on a distant link, a stop stores 3 MB of kept payloads within ${drainMs} ms`, async () => {
+    await using world = await virtual();
+    const [{ clock, q }, stop, policy] = [world, new AbortController(), { keepResultMs: 600_000 }];
+    const on = wrapped(q, (inner) => ({
+      // A turn with several outcomes needs more round trips.
+      run: async (...all) => {
+        const count = JSON.stringify(all[1]).split('"is":"done"').length - 1;
+        await clock.sleep(300 * Math.min(count, 2) + (count > 1 ? 10 : 0));
+        return await inner.run(...all);
+      },
+    }));
+    for (let n = 0; n < 100; n++) await q.queue("q", policy).add("p".repeat(30_000));
+    const { done } = queue(on, "q", policy).work(() => clock.sleep(5_000 - clock.elapsedMs), {
+      signal: stop.signal,
+      concurrency: 100,
+      drainMs,
+    });
+    await clock.advance(5_000);
+    stop.abort();
+    await clock.runUntil(done);
+    assert.equal((await q.queue("q", policy).explain()).running, 0);
+    await clock.advance(60_000);
   });
-  await clock.advance(4_900);
+
+test("[PROC-SPARE] more stopped workers pass a transfer at once if their turns are quick", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const [policy, options] = [{ keepResultMs: 600_000 }, { signal: stop.signal, drainMs: 3_000 }];
+  const names = Array.from({ length: 24 }, (_, n) => `q${n}`);
+  for (const name of names) await q.queue(name, policy).add(0);
+  const handler = () => clock.sleep(2_000 - clock.elapsedMs).then(() => "r".repeat(50_000));
+  const workers = names.map((name) => queue(on, name, policy).work(handler, options));
+  await clock.advance(1_000);
+  Object.assign(link, { spareDelayMs: 300 }).block(60_000);
   stop.abort();
+  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+  for (const name of names) assert.equal((await q.queue(name, policy).explain()).running, 0);
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] outcomes stay on the first client if the worker's own turn was the transfer", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000 };
+  for (let n = 0; n < 25; n++) await q.queue("q", policy).add("p".repeat(20_000));
+  const { done } = queue(on, "q", policy).work(() => clock.sleep(2_000 - clock.elapsedMs), {
+    signal: stop.signal,
+    concurrency: 25,
+  });
+  await clock.advance(1_000);
+  link.delayMs = 100;
+  stop.abort();
+  await clock.advance(1_150);
+  link.block(1_900);
   await clock.runUntil(done);
   assert.equal((await q.queue("q", policy).explain()).running, 0);
+  const passed = link.passed.join("").split('"is":"done"').length - 1;
+  assert.ok(passed <= 3, `${passed} outcomes used the second client`);
   await clock.advance(60_000);
 });
 

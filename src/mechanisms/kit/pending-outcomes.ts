@@ -140,6 +140,8 @@ export class PendingOutcomes<A extends Reporter> {
   #sentAt = 0;
   #isBehind = false;
   #isStopping = false;
+  /** True if too little of `drainMs` is left to find out how fast the link is. */
+  #hurries = false;
   /** True if a transfer has blocked a turn that failed, and no turn with items has succeeded since. */
   #wasBlocked = false;
   /** The traffic of each item in the latest turn. */
@@ -150,6 +152,8 @@ export class PendingOutcomes<A extends Reporter> {
   #passingLimit: Traffic | undefined;
   /** The bytes of kept payloads that one turn may upload again. */
   #keptLimit = KEPT_BYTES;
+  /** A large turn may have been the transfer itself. After it, the connection counts as free. */
+  #freeUntil = -Infinity;
   readonly #windows: TurnWindows;
   /** The place in a window for the next `count` outcomes. */
   #place: (WindowCall & { readonly count: number; readonly window: SendWindow }) | undefined;
@@ -259,7 +263,8 @@ export class PendingOutcomes<A extends Reporter> {
 
   /** The outcomes that should pass a transfer in the next turn (I7). */
   get #passing(): Passing<A>[] {
-    const spare = this.#isStopping ? this.#connection.spare?.() : undefined;
+    const mayPass = this.#isStopping && this.#clock.monotonicMs() >= this.#freeUntil;
+    const spare = mayPass ? this.#connection.spare?.() : undefined;
     // If turns succeed without the spare connection, small ones would only wait more often.
     if (spare === undefined || (this.#passingLimit && spare.connectionError?.())) return [];
     const [passing, limit]: [Passing<A>[], Traffic] = [[], this.#passingLimit ?? PASSING];
@@ -302,6 +307,7 @@ export class PendingOutcomes<A extends Reporter> {
    * In a hurry, only those that pass a transfer wait, because renewals share their connection.
    */
   reserve(hurries: boolean, send: () => void): void {
+    this.#hurries = hurries;
     const passing = this.#passing;
     const passes = passing.length > 0;
     if (hurries && !passes) return this.release();
@@ -372,7 +378,7 @@ export class PendingOutcomes<A extends Reporter> {
 
   /** Returns how many of the first outcomes fit, with the payloads that they upload again. */
   #countKept(fresh: readonly (readonly [A, ...unknown[]])[]): number {
-    if (this.#passes || this.#connection.overlapsRequests === true) return Infinity;
+    if (this.#passes || this.#hurries || this.#connection.overlapsRequests) return Infinity;
     let left = this.#keptLimit;
     const end = fresh.findIndex(([{ task, outcome }]) => {
       if (outcome?.is === "done") left -= task.keptBulk ?? 0;
@@ -386,8 +392,9 @@ export class PendingOutcomes<A extends Reporter> {
     const tookMs = this.#clock.monotonicMs() - this.#sentAt;
     this.#batchLimit.note(bulk, tookMs, true);
     this.#resize(tookMs);
-    // The window for passing turns must not grow, because renewals wait behind them.
-    if (this.#passes || this.#sentBulk > 0) this.release(!this.#passes);
+    if (!this.isSmall) this.#freeUntil = this.#sentAt + tookMs + RECHECK_MS;
+    // Only quick passing turns let their window grow, because renewals wait behind them.
+    if (this.#passes || this.#sentBulk > 0) this.release(!this.#passes || tookMs < TURN_MS / 2);
     this.#successes++;
     this.#turnIs = "usual";
     this.#limit = Math.min(TURN_MAX, this.#limit * GROWTH);
