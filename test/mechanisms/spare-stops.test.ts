@@ -278,6 +278,39 @@ for (const drainMs of [0, 8_000])
     await clock.advance(60_000);
   });
 
+for (const [what, { closes, drainMs, earlier, least }] of Object.entries({
+  "a short drainMs": { closes: false, drainMs: 5_000, earlier: 0, least: 12 },
+  "close()": { closes: true, drainMs: 25_000, earlier: 0, least: 60 },
+  "a stop on a link that was fast": { closes: false, drainMs: 25_000, earlier: 100, least: 60 },
+}))
+  test(`on a slow link, ${what} stores the kept payloads that fit into its time`, async () => {
+    await using world = await virtual();
+    const [{ clock, q }, stop, policy] = [world, new AbortController(), { keepResultMs: 600_000 }];
+    let [stored, freeAt] = [0, 0];
+    const on = wrapped(q, (inner) => ({
+      // At 0.5 Mbit/s, each payload takes 320 ms. An abandoned turn still fills the link.
+      run: async (...all) => {
+        if (clock.elapsedMs < 5_000) return await inner.run(...all);
+        const count = JSON.stringify(all[1]).split('"is":"done"').length - 1;
+        freeAt = Math.max(freeAt, clock.elapsedMs) + 320 * count;
+        await clock.sleep(freeAt - clock.elapsedMs);
+        const reply = await inner.run(...all);
+        stored += count;
+        return reply;
+      },
+    }));
+    for (let n = 0; n < earlier + 100; n++) await q.queue("q", policy).add("p".repeat(20_000));
+    let started = 0;
+    const handler = () => clock.sleep((started++ < earlier ? 1_000 : 6_000) - clock.elapsedMs);
+    const options = { signal: stop.signal, concurrency: 100, drainMs };
+    const { done } = queue(on, "q", policy).work(handler, options);
+    await clock.advance(5_900);
+    if (!closes) stop.abort();
+    await clock.runUntil(closes ? q.close() : done);
+    assert.ok(stored >= least, `${stored} outcomes were stored`);
+    await clock.advance(60_000);
+  });
+
 test("[PROC-SPARE] more stopped workers pass a transfer at once if their turns are quick", async () => {
   await using world = await virtual();
   const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];

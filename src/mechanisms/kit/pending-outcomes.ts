@@ -140,8 +140,8 @@ export class PendingOutcomes<A extends Reporter> {
   #sentAt = 0;
   #isBehind = false;
   #isStopping = false;
-  /** True if too little of `drainMs` is left to find out how fast the link is. */
-  #hurries = false;
+  /** True once `drainMs` is over. One turn may be all that is left, so it carries all it can. */
+  #isLate = false;
   /** True if a transfer has blocked a turn that failed, and no turn with items has succeeded since. */
   #wasBlocked = false;
   /** The traffic of each item in the latest turn. */
@@ -152,6 +152,8 @@ export class PendingOutcomes<A extends Reporter> {
   #passingLimit: Traffic | undefined;
   /** The bytes of kept payloads that one turn may upload again. */
   #keptLimit = KEPT_BYTES;
+  /** When a turn last set that limit. It holds for `TURN_MS`, because the link may change. */
+  #measuredAt = 0;
   /** A large turn may have been the transfer itself. After it, the connection counts as free. */
   #freeUntil = -Infinity;
   readonly #windows: TurnWindows;
@@ -307,7 +309,6 @@ export class PendingOutcomes<A extends Reporter> {
    * In a hurry, only those that pass a transfer wait, because renewals share their connection.
    */
   reserve(hurries: boolean, send: () => void): void {
-    this.#hurries = hurries;
     const passing = this.#passing;
     const passes = passing.length > 0;
     if (hurries && !passes) return this.release();
@@ -331,6 +332,10 @@ export class PendingOutcomes<A extends Reporter> {
     if (this.#isStopping) return;
     this.#isStopping = true;
     this.#deferredUntil = Math.min(this.#deferredUntil, this.#clock.monotonicMs() + DEFER_MS);
+  }
+
+  endDrain(): void {
+    this.#isLate = true;
   }
 
   release(hasReply = false): void {
@@ -378,7 +383,8 @@ export class PendingOutcomes<A extends Reporter> {
 
   /** Returns how many of the first outcomes fit, with the payloads that they upload again. */
   #countKept(fresh: readonly (readonly [A, ...unknown[]])[]): number {
-    if (this.#passes || this.#hurries || this.#connection.overlapsRequests) return Infinity;
+    if (this.#passes || this.#isLate || this.#connection.overlapsRequests) return Infinity;
+    if (this.#sentAt - this.#measuredAt > TURN_MS) this.#keptLimit = KEPT_BYTES;
     let left = this.#keptLimit;
     const end = fresh.findIndex(([{ task, outcome }]) => {
       if (outcome?.is === "done") left -= task.keptBulk ?? 0;
@@ -421,9 +427,12 @@ export class PendingOutcomes<A extends Reporter> {
     const factor = Math.min(TURN_MS / Math.max(1, tookMs), RESIZE_MAX);
     const sent = totalOf(this.#traffic);
     const [up, down] = [sent.up * factor, sent.down * factor];
+    const now = this.#sentAt + tookMs;
     if (this.#passes)
       this.#passingLimit = { up: Math.max(PASSING.up, up), down: Math.max(PASSING.down, down) };
-    else this.#keptLimit = Math.max(factor < 1 ? KEPT_BYTES : this.#keptLimit, up);
+    // A small, quick turn says less than a recent large one.
+    else if (factor < 1 || up >= this.#keptLimit || now - this.#measuredAt > TURN_MS / 2)
+      [this.#keptLimit, this.#measuredAt] = [Math.max(KEPT_BYTES, up), now];
   }
 
   /** Returns true if the next turn is different, so that it can follow at once. */

@@ -605,6 +605,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   }
 
   #endDrain(drainMs: number): void {
+    this.#pending.endDrain();
     const labels = (isEnded: boolean): string[] =>
       [...this.#attempts.values()].flatMap((each) =>
         (each.outcome !== undefined) === isEnded ? each.task.label : [],
