@@ -253,19 +253,23 @@ test("the first turns of a worker limit the kept payloads that its outcomes stor
   assert.ok(Math.max(...turns.slice(0, 2)) <= 10, `outcomes in each turn: ${turns.join(", ")}`);
 });
 
-for (const drainMs of [0, 8_000])
-  test(`on a distant link, a stop stores 3 MB of kept payloads within ${drainMs} ms`, async () => {
+for (const [drainMs, tripMs, count, bytes] of [
+  [0, 300, 100, 30_000],
+  [8_000, 300, 100, 30_000],
+  [25_000, 1_100, 60, 70_000],
+] as const)
+  test(`on a distant link, a stop stores ${count} kept payloads within ${drainMs} ms`, async () => {
     await using world = await virtual();
     const [{ clock, q }, stop, policy] = [world, new AbortController(), { keepResultMs: 600_000 }];
     const on = wrapped(q, (inner) => ({
       // A turn with several outcomes needs more round trips.
       run: async (...all) => {
-        const count = JSON.stringify(all[1]).split('"is":"done"').length - 1;
-        await clock.sleep(300 * Math.min(count, 2) + (count > 1 ? 10 : 0));
+        const sent = JSON.stringify(all[1]).split('"is":"done"').length - 1;
+        await clock.sleep(sent === 0 ? 0 : Math.max(tripMs, sent > 1 ? 610 : 0));
         return await inner.run(...all);
       },
     }));
-    for (let n = 0; n < 100; n++) await q.queue("q", policy).add("p".repeat(30_000));
+    for (let n = 0; n < count; n++) await q.queue("q", policy).add("p".repeat(bytes));
     const { done } = queue(on, "q", policy).work(() => clock.sleep(5_000 - clock.elapsedMs), {
       signal: stop.signal,
       concurrency: 100,
@@ -275,23 +279,33 @@ for (const drainMs of [0, 8_000])
     stop.abort();
     await clock.runUntil(done);
     assert.equal((await q.queue("q", policy).explain()).running, 0);
+    // Only the last try after drainMs may need that long.
+    if (drainMs > 0) assert.ok(clock.elapsedMs < 5_000 + drainMs, `${clock.elapsedMs} ms`);
     await clock.advance(60_000);
   });
 
-for (const [what, { closes, drainMs, earlier, least }] of Object.entries({
-  "a short drainMs": { closes: false, drainMs: 5_000, earlier: 0, least: 12 },
-  "close()": { closes: true, drainMs: 25_000, earlier: 0, least: 60 },
-  "a stop on a link that was fast": { closes: false, drainMs: 25_000, earlier: 100, least: 60 },
+for (const [what, { closes, drainMs, earlier, least, fail }] of Object.entries({
+  "a short drainMs": { closes: false, drainMs: 5_000, earlier: 0, fail: 0, least: 12 },
+  "close()": { closes: true, drainMs: 25_000, earlier: 0, fail: 0, least: 60 },
+  "a stop after failures": { closes: false, drainMs: 25_000, earlier: 0, fail: 10, least: 60 },
+  "a stop on a link that was fast": {
+    closes: false,
+    drainMs: 25_000,
+    earlier: 100,
+    fail: 0,
+    least: 60,
+  },
 }))
   test(`on a slow link, ${what} stores the kept payloads that fit into its time`, async () => {
     await using world = await virtual();
     const [{ clock, q }, stop, policy] = [world, new AbortController(), { keepResultMs: 600_000 }];
-    let [stored, freeAt] = [0, 0];
+    let [stored, freeAt, largest] = [0, 0, 0];
     const on = wrapped(q, (inner) => ({
       // At 0.5 Mbit/s, each payload takes 320 ms. An abandoned turn still fills the link.
       run: async (...all) => {
         if (clock.elapsedMs < 5_000) return await inner.run(...all);
         const count = JSON.stringify(all[1]).split('"is":"done"').length - 1;
+        if (clock.elapsedMs < 5_900 + drainMs) largest = Math.max(largest, count);
         freeAt = Math.max(freeAt, clock.elapsedMs) + 320 * count;
         await clock.sleep(freeAt - clock.elapsedMs);
         const reply = await inner.run(...all);
@@ -301,12 +315,17 @@ for (const [what, { closes, drainMs, earlier, least }] of Object.entries({
     }));
     for (let n = 0; n < earlier + 100; n++) await q.queue("q", policy).add("p".repeat(20_000));
     let started = 0;
-    const handler = () => clock.sleep((started++ < earlier ? 1_000 : 6_000) - clock.elapsedMs);
+    const handler = async () => {
+      const n = started++;
+      await clock.sleep((n < earlier ? 1_000 : n < fail ? 5_950 : 6_000) - clock.elapsedMs);
+      if (n < fail) throw new Error("failed");
+    };
     const options = { signal: stop.signal, concurrency: 100, drainMs };
     const { done } = queue(on, "q", policy).work(handler, options);
     await clock.advance(5_900);
     if (!closes) stop.abort();
     await clock.runUntil(closes ? q.close() : done);
+    assert.ok(largest <= 10, `one turn had ${largest} outcomes`);
     assert.ok(stored >= least, `${stored} outcomes were stored`);
     await clock.advance(60_000);
   });

@@ -386,9 +386,11 @@ export class PendingOutcomes<A extends Reporter> {
     if (this.#passes || this.#isLate || this.#connection.overlapsRequests) return Infinity;
     if (this.#sentAt - this.#measuredAt > TURN_MS) this.#keptLimit = KEPT_BYTES;
     let left = this.#keptLimit;
-    const end = fresh.findIndex(([{ task, outcome }]) => {
-      if (outcome?.is === "done") left -= task.keptBulk ?? 0;
-      return left < 0;
+    const end = fresh.findIndex(([attempt]) => {
+      const bulk = keptBulkOf(attempt);
+      left -= bulk;
+      // Rounding down would keep a distant link at one payload for each turn.
+      return left < -bulk / 2;
     });
     return end < 0 ? Infinity : Math.max(1, end);
   }
@@ -428,11 +430,14 @@ export class PendingOutcomes<A extends Reporter> {
     const sent = totalOf(this.#traffic);
     const [up, down] = [sent.up * factor, sent.down * factor];
     const now = this.#sentAt + tookMs;
+    // The traffic is an upper bound. Only these payloads were certainly uploaded.
+    let kept = 0;
+    for (const item of this.#sent) if (item.hasOutcome) kept += keptBulkOf(item.attempt) * factor;
     if (this.#passes)
       this.#passingLimit = { up: Math.max(PASSING.up, up), down: Math.max(PASSING.down, down) };
     // A small, quick turn says less than a recent large one.
-    else if (factor < 1 || up >= this.#keptLimit || now - this.#measuredAt > TURN_MS / 2)
-      [this.#keptLimit, this.#measuredAt] = [Math.max(KEPT_BYTES, up), now];
+    else if (factor < 1 || kept >= this.#keptLimit || now - this.#measuredAt > TURN_MS / 2)
+      [this.#keptLimit, this.#measuredAt] = [Math.max(KEPT_BYTES, kept), now];
   }
 
   /** Returns true if the next turn is different, so that it can follow at once. */
@@ -544,6 +549,10 @@ export class PendingOutcomes<A extends Reporter> {
 
 function pendingBulk({ outcome, progress }: Reporter): number {
   return bulkOf(outcome) + bulkOf(progress);
+}
+
+function keptBulkOf({ task, outcome }: Reporter): number {
+  return outcome?.is === "done" ? (task.keptBulk ?? 0) : 0;
 }
 
 function sizeOfItem({ attempt, progress, hasOutcome }: Item<Reporter>): Bulky {
