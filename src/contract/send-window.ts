@@ -31,7 +31,7 @@ const GROWTH = { withinMs: 500, factorMax: 8 };
  * a small batch. The value is low enough that two batches finish before a renewal times out.
  */
 const BATCH_PLUS_MS = 300;
-const SLOWEST_BYTES_PER_SECOND = 32 << 10;
+export const SLOWEST_BYTES_PER_SECOND: number = 32 << 10;
 /** The baseline before a batch has measured it. */
 const ASSUMED = { bulk: Infinity, ms: 1_000 };
 
@@ -154,8 +154,11 @@ export class BatchLimit {
     return end < 0 ? items.length : end;
   }
 
-  /** Notes the end of a batch. Without a reply, the limit can only shrink. */
-  note(bulk: number, tookMs: number, hasReply: boolean): void {
+  /**
+   * Notes the end of a batch. Without a reply, the limit can only shrink. Batches may always grow
+   * until they take `allowedMs`.
+   */
+  note(bulk: number, tookMs: number, hasReply: boolean, allowedMs = 0): void {
     // The first batch and the smallest ones set the baseline, unless a large item has delayed them.
     const isSmall =
       bulk <= 2 * this.#bytes &&
@@ -168,7 +171,8 @@ export class BatchLimit {
     const spareMs = this.#plusMs - moreMs;
     const byBandwidth =
       moreBytes > 0 && spareMs > 0 ? ((moreBytes / bulk) * spareMs) / Math.max(1, moreMs) : -1;
-    const factor = Math.min(1 + Math.max(spareMs / tookMs, byBandwidth), GROWTH.factorMax);
+    const growth = Math.max(spareMs / tookMs, byBandwidth, allowedMs / Math.max(1, tookMs) - 1);
+    const factor = Math.min(1 + growth, GROWTH.factorMax);
     const fitting = Math.max(BYTES_MIN, Math.floor(bulk * factor));
     if (factor < 1) this.#bytes = Math.min(this.#bytes, fitting);
     else if (hasReply) this.#bytes = Math.max(this.#bytes, fitting);

@@ -143,6 +143,7 @@ async function checkKeptPayload(url: string): Promise<void> {
   const { id } = await near.queue("kept", JOBS).add(RESULT.slice(0, 900_000));
   far.queue("kept", JOBS).work(() => 1);
   assert.ok((await near.queue("kept", JOBS).result(id, { waitMs: 120_000 })).ok);
+  assert.ok(link.slowBytes() < 300_000, `the worker has uploaded ${link.slowBytes()} bytes`);
 }
 
 /** Where clients run the procedures, the claim of the first step uploads the run's input. */
@@ -349,6 +350,28 @@ async function checkKeptAtStop(url: string): Promise<void> {
   assert.ok(bytes < 2.5 * count * 8_000, `the stop has downloaded ${bytes} bytes`);
 }
 
+/** On the spare connection, a success would have to download its payload in order to delete it. */
+async function checkPayloadsAtStop(url: string): Promise<void> {
+  await using link = await connectBoth(url, "up", RATE.slowest);
+  const [jobs, stop, count] = [link.near.queue("passing"), new AbortController(), 4];
+  await times(count, () => jobs.add(RESULT.slice(0, 200_000)));
+  const stopped = waitForAbort(stop.signal);
+  let started = 0;
+  const options = { signal: stop.signal, concurrency: count, drainMs: WAIT };
+  const { done } = link.far.queue("passing").work(() => (started++, stopped), options);
+  await until(
+    () => started === count,
+    () => `only ${started} jobs have started`,
+  );
+  const sent = link.slowBytes();
+  const upload = link.far.kv.put("passed", RESULT.slice(0, 900_000), { timeoutMs: WAIT });
+  await link.moved(sent + 150_000);
+  stop.abort();
+  assert.equal(await Promise.race([done.then(() => "stop"), upload]), "stop");
+  assert.equal((await jobs.explain()).running, 0);
+  await upload;
+}
+
 const STOPS: Record<string, (url: string) => Promise<void>> = {
   "an upload that holds up its first turn": checkStopInFirstTurn,
   "its first download": (url) => checkStop(url, 200_000),
@@ -382,6 +405,7 @@ const CHECKS = {
     checkBusyDownload(url, 4_000),
   "a worker does not download a whole backlog for each job": checkBacklog,
   "a stop with kept jobs does not download their neighbours again and again": checkKeptAtStop,
+  "the outcomes of large payloads pass a transfer": checkPayloadsAtStop,
 };
 
 describe("slow transfers", { concurrency: true, timeout: 600_000 }, () => {

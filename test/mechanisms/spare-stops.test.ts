@@ -1,11 +1,17 @@
 /** Tests in virtual time that a stopped worker stores its outcomes during a transfer. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { OnCommitment } from "../../src/contract/layer.ts";
 import { LARGE_BYTES } from "../../src/contract/spare.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
+import { saga } from "../../src/mechanisms/agreement/saga/saga.ts";
+import { define, steps } from "../../src/sdk/index.ts";
+import type { WorkOptions } from "../../src/mechanisms/kit/worker.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { blockable } from "../support/blockable.ts";
+import { times } from "../support/shorthands.ts";
 import { wrapped } from "../support/wrapped.ts";
+import { checkQueue } from "./assignment/queue/invariants.ts";
 
 test("[PROC-SPARE] a stopped worker stores an outcome on the first client if the second hangs", async () => {
   await using world = await virtual();
@@ -227,21 +233,33 @@ test("[PROC-SPARE] the records of many tiny outcomes do not fill the second clie
   await clock.advance(120_000);
 });
 
-test("the first turns of a worker limit the kept payloads that its outcomes store again", async () => {
+/** Starts runs whose outcomes store their inputs again. Returns a function that starts their worker. */
+async function startRuns({ q }: Virtual, count: number, bytes: number, name = "s") {
+  const definition = define.saga<string, { only: number }>(name);
+  for (let n = 0; n < count; n++) await q.saga(definition).start("p".repeat(bytes));
+  const work = (on: OnCommitment, handler: () => Promise<unknown>, options: WorkOptions) => {
+    const run = () => handler().then(() => 0);
+    return saga(on, definition).work(steps(definition).step("only", { run }), options);
+  };
+  const open = async () => (await q.saga(definition).explain()).running;
+  return { work, open };
+}
+
+const successesIn = (args: unknown): number => JSON.stringify(args).split('"is":"done"').length - 1;
+
+test("the first turns of a worker limit the inputs that its outcomes store again", async () => {
   await using world = await virtual();
-  const [{ clock, q }, stop, policy] = [world, new AbortController(), { keepResultMs: 600_000 }];
+  const [{ clock, q }, stop] = [world, new AbortController()];
   const counts: number[] = [];
   const on = wrapped(q, (inner) => ({
     run: (...all) => {
-      counts.push(JSON.stringify(all[1]).split('"is":"done"').length - 1);
+      counts.push(successesIn(all[1]));
       return inner.run(...all);
     },
   }));
-  for (let n = 0; n < 30; n++) await q.queue("q", policy).add("p".repeat(20_000));
-  const { done } = queue(on, "q", policy).work(() => clock.sleep(5_000 - clock.elapsedMs), {
-    signal: stop.signal,
-    concurrency: 30,
-  });
+  const { work } = await startRuns(world, 30, 20_000);
+  const options = { signal: stop.signal, concurrency: 30 };
+  const { done } = work(on, () => clock.sleep(5_000 - clock.elapsedMs), options);
   await clock.advance(6_000);
   stop.abort();
   await clock.runUntil(done);
@@ -258,19 +276,19 @@ for (const [drainMs, tripMs, count, bytes] of [
   [8_000, 300, 100, 30_000],
   [25_000, 1_100, 60, 70_000],
 ] as const)
-  test(`on a distant link, a stop stores ${count} kept payloads within ${drainMs} ms`, async () => {
+  test(`on a distant link, a stop stores ${count} large runs within ${drainMs} ms`, async () => {
     await using world = await virtual();
-    const [{ clock, q }, stop, policy] = [world, new AbortController(), { keepResultMs: 600_000 }];
+    const [{ clock, q }, stop] = [world, new AbortController()];
     const on = wrapped(q, (inner) => ({
       // A turn with several outcomes needs more round trips.
       run: async (...all) => {
-        const sent = JSON.stringify(all[1]).split('"is":"done"').length - 1;
+        const sent = successesIn(all[1]);
         await clock.sleep(sent === 0 ? 0 : Math.max(tripMs, sent > 1 ? 610 : 0));
         return await inner.run(...all);
       },
     }));
-    for (let n = 0; n < count; n++) await q.queue("q", policy).add("p".repeat(bytes));
-    const { done } = queue(on, "q", policy).work(() => clock.sleep(5_000 - clock.elapsedMs), {
+    const { work, open } = await startRuns(world, count, bytes);
+    const { done } = work(on, () => clock.sleep(5_000 - clock.elapsedMs), {
       signal: stop.signal,
       concurrency: 100,
       drainMs,
@@ -278,7 +296,7 @@ for (const [drainMs, tripMs, count, bytes] of [
     await clock.advance(5_000);
     stop.abort();
     await clock.runUntil(done);
-    assert.equal((await q.queue("q", policy).explain()).running, 0);
+    assert.equal(await open(), 0);
     // Only the last try after drainMs may need that long.
     if (drainMs > 0) assert.ok(clock.elapsedMs < 5_000 + drainMs, `${clock.elapsedMs} ms`);
     await clock.advance(60_000);
@@ -296,15 +314,15 @@ for (const [what, { closes, drainMs, earlier, least, fail }] of Object.entries({
     least: 60,
   },
 }))
-  test(`on a slow link, ${what} stores the kept payloads that fit into its time`, async () => {
+  test(`on a slow link, ${what} stores the large runs that fit into its time`, async () => {
     await using world = await virtual();
-    const [{ clock, q }, stop, policy] = [world, new AbortController(), { keepResultMs: 600_000 }];
+    const [{ clock, q }, stop] = [world, new AbortController()];
     let [stored, freeAt, largest] = [0, 0, 0];
     const on = wrapped(q, (inner) => ({
-      // At 0.5 Mbit/s, each payload takes 320 ms. An abandoned turn still fills the link.
+      // At 0.5 Mbit/s, each run takes 320 ms. An abandoned turn still fills the link.
       run: async (...all) => {
         if (clock.elapsedMs < 5_000) return await inner.run(...all);
-        const count = JSON.stringify(all[1]).split('"is":"done"').length - 1;
+        const count = successesIn(all[1]);
         if (clock.elapsedMs < 5_900 + drainMs) largest = Math.max(largest, count);
         freeAt = Math.max(freeAt, clock.elapsedMs) + 320 * count;
         await clock.sleep(freeAt - clock.elapsedMs);
@@ -313,7 +331,7 @@ for (const [what, { closes, drainMs, earlier, least, fail }] of Object.entries({
         return reply;
       },
     }));
-    for (let n = 0; n < earlier + 100; n++) await q.queue("q", policy).add("p".repeat(20_000));
+    const { work } = await startRuns(world, earlier + 100, 20_000);
     let started = 0;
     const handler = async () => {
       const n = started++;
@@ -321,7 +339,7 @@ for (const [what, { closes, drainMs, earlier, least, fail }] of Object.entries({
       if (n < fail) throw new Error("failed");
     };
     const options = { signal: stop.signal, concurrency: 100, drainMs };
-    const { done } = queue(on, "q", policy).work(handler, options);
+    const { done } = work(on, handler, options);
     await clock.advance(5_900);
     if (!closes) stop.abort();
     await clock.runUntil(closes ? q.close() : done);
@@ -348,10 +366,9 @@ test("[PROC-SPARE] more stopped workers pass a transfer at once if their turns a
 
 test("[PROC-SPARE] outcomes stay on the first client if the worker's own turn was the transfer", async () => {
   await using world = await virtual();
-  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
-  const policy = { keepResultMs: 600_000 };
-  for (let n = 0; n < 25; n++) await q.queue("q", policy).add("p".repeat(20_000));
-  const { done } = queue(on, "q", policy).work(() => clock.sleep(2_000 - clock.elapsedMs), {
+  const [{ clock }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const { work, open } = await startRuns(world, 25, 20_000);
+  const { done } = work(on, () => clock.sleep(2_000 - clock.elapsedMs), {
     signal: stop.signal,
     concurrency: 25,
   });
@@ -361,26 +378,72 @@ test("[PROC-SPARE] outcomes stay on the first client if the worker's own turn wa
   await clock.advance(1_150);
   link.block(1_900);
   await clock.runUntil(done);
-  assert.equal((await q.queue("q", policy).explain()).running, 0);
+  assert.equal(await open(), 0);
   const passed = link.passed.join("").split('"is":"done"').length - 1;
   assert.ok(passed <= 3, `${passed} outcomes used the second client`);
   await clock.advance(60_000);
 });
 
-for (const part of ["result", "payload"])
-  test(`[PROC-SPARE] a ${part} of 60,000 characters and 180 kB stays off the second client`, async () => {
+for (const part of ["result", "input"])
+  test(`[PROC-SPARE] an outcome whose ${part} has 60,000 characters and 180 kB stays off the second client`, async () => {
     await using world = await virtual();
     const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
-    const policy = { keepResultMs: 600_000 };
+    const definition = define.saga<string, { only: string }>("s");
     const textOf = (each: string): string => (each === part ? "漢".repeat(60_000) : "");
-    const { id } = await q.queue("q", policy).add(textOf("payload"));
-    const handler = () => clock.sleep(1_100).then(() => textOf("result"));
-    const { done } = queue(on, "q", policy).work(handler, { signal: stop.signal });
+    const { id } = await q.saga(definition).start(textOf("input"));
+    const run = () => clock.sleep(1_100).then(() => textOf("result"));
+    const only = steps(definition).step("only", { run });
+    const { done } = saga(on, definition).work(only, { signal: stop.signal });
     await clock.advance(1_000);
     link.block(2_500);
     stop.abort();
     await clock.runUntil(done);
-    assert.equal((await q.queue("q", policy).get(id))?.state, "done");
+    assert.equal((await q.saga(definition).get(id))?.state, "done");
     assert.equal(link.passed.filter((args) => args.includes('"reports":[{')).length, 0);
     await clock.advance(60_000);
   });
+
+for (const keepResultMs of [0, 600_000])
+  test(`[PROC-SPARE] the outcome of a large payload passes a transfer, with keepResultMs of ${keepResultMs}`, async () => {
+    await using world = await virtual();
+    const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+    await q.queue("q", { keepResultMs }).add("p".repeat(200_000));
+    const options = { signal: stop.signal, drainMs: 3_000 };
+    const { done } = queue(on, "q", { keepResultMs }).work(() => clock.sleep(1_100), options);
+    await clock.advance(1_000);
+    link.block(60_000);
+    stop.abort();
+    await clock.runUntil(done);
+    assert.equal((await q.queue("q", { keepResultMs }).explain()).running, 0);
+    await clock.advance(1_000);
+    await checkQueue(q, "q");
+    await clock.advance(120_000);
+  });
+
+test("[PROC-SPARE] many stopped workers share a slow link, and do not pass each other's outcomes", async () => {
+  await using world = await virtual();
+  const [{ clock }, link, stop] = [world, blockable(world), new AbortController()];
+  let [freeAt, mostMs] = [0, 0];
+  const on = wrapped(link.on, (inner) => ({
+    // Each run takes 320 ms, and a transfer of over a second blocks the connection.
+    run: async (...all) => {
+      freeAt = Math.max(freeAt, clock.elapsedMs) + 320 * successesIn(all[1]);
+      const waitMs = freeAt - clock.elapsedMs;
+      mostMs = Math.max(mostMs, waitMs);
+      if (waitMs > 1_000) void clock.sleep(1_000).then(() => link.link.block(waitMs - 1_000));
+      await clock.sleep(waitMs);
+      return await inner.run(...all);
+    },
+  }));
+  const sagas = await times(8, (at) => startRuns(world, 6, 20_000, `s${at}`));
+  const options = { signal: stop.signal, concurrency: 6 };
+  const handler = () => clock.sleep(5_100 - clock.elapsedMs);
+  const workers = sagas.map(({ work }) => work(on, handler, options).done);
+  await clock.advance(5_000);
+  stop.abort();
+  await clock.runUntil(Promise.all(workers));
+  for (const { open } of sagas) assert.equal(await open(), 0);
+  assert.ok(mostMs < 4_000, `a turn has waited ${mostMs} ms`);
+  assert.ok(!link.link.passed.join("").includes('"is":"done"'));
+  await clock.advance(60_000);
+});

@@ -42,8 +42,6 @@ export interface FollowOptions extends CallOptions {
    * read and yields only later changes.
    */
   readonly after?: number | undefined;
-  /** The mod revision of a large value that the caller knows. A read yields it without its bytes. */
-  readonly knownRevision?: number | undefined;
 }
 
 /** What `followRange` yields: all keys of the range, or the events of one or more commits. */
@@ -67,13 +65,8 @@ export async function* follow(
   key: Bytes,
   options: FollowOptions = {},
 ): AsyncGenerator<Change, void> {
-  const { signal, timeoutMs, knownRevision } = options;
+  const { signal, timeoutMs } = options;
   const read = async (): Promise<Current> => {
-    if (knownRevision !== undefined) {
-      const request = { kind: "range", key: on.withNamespace(key), keysOnly: true } as const;
-      const { kvs, revision } = await on.call(request, { signal, timeoutMs });
-      if (kvs[0]?.modRevision === knownRevision) return { kvs, revision };
-    }
     const { kv, revision } = await on.read(key, { signal, timeoutMs });
     return { kvs: kv === undefined ? [] : [kv], revision };
   };
@@ -263,7 +256,7 @@ export interface WaitOptions extends CallOptions {
 
 /**
  * Follows `key` until `check` returns a value, and returns that value. Returns undefined when
- * `waitMs` elapses. For the revisions, see `after` and `knownRevision` in `FollowOptions`.
+ * `waitMs` elapses. For `afterRevision`, see `after` in `FollowOptions`.
  *
  * Throws ABORTED (definite) when `signal` aborts, and TIMEOUT (definite) when `timeoutMs` elapses.
  * If no read has succeeded when `waitMs` elapses, throws the error of the last read.
@@ -274,7 +267,6 @@ export async function waitForKey<T>(
   options: WaitOptions | undefined,
   check: (kv: KeyValue | undefined) => T | undefined,
   afterRevision?: number | undefined,
-  knownRevision?: number | undefined,
 ): Promise<T | undefined> {
   requireCallOptions(on.object, options, { waitMs: true });
   const { layer } = on;
@@ -290,7 +282,7 @@ export async function waitForKey<T>(
   };
   const attempt = async (): Promise<T | undefined> => {
     const timeoutMs = options?.timeoutMs === undefined ? undefined : time.requestTimeoutMs;
-    const call = { signal: following.signal, timeoutMs, after: afterRevision, knownRevision };
+    const call = { signal: following.signal, timeoutMs, after: afterRevision };
     for await (const { kv } of follow(on, key, call)) {
       const result = check(kv);
       if (result !== undefined || time.waitMs <= 0) return result;

@@ -6,7 +6,7 @@
  * - I1 A refused outcome is deferred, so that it blocks neither other outcomes nor renewals.
  * - I2 An outcome is replaced by a failure only if it can never be stored. Such progress is dropped.
  * - I3 Large outcomes wait for room in a window that the workers of a connection share. Turns go on
- *   without them, so that the wait costs no claim.
+ *   without them, so that the wait costs no claim. The data that an outcome stores again counts too.
  * - I4 A refused turn renews no claim. So if a renewal is due, a turn without outcomes follows it.
  * - I5 A proxy or a slow link can fail large requests with the errors of an outage. So after a
  *   second failure, turns are empty until one succeeds. The largest item is then sent alone,
@@ -34,11 +34,12 @@ import {
 import { exactBulk, LARGE_BYTES } from "../../contract/spare.ts";
 import { exceedsLimit } from "./batch.ts";
 import { type Outcome, unstorableResult } from "./outcome.ts";
+import { OwnUploads } from "./own-uploads.ts";
 import { isTransient } from "./transient.ts";
+import type { Task, Traffic } from "./work-source.ts";
 
 interface Reporter {
-  /** Where clients run the procedures, an outcome can upload the task's payload again. */
-  readonly task: Bulky & { readonly keptBulk?: number | undefined };
+  readonly task: Pick<Task, "bulk" | "moves" | "attempt" | "lastAttempt">;
   readonly outcome: Outcome<unknown> | undefined;
   progress: object | undefined;
   fail(error: unknown): void;
@@ -51,12 +52,6 @@ interface Item<A> {
   readonly attempt: A;
   readonly progress: object | undefined;
   readonly hasOutcome: boolean;
-}
-
-/** The bytes that a turn may send and receive. A link can be slow in one direction only. */
-interface Traffic {
-  readonly up: number;
-  readonly down: number;
 }
 
 type Passing<A> = readonly [attempt: A, size: Bulky, traffic: Traffic];
@@ -82,13 +77,14 @@ const DEFERRED_MAX = 1_000;
 export const SMALL_BULK: number = 2 << 10;
 /** A turn may wait for the batch before it, so a shorter delay does not show a full link. */
 const TURN_DELAY_MS = 450;
+const NOTHING: Traffic = { up: 0, down: 0 };
 const LARGE: Traffic = { up: LARGE_BYTES, down: LARGE_BYTES };
 /** Several outcomes that pass a transfer stay below this size, until a turn has measured the link. */
 const PASSING: Traffic = { up: LARGE_BYTES / 2, down: LARGE_BYTES / 2 };
-/** The same for the kept payloads that other turns upload again. */
-const KEPT_BYTES = 128 << 10;
-/** Later turns are sized to take this long, because renewals wait behind them. */
+/** Later passing turns are sized to take this long, because renewals wait behind them. */
 const TURN_MS = 2_000;
+/** After a stop, other turns may take this long, so that a distant link needs few of them. */
+const STOP_TURN_MS = 1_500;
 const RESIZE_MAX = 8;
 /** A window admits calls until it is full. With this weight, passing turns stay near its size. */
 const PASSING_WEIGHT = 1.5;
@@ -98,7 +94,9 @@ const RECORD_BYTES = 700;
 const RECHECK_MS = 250;
 const WINDOWS = new WeakMap<Keyspace, TurnWindows>();
 
-type TurnWindows = Record<"outcomes" | "passing" | "payloads", SendWindow>;
+interface TurnWindows extends Record<"outcomes" | "passing" | "payloads", SendWindow> {
+  readonly uploads: OwnUploads;
+}
 
 /** Returns the windows that the workers of a connection share. */
 export function turnWindows(clock: Clock, connection: Keyspace): TurnWindows {
@@ -107,6 +105,7 @@ export function turnWindows(clock: Clock, connection: Keyspace): TurnWindows {
     outcomes: create(),
     passing: create(),
     payloads: create(),
+    uploads: new OwnUploads(clock),
   };
   // An edge runtime may drop a worker, which then never frees its room.
   if (connection.spansRequests !== true) WINDOWS.set(connection, windows);
@@ -140,7 +139,7 @@ export class PendingOutcomes<A extends Reporter> {
   #sentAt = 0;
   #isBehind = false;
   #isStopping = false;
-  /** True once `drainMs` is over. One turn may be all that is left, so it carries all it can. */
+  /** True once `drainMs` is over. One turn may be all that is left, so stored data does not limit it. */
   #isLate = false;
   /** True if a transfer has blocked a turn that failed, and no turn with items has succeeded since. */
   #wasBlocked = false;
@@ -150,12 +149,6 @@ export class PendingOutcomes<A extends Reporter> {
   #passes = false;
   /** Set once such a turn has succeeded. */
   #passingLimit: Traffic | undefined;
-  /** The bytes of kept payloads that one turn may upload again. */
-  #keptLimit = KEPT_BYTES;
-  /** When a turn last set that limit. It holds for `TURN_MS`, because the link may change. */
-  #measuredAt = 0;
-  /** A large turn may have been the transfer itself. After it, the connection counts as free. */
-  #freeUntil = -Infinity;
   readonly #windows: TurnWindows;
   /** The place in a window for the next `count` outcomes. */
   #place: (WindowCall & { readonly count: number; readonly window: SendWindow }) | undefined;
@@ -178,6 +171,11 @@ export class PendingOutcomes<A extends Reporter> {
 
   get lacksRoom(): boolean {
     return this.#place !== undefined && this.#place.flight === undefined;
+  }
+
+  /** The monotonic time before which a hurry would not help. */
+  get fullUntil(): number {
+    return this.#isLate ? -Infinity : this.#windows.uploads.fullUntil;
   }
 
   /** True if outcomes wait for the passing turns of other workers. */
@@ -227,12 +225,28 @@ export class PendingOutcomes<A extends Reporter> {
   get extraMs(): number {
     const [item] = this.limit === 1 ? this.#sent : [];
     if (item?.hasOutcome !== true) return 0;
-    return uploadMsOf(item.attempt.outcome) + uploadMs(this.#payloadBulk(item.attempt));
+    return uploadMsOf(item.attempt.outcome) + uploadMs(this.#movedBulk(item.attempt));
   }
 
-  /** A payload counts only if it may have blocked a turn. */
-  #payloadBulk({ task: { bulk = 0 }, outcome }: A): number {
-    return this.#wasBlocked && outcome !== undefined && bulk >= LARGE_BYTES ? bulk : 0;
+  /** The stored data that an outcome moves. A download counts only if it may have blocked a turn. */
+  #movedBulk(attempt: A): number {
+    const [{ bulk = 0 }, { up }] = [attempt.task, this.#moved(attempt, true) ?? NOTHING];
+    const mayDownload = this.#wasBlocked && attempt.outcome !== undefined && bulk >= LARGE_BYTES;
+    return Math.max(up, mayDownload ? bulk : 0);
+  }
+
+  /** Returns undefined if the item writes no records from this client. */
+  #moved({ task, outcome }: A, hasOutcome: boolean): Traffic | undefined {
+    // Only a Quorate server overlaps requests. It runs the procedures.
+    if (this.#connection.overlapsRequests === true) return undefined;
+    const { moves, attempt, lastAttempt } = task;
+    if (hasOutcome && outcome?.is === "done") return moves?.done;
+    const isFinal = outcome?.is === "failed" && (outcome.final === true || attempt >= lastAttempt);
+    return (hasOutcome && isFinal ? moves?.failedForGood : moves?.other) ?? NOTHING;
+  }
+
+  #pendingBulk(attempt: A): number {
+    return ownBulk(attempt) + (this.#moved(attempt, true)?.up ?? 0);
   }
 
   /** True if the turn may pass a transfer. */
@@ -245,34 +259,38 @@ export class PendingOutcomes<A extends Reporter> {
    * that transfer itself. It is Infinity if an item can never pass.
    */
   get passesAfterMs(): number {
-    if (this.isSmall) return 0;
+    const stays = !this.#passes && this.#sent.some(({ attempt }) => this.#isBulky(attempt));
+    const freeMs = stays ? Math.max(0, this.#windows.uploads.freeUntil - this.#sentAt) : 0;
+    if (this.isSmall) return freeMs;
     const mayPass = this.#traffic.every((each) => isBelow(each, LARGE));
     const hasOutcome = this.#sent.some((item) => item.hasOutcome);
     const { up, down } = totalOf(this.#traffic);
-    return mayPass && hasOutcome ? uploadMs(Math.max(up, down)) : Infinity;
+    return mayPass && hasOutcome ? Math.max(freeMs, uploadMs(Math.max(up, down))) : Infinity;
+  }
+
+  /** Such an outcome does not pass the other outcomes of its connection. */
+  #isBulky(attempt: A): boolean {
+    return (this.#fresh.get(attempt)?.bulk ?? 0) > SMALL_BULK;
   }
 
   #trafficOf(item: Item<A>): Traffic {
     const [{ progress, hasOutcome, attempt }, { bulk = 0 }] = [item, sizeOfItem(item)];
-    const { task, outcome } = attempt;
-    const own = this.#isStopping ? exactBulk([progress, hasOutcome && outcome], bulk) : bulk;
-    // Only a Quorate server overlaps requests. It runs the procedures, so no payload is sent again.
-    if (this.#connection.overlapsRequests === true) return { up: own, down: 0 };
-    const down = task.bulk ?? 0;
-    const onlyDeletes = outcome?.is === "done" && !progress && task.keptBulk === undefined;
-    return { up: own + (onlyDeletes ? 0 : RECORD_BYTES + (task.keptBulk ?? down)), down };
+    const data = [progress, hasOutcome && attempt.outcome];
+    const own = this.#isStopping ? exactBulk(data, bulk) : bulk;
+    const moved = this.#moved(attempt, hasOutcome) ?? (progress && this.#moved(attempt, false));
+    return { up: own + (moved ? RECORD_BYTES + moved.up : 0), down: moved?.down ?? 0 };
   }
 
   /** The outcomes that should pass a transfer in the next turn (I7). */
   get #passing(): Passing<A>[] {
-    const mayPass = this.#isStopping && this.#clock.monotonicMs() >= this.#freeUntil;
-    const spare = mayPass ? this.#connection.spare?.() : undefined;
+    const spare = this.#isStopping ? this.#connection.spare?.() : undefined;
     // If turns succeed without the spare connection, small ones would only wait more often.
     if (spare === undefined || (this.#passingLimit && spare.connectionError?.())) return [];
     const [passing, limit]: [Passing<A>[], Traffic] = [[], this.#passingLimit ?? PASSING];
+    const isFree = this.#clock.monotonicMs() < this.#windows.uploads.freeUntil;
     let total = totalOf([]);
     for (const [attempt, size] of this.#fresh) {
-      if (attempt.outcome === undefined) continue;
+      if (attempt.outcome === undefined || (isFree && this.#isBulky(attempt))) continue;
       const traffic = this.#trafficOf({ attempt, progress: attempt.progress, hasOutcome: true });
       if (!isBelow(traffic, LARGE)) continue;
       total = totalOf([total, traffic]);
@@ -301,7 +319,7 @@ export class PendingOutcomes<A extends Reporter> {
     if (this.#deferred.has(attempt)) return;
     // The bulk must not shrink, because only a turn with bulk frees the room that was reserved for it.
     const { bulk = 0 } = this.#fresh.get(attempt) ?? {};
-    this.#fresh.set(attempt, { bulk: Math.max(bulk, pendingBulk(attempt)) });
+    this.#fresh.set(attempt, { bulk: Math.max(bulk, this.#pendingBulk(attempt)) });
   }
 
   /**
@@ -348,6 +366,13 @@ export class PendingOutcomes<A extends Reporter> {
     [this.#sentAt, this.#passes] = [this.#clock.monotonicMs(), false];
     this.#sent = this.#choose(renewAt);
     this.#traffic = this.#sent.map((item) => this.#trafficOf(item));
+    const { uploads } = this.#windows;
+    uploads.end(this);
+    // An outcome that is too large to pass a transfer is itself one.
+    const isMedium =
+      this.#sentBulk > SMALL_BULK && this.#traffic.every((each) => isBelow(each, LARGE));
+    if (isMedium && !this.#passes)
+      uploads.begin(this, this.#sentBulk, this.#connection.spare?.() !== undefined);
     return this.#sent;
   }
 
@@ -364,12 +389,13 @@ export class PendingOutcomes<A extends Reporter> {
     this.#passes = passing.length > 0;
     const [due] = isDue && !this.#passes ? this.#deferred.keys() : [];
     const oldest =
-      due && pendingBulk(due) > SLOW_UPLOAD_BYTES && this.#mustHurry() ? undefined : due;
+      due && this.#pendingBulk(due) > SLOW_UPLOAD_BYTES && this.#mustHurry() ? undefined : due;
     if (oldest !== undefined) this.#turnIs = "deferred";
     const fresh = this.#passes ? passing : oldest === undefined ? this.#sendable : [];
     const sizes = fresh.map(([, size]) => size);
     const most = Math.min(this.limit, this.#place?.flight ? this.#place.count : Infinity);
-    const count = Math.min(this.#batchLimit.count(sizes, most), this.#countKept(fresh));
+    const limited = this.#isLate ? fresh.map(([attempt]) => ({ bulk: ownBulk(attempt) })) : sizes;
+    const count = this.#batchLimit.count(limited, most);
     this.#isBehind = count < Math.min(sizes.length, this.limit);
     this.#sentBulk = totalBulk(sizes.slice(0, count));
     const attempts = oldest === undefined ? fresh.slice(0, count).map(([a]) => a) : [oldest];
@@ -381,28 +407,14 @@ export class PendingOutcomes<A extends Reporter> {
     });
   }
 
-  /** Returns how many of the first outcomes fit, with the payloads that they upload again. */
-  #countKept(fresh: readonly (readonly [A, ...unknown[]])[]): number {
-    if (this.#passes || this.#isLate || this.#connection.overlapsRequests) return Infinity;
-    if (this.#sentAt - this.#measuredAt > TURN_MS) this.#keptLimit = KEPT_BYTES;
-    let left = this.#keptLimit;
-    const end = fresh.findIndex(([attempt]) => {
-      const bulk = keptBulkOf(attempt);
-      left -= bulk;
-      // Rounding down would keep a distant link at one payload for each turn.
-      return left < -bulk / 2;
-    });
-    return end < 0 ? Infinity : Math.max(1, end);
-  }
-
-  stored(claimed: readonly Bulky[]): void {
+  stored(claimed: readonly Bulky[], usedSpare: boolean): void {
     const bulk = Math.max(this.#sentBulk, totalBulk(claimed));
     const tookMs = this.#clock.monotonicMs() - this.#sentAt;
-    this.#batchLimit.note(bulk, tookMs, true);
-    this.#resize(tookMs);
-    if (!this.isSmall) this.#freeUntil = this.#sentAt + tookMs + RECHECK_MS;
-    // Only quick passing turns let their window grow, because renewals wait behind them.
-    if (this.#passes || this.#sentBulk > 0) this.release(!this.#passes || tookMs < TURN_MS / 2);
+    this.#batchLimit.note(bulk, tookMs, true, this.#isStopping ? STOP_TURN_MS : 0);
+    if (this.#passes) this.#resize(tookMs);
+    this.#windows.uploads.end(this, usedSpare ? undefined : tookMs);
+    // After a stop, only quick turns let a window grow. There is no time to recover from too many.
+    if (this.#passes || this.#sentBulk > 0) this.release(!this.#isStopping || tookMs < TURN_MS / 2);
     this.#successes++;
     this.#turnIs = "usual";
     this.#limit = Math.min(TURN_MAX, this.#limit * GROWTH);
@@ -412,7 +424,7 @@ export class PendingOutcomes<A extends Reporter> {
         this.#remove(attempt);
         this.#ended.delete(attempt);
       } else if (attempt.outcome && !attempt.progress && this.#fresh.has(attempt))
-        this.#fresh.set(attempt, { bulk: pendingBulk(attempt) });
+        this.#fresh.set(attempt, { bulk: this.#pendingBulk(attempt) });
       else this.#requeue(attempt);
     }
     if (this.#sent.length > 0)
@@ -424,20 +436,12 @@ export class PendingOutcomes<A extends Reporter> {
     if (this.#fresh.size === 0) this.#searchLimit = Infinity;
   }
 
-  /** Sizes later turns to take `TURN_MS`. It assumes that the bytes of this turn took all its time. */
+  /** Sizes later passing turns to take `TURN_MS`. It assumes that the bytes of this turn took all its time. */
   #resize(tookMs: number): void {
     const factor = Math.min(TURN_MS / Math.max(1, tookMs), RESIZE_MAX);
     const sent = totalOf(this.#traffic);
     const [up, down] = [sent.up * factor, sent.down * factor];
-    const now = this.#sentAt + tookMs;
-    // The traffic is an upper bound. Only these payloads were certainly uploaded.
-    let kept = 0;
-    for (const item of this.#sent) if (item.hasOutcome) kept += keptBulkOf(item.attempt) * factor;
-    if (this.#passes)
-      this.#passingLimit = { up: Math.max(PASSING.up, up), down: Math.max(PASSING.down, down) };
-    // A small, quick turn says less than a recent large one.
-    else if (factor < 1 || kept >= this.#keptLimit || now - this.#measuredAt > TURN_MS / 2)
-      [this.#keptLimit, this.#measuredAt] = [Math.max(KEPT_BYTES, kept), now];
+    this.#passingLimit = { up: Math.max(PASSING.up, up), down: Math.max(PASSING.down, down) };
   }
 
   /** Returns true if the next turn is different, so that it can follow at once. */
@@ -445,7 +449,7 @@ export class PendingOutcomes<A extends Reporter> {
     const [{ code }, { limit }, turnIs] = [error, this, this.#turnIs];
     this.#turnIs = "usual";
     this.#passingLimit &&= PASSING;
-    if (wasBlocked) this.#keptLimit = KEPT_BYTES;
+    this.#windows.uploads.end(this);
     if (turnIs !== "deferred") this.release();
     this.#batchLimit.note(0, this.#clock.monotonicMs() - this.#sentAt, false);
     const isRefused = code === "QUOTA" || !isTransient(error);
@@ -455,11 +459,8 @@ export class PendingOutcomes<A extends Reporter> {
     }
     const [first, second] = this.#sent;
     this.#wasBlocked ||= wasBlocked;
-    const payloadBulk = this.#sent.reduce(
-      (sum, { attempt }) => sum + this.#payloadBulk(attempt),
-      0,
-    );
-    const isBulky = totalBulk(this.#sent.map(sizeOfItem)) + payloadBulk > SMALL_BULK;
+    const movedBulk = this.#sent.reduce((sum, { attempt }) => sum + this.#movedBulk(attempt), 0);
+    const isBulky = totalBulk(this.#sent.map(sizeOfItem)) + movedBulk > SMALL_BULK;
     const mayBeLarge = !isRefused && isBulky && (limit === 1 || this.#hasFailed || wasBlocked);
     this.#hasFailed ||= first !== undefined;
     this.#renewsFirst = mayBeLarge ? "always" : isRefused || isBulky ? "ifDue" : undefined;
@@ -525,14 +526,13 @@ export class PendingOutcomes<A extends Reporter> {
 
   /** Moves the largest outcome to the front. Halving alone would send it again at each step. */
   #isolateLargest(): void {
-    const ownBulk = (attempt: A): number => this.#fresh.get(attempt)?.bulk ?? 0;
-    const sizeOf = (attempt: A): number => ownBulk(attempt) + this.#payloadBulk(attempt);
+    const sizeOf = (attempt: A): number => ownBulk(attempt) + this.#movedBulk(attempt);
     const [attempt] = this.#sent
       .map((item) => item.attempt)
       .toSorted((a, b) => sizeOf(b) - sizeOf(a));
     if (attempt === undefined || sizeOf(attempt) <= SMALL_BULK) return;
     this.#suspect = { attempt, limit: this.#limit };
-    this.#fresh = new Map([[attempt, { bulk: ownBulk(attempt) }], ...this.#fresh]);
+    this.#fresh = new Map([[attempt, { bulk: this.#pendingBulk(attempt) }], ...this.#fresh]);
   }
 
   /** Moves what is left of an attempt behind the others, so that frequent progress starves none. */
@@ -547,12 +547,8 @@ export class PendingOutcomes<A extends Reporter> {
   }
 }
 
-function pendingBulk({ outcome, progress }: Reporter): number {
+function ownBulk({ outcome, progress }: Reporter): number {
   return bulkOf(outcome) + bulkOf(progress);
-}
-
-function keptBulkOf({ task, outcome }: Reporter): number {
-  return outcome?.is === "done" ? (task.keptBulk ?? 0) : 0;
 }
 
 function sizeOfItem({ attempt, progress, hasOutcome }: Item<Reporter>): Bulky {

@@ -9,14 +9,28 @@ import type { Bulky } from "../../contract/send-window.ts";
 import type { Traceable } from "./diagnostics.ts";
 import type { Outcome } from "./outcome.ts";
 
+/** The bytes that a request may send and receive. A link can be slow in one direction only. */
+export interface Traffic {
+  readonly up: number;
+  readonly down: number;
+}
+
+/** `up` is certainly uploaded. `down` is what the spare connection downloads, because it has no copy. */
+export interface Moves {
+  /** Absent if a success only deletes small records. */
+  readonly done?: Traffic | undefined;
+  readonly failedForGood: Traffic;
+  readonly other: Traffic;
+}
+
 /** One claim on a piece of work. */
 export interface Task extends Traceable, Bulky {
   /** Identifies the work. It is the same for all claims on that work, and for no other work. */
   readonly key: string;
   /** Names the work in messages, such as `job #17`. */
   readonly label: string;
-  /** The result of `exactBulk` for the payload, if a success stores the payload again. */
-  readonly keptBulk?: number | undefined;
+  /** Where clients run the procedures, what each kind of report moves of the task's stored data. */
+  readonly moves?: Moves | undefined;
   readonly attempt: number;
   /** The number of the last attempt. A failure of that attempt is final. */
   readonly lastAttempt: number;

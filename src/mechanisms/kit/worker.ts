@@ -76,7 +76,7 @@ export const WORK_OPTIONS: OptionNames<WorkOptions> = {
 };
 
 const DRAIN_MS = 25_000;
-/** With this much of `drainMs` left, a stopped worker sends its outcomes even on a full link. */
+/** With this much of `drainMs` left, a stopped worker no longer waits for room, unless the link is slow. */
 const HURRY_MS = 5_000;
 const TIMER_MS_MAX = 0x7fff_ffff;
 /** Even with short claims, the pause between failed turns grows to this. */
@@ -150,8 +150,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #renewalDueAt = Infinity;
   /** An estimate of how many tasks can start within `START_MS`. */
   #startLimit = Infinity;
-  /** From this monotonic time on, outcomes do not wait for room. */
-  #hurriesAt = Infinity;
+  /** The monotonic time at which `HURRY_MS` are left after a stop. */
+  #lateAt = Infinity;
   /** Aborts the last turn that got extra time for a large outcome. */
   #longTurn: AbortController | undefined;
   /** True if a slow transfer has blocked the connection during the latest turn. */
@@ -239,15 +239,24 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
           for (const attempt of this.#attempts.values()) attempt.tellUnconfirmed();
         }),
       stop: () => {
-        this.#hurriesAt = Math.min(this.#hurriesAt, this.#clock.monotonicMs() + drainMs - HURRY_MS);
+        this.#finishWithin(drainMs);
         this.#stop();
       },
       interrupt: () => {
-        this.#hurriesAt = 0;
+        this.#finishWithin(DRAIN_MS);
         this.#shutDown("the connection is closing");
       },
       endDrain: () => this.#endDrain(drainMs),
     });
+  }
+
+  #finishWithin(ms: number): void {
+    this.#lateAt = Math.min(this.#lateAt, this.#clock.monotonicMs() + ms - HURRY_MS);
+  }
+
+  /** From this monotonic time on, outcomes do not wait for room. */
+  get #hurriesAt(): number {
+    return Math.max(this.#lateAt, this.#pending.fullUntil);
   }
 
   async #loop(): Promise<void> {
@@ -409,7 +418,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     if (reply.is === "lost") return this.#loseAll();
     // A long turn takes no work, and the claims last as if they were renewed at its end.
     if (long) sentAt = Math.max(sentAt, Math.min(long.coversUntil, this.#clock.monotonicMs()));
-    this.#pending.stored(reply.tasks);
+    this.#pending.stored(reply.tasks, this.#usesSpare);
     for (const attempt of sent) this.#attempts.delete(attempt.task.key);
     this.#accept(reply, sentAt);
     this.#failures.accept(told, sent, reply.failures);
@@ -606,6 +615,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
 
   #endDrain(drainMs: number): void {
     this.#pending.endDrain();
+    this.#wake();
     const labels = (isEnded: boolean): string[] =>
       [...this.#attempts.values()].flatMap((each) =>
         (each.outcome !== undefined) === isEnded ? each.task.label : [],

@@ -5,6 +5,7 @@
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
+import { exactBulk } from "../../../contract/spare.ts";
 import { partText } from "../../assignment/queue/layout.ts";
 import { withRetry } from "../../assignment/queue/policy.ts";
 import type { Report } from "../../assignment/queue/reports.ts";
@@ -68,6 +69,12 @@ class SagaSource extends JobSource<Call> {
       const want = given.reports.length === 0 ? given.want : 0;
       return on.step(sagaTurns, { ...given, want, defers: true }, options);
     });
+  }
+
+  /** The end of a step stores its run again, which is about as large as the assignment. */
+  protected override movesOf({ payload }: JobTask["job"], bulk: number): kit.Moves {
+    const down = exactBulk(payload, bulk);
+    return { done: { up: down, down }, failedForGood: { up: down, down }, other: { up: 0, down } };
   }
 
   /** Each attempt gets the policy in force, so a deployment can correct it for open runs. */

@@ -19,13 +19,22 @@ import {
 import { cancelledAncestorTest, PARENT_CANCELLED } from "./flows.ts";
 import type { FoundJob, Jobs } from "./jobs.ts";
 import { chargeKeyRate, chargeRate, noteStart } from "./key-slots.ts";
+import { isOutlasted } from "./notices.ts";
 import { promoteMessage } from "./outbox-order.ts";
 import type { Turn } from "./turn.ts";
 
 /** The parts of a job that its worker needs. The store logs each reply, so a small one matters. */
 export interface ClaimedJob extends Pick<
   Job,
-  "payload" | "id" | "tenant" | "key" | "addedAt" | "plannedAt" | "timeoutMs" | "traceparent"
+  | "payload"
+  | "payloadBytes"
+  | "id"
+  | "tenant"
+  | "key"
+  | "addedAt"
+  | "plannedAt"
+  | "timeoutMs"
+  | "traceparent"
 > {
   readonly name: string;
   readonly editedAt?: Job["editedAt"];
@@ -43,6 +52,8 @@ export interface ClaimedJob extends Pick<
   readonly attempts: number;
   /** Set if the job's result is stored. */
   readonly hasResult?: true | undefined;
+  /** Set if a final failure copies a large payload into its notice. */
+  readonly isCopied?: true | undefined;
   readonly salt?: string | undefined;
 }
 
@@ -64,7 +75,7 @@ export function claimedJob(
   tries: Tries,
   salt: string | undefined,
 ): ClaimedJob {
-  const { payload, id, addedAt, plannedAt, timeoutMs, traceparent } = job;
+  const { payload, payloadBytes, id, addedAt, plannedAt, timeoutMs, traceparent } = job;
   const attempts = job.retry[0] ?? 1;
   const hasResult = keepsResult(job) || undefined;
   return {
@@ -76,8 +87,10 @@ export function claimedJob(
     claimIsStart: job.rate !== undefined || (job.slots ?? 1) > 1 || undefined,
     attempts,
     hasResult,
+    isCopied: (payloadBytes !== undefined && isOutlasted(job)) || undefined,
     salt,
     payload,
+    payloadBytes,
     id,
     tenant: job.tenant,
     key: job.key,
@@ -203,10 +216,11 @@ function serveTenant(
     if (isFull(turn) || !tenants.mayStart(tenant)) break;
     const name = rest.slice(2);
     const kv = jobs.get(keys.job(name));
-    // A reply has room for one job of the largest size, but for little else.
-    if (taken.length > 0 && (kv?.value.length ?? 0) > PAYLOAD_BYTES) turn.bytes = Infinity;
-    if (isFull(turn)) break;
     const job = kv && jobs.parse(name, kv);
+    const bytes = (kv?.value.length ?? 0) + (job?.payloadBytes ?? 0);
+    // A reply has room for one job of the largest size, but for little else.
+    if (taken.length > 0 && bytes > PAYLOAD_BYTES) turn.bytes = Infinity;
+    if (isFull(turn)) break;
     turn.hasMetId = wanted.stopsAtId === true && job?.id !== undefined;
     if (turn.hasMetId) break;
     const tries = triesOf(value);
@@ -226,7 +240,7 @@ function serveTenant(
       jobs.delete(ranges.ready(tenant) + rest);
       if (job.isUnreadable === true) jobs.setAside(name, job, tries, true);
       else jobs.end(name, job, tries, { is: "cancelled", reason: PARENT_CANCELLED });
-      turn.bytes += kv?.value.length ?? 0;
+      turn.bytes += bytes;
       served++;
       continue;
     }
@@ -244,14 +258,19 @@ function serveTenant(
     jobs.delete(ranges.ready(tenant) + rest);
     served++;
     if (job === undefined) tenants.track(tenant, name, "");
-    if (kv === undefined || job === undefined) continue;
-    turn.bytes += kv.value.length;
+    if (job === undefined) continue;
     if (startsAt !== undefined) {
       jobs.delay(name, { ...tries, slot: true }, startsAt, dueAtOf(job, tries));
       continue;
     }
-    taken.push(storeClaim(jobs, wanted, name, job, tries));
+    turn.bytes += bytes;
     turn.bulkLeft -= bulk;
+    const whole = jobs.withPayload(name, job);
+    if (whole.isUnreadable === true) {
+      jobs.setAside(name, job, tries, true);
+      continue;
+    }
+    taken.push(storeClaim(jobs, wanted, name, whole, tries));
     noteStart(jobs, name, job, ticketAfter(served));
     // The next job of its key may now be ready, and come before the rest of this scan.
     if ((job.slots ?? 1) > 1) break;
@@ -260,8 +279,8 @@ function serveTenant(
 }
 
 /** Measures the data that a worker receives with a job. */
-export function payloadBulk(jobs: Jobs, name: string, { payload }: Job): number {
-  return bulkOf(jobs.owner?.dataOf(name, payload) ?? payload);
+export function payloadBulk(jobs: Jobs, name: string, { payload, payloadBytes }: Job): number {
+  return payloadBytes ?? bulkOf(jobs.owner?.dataOf(name, payload) ?? payload);
 }
 
 /** Queues a ready job again if its owner leaves it to other workers. Returns true if so. */

@@ -31,7 +31,7 @@ export const queueDescriptor: Descriptor = {
     "all jobs are kept in memory: about 320 bytes per job, plus the payload",
   ],
   layout: [
-    "q/<name>/j<job>: JSON record, plus one of these state entries:",
+    "q/<name>/j<job>: JSON record, J<job>: a payload over 1 KiB, plus one of these state entries:",
     "r<tenant>/<priority><job> ready, d<instant><job> delayed, p<key>/<job> parked, h<job> blocked, c<worker>/<job> claimed, f<instant><job> failed, e<instant><job> done",
   ],
   examples: [

@@ -1,7 +1,7 @@
 /** Replaces the payload of a failed or delayed job, in the transaction that retries it. */
 import type { FoundJob, Jobs } from "./jobs.ts";
 import { freeSlot } from "./key-slots.ts";
-import { jobRecord, type JobRequest, keys, requireRoom } from "./layout.ts";
+import { jobRecord, type JobRequest, keys } from "./layout.ts";
 import { keepNoticeThroughRetry } from "./notices.ts";
 
 /** An edit that adds up to this many bytes may use the reserve, to help a full store drain. */
@@ -22,12 +22,15 @@ export function editJob(
   const { weight = tenant === old.tenant ? old.weight : undefined } = given;
   const ordering = key !== old.key && { key, slots, rate };
   const editedAt = Math.max(jobs.tx.now, (old.editedAt ?? 0) + 1);
-  const job = { ...old, payload, editedAt, tenant, weight, ...ordering, end: undefined };
-  const stored = jobRecord.encode(job);
-  requireRoom(jobs.tx, stored);
-  const growth = stored.length - (jobs.get(keys.job(name))?.value.length ?? 0);
-  if (growth <= CORRECTION_BYTES + STAMP_BYTES) jobs.tx.useReserve("work");
-  keepNoticeThroughRetry(jobs, name, old, () => jobs.put(keys.job(name), stored));
+  const { payloadBytes, ...rest } = old;
+  const job = { ...rest, payload, editedAt, tenant, weight, ...ordering, end: undefined };
+  const oldBytes = (jobs.get(keys.job(name))?.value.length ?? 0) + (payloadBytes ?? 0);
+  if (jobRecord.encode(job).length - oldBytes <= CORRECTION_BYTES + STAMP_BYTES)
+    jobs.tx.useReserve("work");
+  keepNoticeThroughRetry(jobs, name, old, () => {
+    if (payloadBytes !== undefined) jobs.delete(keys.payload(name));
+    jobs.putWithPayload(name, job);
+  });
   if (tenant !== old.tenant) jobs.tenants.track(old.tenant, name, "");
   if (ordering && tries.slot && old.key !== undefined) freeSlot(jobs, name, old.key);
   // A late outcome of the old payload must not end the job.

@@ -236,7 +236,7 @@ function updateParent(jobs: Jobs, name: string, family: Family): void {
   const blocked = family.openUntil === undefined ? jobs.get(keys.blocked(name)) : undefined;
   if (blocked === undefined) return;
   if (family.failing > 0) return jobs.settleAt(jobs.tx.now, name);
-  const job = family.pending === 0 || family.starting > 0 ? jobs.header(name) : undefined;
+  const job = family.pending === 0 || family.starting > 0 ? jobs.job(name) : undefined;
   if (job === undefined) return;
   jobs.delete(keys.blocked(name));
   const tries = { ...triesOf(blocked.value), dueAt: Math.max(family.runAt, jobs.tx.now) };

@@ -5,7 +5,7 @@
  * Invariants:
  * - I1 Each job has a record and exactly one state entry.
  * - I2 An unreadable record is never rewritten. Only a cancellation deletes it.
- * - I3 The end of a job parses no large payload of another job.
+ * - I3 A large payload is written once. It is read only for a worker, a notice or a user.
  */
 import { after, type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
@@ -41,9 +41,9 @@ import {
   type JobState,
   keys,
   type Notes,
+  payloadRecord,
   queueOf,
   ranges,
-  readHeader,
   readJob,
   requireRoom,
   RETIRED_TURN,
@@ -82,8 +82,8 @@ const LATE_SHARE = 1 / 64;
  * last job still fits.
  */
 const PAGE_KEYS = 44;
-/** A record below this size is parsed whole, because the step may need its payload later. */
-const SMALL_BYTES = 1_024;
+/** A larger payload gets a key of its own. For a smaller one, that key would cost more than it saves. */
+const INLINE_BYTES_MAX = 1_024;
 const SALT_LENGTH = 10;
 /** The parsed policy of a record. The steps of a batch share the record. */
 const APPLIED = new WeakMap<object, { readonly prefix: string; readonly policy: QueuePolicy }>();
@@ -137,6 +137,8 @@ export interface QueueArgs {
 export interface RipenArgs extends QueueArgs {
   /** If set, the deadline applies a new policy instead. It has reached this tenant. */
   readonly reviewed?: string | undefined;
+  /** If set, the deadline deletes the payload of this deleted job instead. */
+  readonly orphan?: string | undefined;
 }
 
 export interface SettleArgs extends QueueArgs {
@@ -199,6 +201,8 @@ export class Jobs {
   readonly history: History = new History(this);
   /** Set during a turn. Jobs that become ready wake nobody, because that turn may claim them. */
   isInTurn = false;
+  /** Set in a turn that passes a transfer. It leaves the deletion of large payloads to a deadline. */
+  isPassing = false;
   /** Set in a step that deletes the queue. Its jobs leave no endings. */
   isDeleting = false;
   /** Set during a worker's turn. That worker gets the failures that its reports cause. */
@@ -322,19 +326,20 @@ export class Jobs {
     return this.tx.range(from, prefixEnd(from), { limit: 1, reverse: true })[0];
   }
 
+  /** Returns a job without its payload, if that is large. */
   job(name: string): Job | undefined {
     const kv = this.get(keys.job(name));
     return kv && this.parse(name, kv);
   }
 
-  /** Returns a job that may lack its payload, and so must not be stored. */
-  header(name: string): Job | undefined {
-    const kv = this.get(keys.job(name));
-    const header = kv && kv.value.length >= SMALL_BYTES ? readHeader(kv.value) : undefined;
-    return header ?? (kv && this.parse(name, kv));
+  /** Returns the job with its payload. The result is unreadable if the payload is. */
+  withPayload(name: string, job: Job): Job {
+    if (job.payloadBytes === undefined) return job;
+    const kv = this.get(keys.payload(name));
+    return { ...job, ...((kv && payloadRecord.read(kv)) ?? { isUnreadable: true }) };
   }
 
-  /** Decodes a job's record, at most once in a step. A request can parse only three large ones. */
+  /** Decodes a job's record, at most once in a step. A large result makes that costly. */
   parse(name: string, { value }: KeyValue): Job {
     const known = this.#parsed.get(name);
     if (known?.value === value) return known.job;
@@ -343,7 +348,19 @@ export class Jobs {
     return job;
   }
 
-  /** Stores a changed record that the step may read again. */
+  /** Stores a job with a new payload. Throws TOO_LARGE. */
+  putWithPayload(name: string, job: Job): void {
+    const value = jobRecord.encode(job);
+    requireRoom(this.tx, value);
+    // An owner reads the payloads of its jobs at each event, and keeps them small.
+    const mayBeLarge = value.length > INLINE_BYTES_MAX && this.owner === undefined;
+    const apart = mayBeLarge ? payloadRecord.encode({ payload: job.payload }) : "";
+    if (apart.length <= INLINE_BYTES_MAX) return this.put(keys.job(name), value);
+    this.put(keys.payload(name), apart);
+    this.putJob(name, { ...job, payload: undefined, payloadBytes: apart.length });
+  }
+
+  /** Stores a changed record. `job` must not be a result of `withPayload`. */
   putJob(name: string, job: Job): void {
     const value = jobRecord.encode(job);
     this.put(keys.job(name), value);
@@ -469,8 +486,8 @@ export class Jobs {
    * Finds a job and its state. For a running job, `tries` is left empty, because finding it would
    * require a search of all workers.
    */
-  find(name: string, read: "job" | "header" = "job"): FoundJob | undefined {
-    const job = this[read](name);
+  find(name: string): FoundJob | undefined {
+    const job = this.job(name);
     if (job === undefined) return undefined;
     const { end, tenant = "", priority, key } = job;
     const at = (state: JobState, entry: string, runAt?: number): FoundJob | undefined => {
@@ -552,10 +569,8 @@ export class Jobs {
       });
     const [name, job] = [jobName(number), { ...given, addedAt: this.tx.now }];
     if (runAt > this.tx.now) job.dueAt = runAt;
-    const stored = jobRecord.encode(job);
-    requireRoom(this.tx, stored);
+    this.putWithPayload(name, job);
     this.put(keys.lastNumber, String(number));
-    this.put(keys.job(name), stored);
     this.giveId(name, job.id, earlier);
     if (this.owner === undefined) this.history.count("added");
     this.tenants.track(job.tenant, name, "", "");
@@ -576,7 +591,7 @@ export class Jobs {
     const [, earlier] = this.holdersOf(job.id);
     // Only a damaged id names a job that has ended. A step without room for that job trusts the id.
     const trustsId = this.used.bytes > READ_BYTES_MAX / 2;
-    if (earlier !== undefined && (trustsId || this.find(earlier, "header")?.state === "running"))
+    if (earlier !== undefined && (trustsId || this.find(earlier)?.state === "running"))
       return this.addEntry(keys.parkedForId(name), name, tries, job.tenant);
     if (key !== undefined && slot !== true && !takeSlot(this, name, key, job.slots))
       return this.addEntry(keys.parked(key, name), name, tries, job.tenant);
@@ -632,6 +647,8 @@ export class Jobs {
     const keepMs = is === "done" ? keepResultMs : keepFailedMs;
     const reason = this.isCancelled(name) ? this.cancelReason(name) : undefined;
     if (reason !== undefined) this.delete(keys.cancelled(name));
+    // The notice may need the payload after the job is deleted.
+    if (is === "failed" && this.owner === undefined) addNotice(this, name, job, tries);
     const why = is === "failed" ? tries.error : (reason ?? end.reason);
     if (this.owner === undefined && job.end === undefined)
       this.history.ended(name, job, tries, end.isReplaced ? "replaced" : is, why);
@@ -642,7 +659,7 @@ export class Jobs {
     if (is !== "cancelled" && keepMs > 0) {
       if (is === "failed") countFailed(this, job, 1);
       const until = this.tx.now + keepMs;
-      this.put(keys.job(name), jobRecord.encode({ ...job, end: { is, result, until } }));
+      this.putJob(name, { ...job, end: { is, result, until } });
       this.addEntry(keys.timed(is, until, name), name, tries, job.tenant);
       this.scheduleRipen(is, until);
     } else if (is === "done") this.forget(name, job);
@@ -656,15 +673,14 @@ export class Jobs {
       result,
       error: is === "failed" ? tries.error : undefined,
     });
-    if (this.owner !== undefined) this.owner.ended(name, job, tries, end);
-    else if (is === "failed") addNotice(this, name, job, tries);
+    this.owner?.ended(name, job, tries, end);
   }
 
   /** If a later job has taken this job's id and waits for it, admits that later job. */
   #handOverId(name: string, { id }: Job): void {
     const [latest = "", earlier] = this.holdersOf(id);
     if (earlier !== name) return;
-    const [next, parked] = [this.header(latest), this.get(keys.parkedForId(latest))];
+    const [next, parked] = [this.job(latest), this.get(keys.parkedForId(latest))];
     this.giveId((next ?? endingOf(this, latest)) === undefined ? name : latest, id);
     if (next === undefined || parked === undefined) return;
     this.delete(keys.parkedForId(latest));
@@ -672,7 +688,8 @@ export class Jobs {
   }
 
   /**
-   * Lists an unreadable job as failed until a user retries or cancels it. Its parent keeps waiting.
+   * Lists a job as failed until a user retries or cancels it, because its record or its payload is
+   * unreadable. Its parent keeps waiting.
    * The caller must already have deleted the job's state entry.
    */
   setAside(name: string, job: Job, tries: Tries, hasSlot: boolean): void {
@@ -680,7 +697,8 @@ export class Jobs {
     if (refusedAt !== undefined) this.delete(keys.refused(name));
     if (this.isCancelled(name))
       return this.end(name, job, { count, tenant }, { is: "cancelled" }, hasSlot);
-    const error = `this version cannot read the record ${text((this.prefix + keys.job(name)) as Bytes)}`;
+    const key = job.isUnreadable === true ? keys.job(name) : keys.payload(name);
+    const error = `this version cannot read the record ${text((this.prefix + key) as Bytes)}`;
     this.addEntry(SET_ASIDE + name, name, { count, lost, error, wasClaimed, tenant }, job.tenant);
     this.#handOverId(name, job);
     if (job.key !== undefined && hasSlot) freeSlot(this, name, job.key);
@@ -694,9 +712,18 @@ export class Jobs {
     }
     if (job.isParent === true) detachChildren(this, name, cancelsChildren);
     if (job.hasNotes === true) this.delete(keys.notes(name));
+    if (job.payloadBytes !== undefined || job.isUnreadable) this.#deletePayload(name, job);
     this.delete(keys.job(name));
     this.tenants.track(job.tenant, name, "");
     if (how === undefined || !storeEnding(this, name, job, how)) this.dropId(name, job.id);
+  }
+
+  /** A client without a copy of the payload may have to download it in order to delete it. */
+  #deletePayload(name: string, { payloadBytes = 0 }: Job): void {
+    const [{ tx, prefix }, key] = [this, keys.payload(name)];
+    this.used.bytes += payloadBytes;
+    if (!this.isPassing) return this.delete(key);
+    tx.setDeadline(tx.now, prefix + key, this.deadlines.ripen, { prefix, orphan: name });
   }
 
   /** Sets the deadline that applies a new policy to the backlog, and to the tenants after `reviewed`. */

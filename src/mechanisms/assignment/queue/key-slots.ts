@@ -55,7 +55,7 @@ export function takeSlot(jobs: Jobs, name: string, key: string, slots = 1): bool
 /** Returns the job that took a slot of `key` most recently, unless it has ended. */
 export function slotHolder(jobs: Jobs, key: string): string | undefined {
   const name = jobName(keyUsage(jobs, key).holder);
-  const job = jobs.header(name);
+  const job = jobs.job(name);
   return job === undefined || job.end !== undefined ? undefined : name;
 }
 
@@ -106,7 +106,7 @@ function withoutBar(usage: KeyUsage, name: string): KeyUsage {
 /** Stores the usage of a key, and gives a slot to the first parked job if there is room. */
 function unpark(jobs: Jobs, key: string, usage: KeyUsage): void {
   for (const { rest: name, value } of jobs.scan(ranges.parked(key), UNPARK_MAX)) {
-    const job = jobs.header(name);
+    const job = jobs.job(name);
     if (job !== undefined && !hasRoom(usage, job.slots)) break;
     jobs.delete(keys.parked(key, name));
     if (job === undefined) continue;

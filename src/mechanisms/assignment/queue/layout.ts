@@ -13,6 +13,7 @@
  * - `e<instant><job>`: done, and kept until the instant.
  *
  * Other keys:
+ * - `J<job>`: a large payload. It is kept apart, so that changes to the record do not upload it again.
  * - `n`: the last job number assigned.
  * - `nr`: the number of claimed jobs. It exists only once `concurrency` needs it, and while it is not 0.
  * - `nd`: the highest job number that a deletion of the queue has reached.
@@ -125,6 +126,7 @@ export const ranges = {
 /** The keys that the header describes. `job` is a job's name, and `key` is an ordering key. */
 export const keys = {
   job: (job: string): string => ranges.jobs + job,
+  payload: (job: string): string => `J${job}`,
   ready: (tenant: string, priority: number | undefined, job: string): string =>
     ranges.ready(tenant) + priorityText(priority) + job,
   timed: (kind: TimedKind, atMs: number, jobOrKey: string): string =>
@@ -169,7 +171,10 @@ export const refFields = { prefix: is.prefix, name: is.key };
 export type JobRef = is.Shape<typeof refFields>;
 
 export interface Job {
+  /** If the job has `payloadBytes`, only `Jobs.withPayload` sets this. */
   readonly payload?: unknown;
+  /** The size of a payload that has a key of its own. */
+  readonly payloadBytes?: number | undefined;
   readonly addedAt: number;
   /** When `retry` last replaced the payload. Each edit gets a later time. */
   readonly editedAt?: number | undefined;
@@ -206,7 +211,7 @@ export interface Job {
    */
   readonly isParent?: boolean | undefined;
   readonly hasNotes?: boolean | undefined;
-  /** Set by `readJob` if the record is unreadable. Such a job is never run or stored. */
+  /** Set if the record or the payload is unreadable. Such a job is never run or stored. */
   readonly isUnreadable?: true | undefined;
   /** How the job ended. `until` is when the record is deleted, in ms. */
   readonly end?:
@@ -244,7 +249,7 @@ export const tenantFields = {
 };
 
 export const PRIORITY_MAX = 500;
-/** The transaction that ends a job stores it again, with its progress, log and 128 KiB of history. */
+/** Leaves room beside a payload for the job's progress, log and 128 KiB of history. */
 const JOB_MARGIN_BYTES: number = 512 << 10;
 /** What parsing a new job may cost. The rest of a record's budget is for its end. */
 export const JOB_STEPS_MAX: number = 0.9 * RECORD_STEPS_MAX;
@@ -297,6 +302,7 @@ export const addFields: is.FieldsOf<Start & { readonly job: JobRequest }> = {
 
 const jobFields: is.FieldsOf<Omit<Job, "isUnreadable">> = {
   ...requestFields,
+  payloadBytes: is.optional(is.count),
   slots: is.optional(is.positive),
   rate: is.optional(rateSchema),
   retry: is.list(is.durationMs, 3),
@@ -312,19 +318,14 @@ const jobFields: is.FieldsOf<Omit<Job, "isUnreadable">> = {
   ),
 };
 
-const codec: StoredRecord<Job> = record("job", is.struct<Omit<Job, "isUnreadable">>(jobFields));
-
-/** Stores the payload last, for `readHeader`. */
-export const jobRecord: StoredRecord<Job> = {
-  ...codec,
-  encode: ({ payload, ...header }) => codec.encode(Object.assign(header, { payload })),
-};
-
-/** Decodes the fields before the payload. Returns undefined unless they are a valid job. */
-export function readHeader(value: Bytes): Job | undefined {
-  const end = value.indexOf(',"payload":');
-  return end < 0 ? undefined : codec.read({ value: `${value.slice(0, end)}}` as Bytes });
-}
+export const jobRecord: StoredRecord<Job> = record(
+  "job",
+  is.struct<Omit<Job, "isUnreadable">>(jobFields),
+);
+export const payloadRecord: StoredRecord<Pick<Job, "payload">> = record(
+  "job",
+  is.shape({ payload: is.json }),
+);
 
 /**
  * Decodes a job. For an unreadable record, returns the fields that are still valid. They let the
@@ -435,10 +436,10 @@ export function claimText(job: Job, before: Tries, startedAt: number): Bytes {
 
 export const PLAIN = "!";
 
-function isPlain({ id, key, tenant, parent, isParent, hasNotes, keep }: Job): boolean {
-  return (
-    (id ?? key ?? tenant ?? parent ?? isParent ?? hasNotes) === undefined && (keep[0] ?? 0) === 0
-  );
+function isPlain(job: Job): boolean {
+  const { id, key, tenant, parent, isParent, hasNotes, payloadBytes, keep } = job;
+  const needs = id ?? key ?? tenant ?? parent ?? isParent ?? hasNotes ?? payloadBytes;
+  return needs === undefined && (keep[0] ?? 0) === 0;
 }
 
 const NO_TRIES: Tries = { count: 0 };

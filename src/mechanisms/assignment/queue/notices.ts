@@ -57,34 +57,42 @@ export interface FailedJob {
 export function addNotice(jobs: Jobs, name: string, job: Job, tries: Tries): void {
   const [{ count: attempt, lost = 0, error = "" }, { tenant, key }] = [tries, job];
   const attempts = maxAttemptsOf({ attempts: Math.ceil(job.retry[0] ?? 1), lost });
-  const [{ payload, addedAt, plannedAt, id, keep }, { tx, prefix, reporter }] = [job, jobs];
+  const [{ addedAt, plannedAt, id, keep }, { tx, prefix, reporter }] = [job, jobs];
   const keepMs = Math.max(KEEP_MS_MIN, keep[1] ?? 0);
-  const isCopied = keepMs !== keep[1] && jsonBytes(payload) <= PAYLOAD_BYTES_MAX;
-  const [copy, worker] = [isCopied ? { payload } : undefined, reporter?.worker];
+  const [copy, worker] = [isOutlasted(job) ? copyOf(jobs, name, job) : undefined, reporter?.worker];
   const facts = { attempt, attempts, addedAt, editedAt: job.editedAt, plannedAt, id, tenant, key };
   const notice: Notice = { error, ...facts, copy, worker };
   const rest = encodeInstant(tx.now + keepMs) + name;
   jobs.putJson(NOTICES + rest, notice);
   // A notice that outlasts its job needs its own deadline. Other notices are deleted with the job.
-  if (keepMs !== keep[1])
+  if (isOutlasted(job))
     tx.setDeadline(instantOf(rest), prefix + NOTICES + rest, jobs.deadlines.ripen, { prefix });
   if (reporter === undefined) jobs.idle.wake();
   else reporter.failures.push(failedJob(rest, notice, undefined, jobs.salt()));
 }
 
+/** Reports whether the notice of a failure would last longer than the job. */
+export function isOutlasted({ keep }: Job): boolean {
+  return (keep[1] ?? 0) < KEEP_MS_MIN;
+}
+
+function copyOf(jobs: Jobs, name: string, job: Job): Notice["copy"] {
+  if ((job.payloadBytes ?? jsonBytes(job.payload)) > PAYLOAD_BYTES_MAX) return undefined;
+  return payloadOf(jobs, name, job);
+}
+
+function payloadOf(jobs: Jobs, name: string, job: Job): Notice["copy"] {
+  const { payload, isUnreadable } = jobs.withPayload(name, job);
+  return isUnreadable && payload === undefined ? undefined : { payload };
+}
+
 /** Calls `remove`, which replaces or retries a failed job. An unconfirmed notice stays, with a copy of the payload. */
-export function keepNotice(
-  jobs: Jobs,
-  name: string,
-  { end, payload }: Job,
-  remove: () => void,
-): void {
-  const key = NOTICES + encodeInstant(end?.until ?? 0) + name;
+export function keepNotice(jobs: Jobs, name: string, job: Job, remove: () => void): void {
+  const key = NOTICES + encodeInstant(job.end?.until ?? 0) + name;
   const notice = jobs.getJson(key, noticeSchema);
+  const copy = notice && copyOf(jobs, name, job);
   remove();
-  if (notice === undefined) return;
-  const copy = jsonBytes(payload) <= PAYLOAD_BYTES_MAX ? { payload } : undefined;
-  jobs.putJson(key, { ...notice, copy });
+  if (notice !== undefined) jobs.putJson(key, { ...notice, copy });
 }
 
 /**
@@ -123,9 +131,11 @@ export function takeNotices(
     const notice = readJson(value, noticeSchema);
     if (notice === undefined) jobs.delete(NOTICES + rest);
     else if ((notice.worker ?? worker) === worker || !jobs.hasWorker(notice.worker ?? "")) {
-      const job = notice.copy === undefined ? jobs.job(afterInstant(rest)) : undefined;
+      const name = afterInstant(rest);
+      const job = notice.copy === undefined ? jobs.job(name) : undefined;
       // After an edit, the job no longer has the payload that failed.
-      const source = notice.copy ?? (job?.editedAt === notice.editedAt ? job : undefined);
+      const isSame = job !== undefined && job.editedAt === notice.editedAt;
+      const source = isSame ? payloadOf(jobs, name, job) : notice.copy;
       jobs.putJson(NOTICES + rest, { ...notice, worker });
       failures.push(failedJob(rest, notice, source, jobs.salt(worker)));
       bytes += jsonBytes(source?.payload);

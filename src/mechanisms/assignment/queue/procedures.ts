@@ -69,8 +69,10 @@ import {
   keys,
   newJobSchema,
   notesSchema,
+  payloadRecord,
   ranges,
   refFields,
+  SET_ASIDE,
   STATE_LETTERS,
   TIMED_KINDS,
   type Tries,
@@ -221,8 +223,7 @@ type StepReply =
   | Taken
   | Renewed
   | Swept
-  /** `revision` is that of the job's record. It is set if a large payload was omitted. */
-  | { readonly is: "found"; readonly found: FoundJob; readonly revision?: number | undefined }
+  | { readonly is: "found"; readonly found: FoundJob }
   /** `started` is true if a worker has claimed the cancelled job, now or earlier. */
   | { readonly is: "ok"; readonly duplicate?: boolean | undefined; readonly started?: boolean }
   /** There is no job to act on. `exists` is true if the job exists but is in the wrong state. */
@@ -238,15 +239,18 @@ type StepReply =
  * transaction may read and write 96 keys, and a delayed job needs 8.
  */
 const PAGE = 8;
-/** Reading a smaller record again costs less than checking first whether it has changed. */
-const LARGE_BYTES = 32 << 10;
 
 /** Releases jobs whose delay has passed, and deletes expired job records and rate-limit state. */
 export const ripen: Procedure<RipenArgs, void> = deadlineProcedure(
   "assignment/queue/ripen@3",
-  is.shape({ prefix: is.prefix, reviewed: is.optional(is.bytes) }),
-  (tx, { prefix, reviewed }) => {
+  is.shape({ prefix: is.prefix, reviewed: is.optional(is.bytes), orphan: is.optional(is.bytes) }),
+  (tx, { prefix, reviewed, orphan }) => {
     const jobs = jobsOf(tx, prefix);
+    if (orphan !== undefined) {
+      // After a deletion of the queue, a new job can have this number.
+      if (jobs.get(keys.job(orphan)) === undefined) jobs.delete(keys.payload(orphan));
+      return;
+    }
     if (reviewed !== undefined) {
       const last = jobs.tenants.review(reviewed);
       if (last !== reviewed || jobs.backlog.countPage()) jobs.scheduleReview(last);
@@ -497,14 +501,20 @@ function add(jobs: Jobs, step: Omit<AddStep, "do">): QueueReply {
 function ownerOf(jobs: Jobs, id: string | undefined, call: "add" | "replace") {
   const [name = "", earlier] = jobs.holdersOf(id);
   const found = name === "" ? undefined : jobs.find(name);
-  if (found?.job.isUnreadable === true) requireReadable(jobs, name);
+  requireReadable(jobs, found);
   const action = ACTIONS[phaseOf(jobs, found)][call];
   return { name, found, action, running: action === "follow" ? name : earlier };
 }
 
-function requireReadable(jobs: Jobs, name: string): void {
-  const kv = jobs.get(keys.job(name));
-  if (kv !== undefined) jobRecord.decode(kv);
+/** Throws LAYOUT if a job's record is unreadable, or the payload for which it was set aside. */
+function requireReadable(jobs: Jobs, found: FoundJob | undefined): void {
+  if (found === undefined) return;
+  const { name, job, entry } = found;
+  const stored = (part: string) =>
+    jobs.get(part) ?? { key: (jobs.prefix + part) as Bytes, value: "" as Bytes };
+  if (job.isUnreadable === true) jobRecord.decode(stored(keys.job(name)));
+  if (job.payloadBytes !== undefined && entry === SET_ASIDE + name)
+    payloadRecord.decode(stored(keys.payload(name)));
 }
 
 /**
@@ -547,12 +557,8 @@ export function inspect(jobs: Jobs, name: string, omitsPayload = false): QueueRe
   const ahead =
     state === "parked" ? (jobs.holdersOf(job.id)[1] ?? slotHolder(jobs, job.key ?? "")) : undefined;
   const running = state === "running" ? runningAttempt(jobs, name) : undefined;
-  const all = { ...found, notes, ahead, ...running };
-  if (!omitsPayload) return { is: "found", found: all };
-  const { value = "", modRevision } = jobs.get(keys.job(name)) ?? {};
-  // Revision 0 stands for this transaction.
-  const revision = value.length < LARGE_BYTES || modRevision === 0 ? undefined : modRevision;
-  return { is: "found", found: { ...all, job: { ...job, payload: undefined } }, revision };
+  const shown = omitsPayload ? { ...job, payload: undefined } : jobs.withPayload(name, job);
+  return { is: "found", found: { ...found, job: shown, notes, ahead, ...running } };
 }
 
 /** Finds the worker that has claimed a job. */
@@ -628,7 +634,7 @@ function failureOf(job: Job, { error }: Tries): HowEnded | undefined {
  */
 function retry(jobs: Jobs, name: string, edit?: JobRequest, childrenFirst = false): QueueReply {
   const found = jobs.find(name);
-  if (found?.job.isUnreadable === true) requireReadable(jobs, name);
+  requireReadable(jobs, found);
   const action = ACTIONS[phaseOf(jobs, found)].retry;
   if (found === undefined || action === "refuse")
     return { is: "none", exists: found !== undefined };
@@ -657,7 +663,7 @@ function retry(jobs: Jobs, name: string, edit?: JobRequest, childrenFirst = fals
   if (childrenFirst && hasLeftovers(family)) return { is: "children", why: "they go first" };
   const { history, wasClaimed } = found.tries;
   jobs.removeEntry(found);
-  const store = (): void => jobs.put(keys.job(name), jobRecord.encode(job));
+  const store = (): void => jobs.putJob(name, job);
   if (edit !== undefined) Object.assign(job, editJob(jobs, found, edit).job);
   else keepNoticeThroughRetry(jobs, name, found.job, store);
   const tries = { count: 0, history, wasClaimed, tenant: job.tenant, dueAt: jobs.tx.now };

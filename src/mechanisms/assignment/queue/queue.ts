@@ -411,12 +411,12 @@ export class Queue<K extends string> extends Claims<unknown> {
   async result(id: string, options: WaitOptions = {}): Promise<JobResult> {
     requireCallOptions(this.#on.object, options, { waitMs: true });
     const call = { signal: options.signal, timeoutMs: options.timeoutMs };
-    const { found, ending, revision, policy = this.#definition } = await this.#look(id, call);
+    const { found, ending, policy = this.#definition } = await this.#look(id, call);
     const keepMs = (found ? found.job.keep[0] : policy.keepResultMs) ?? 0;
     if (keepMs === 0 && ending === undefined)
       throw this.#on.invalid("keeps no results", "Define the queue with keepResultMs.");
     if (found === undefined) return this.#refusalOf(id, ending);
-    const end = await this.#awaitEnd(found, revision, options);
+    const end = await this.#awaitEnd(found, options);
     if (end === undefined) return { ok: false, reason: "timeout", why: `${id} has not ended` };
     if (end !== "gone" && end.is === "done") {
       const what = { item: `${this.#on.itemName} ${id}`, name: "its result" };
@@ -428,21 +428,18 @@ export class Queue<K extends string> extends Claims<unknown> {
     return this.#refusalOf(id, last.ending ?? (end === "gone" ? undefined : failure));
   }
 
-  /** With the `revision` of the job's record, it reads the payload only after a change. */
   async #awaitEnd(
     { name, job }: FoundJob,
-    revision: number | undefined,
     options: WaitOptions,
   ): Promise<FoundJob["job"]["end"] | "gone"> {
     const key = this.#on.key(keys.job(name));
     const check = (kv: KeyValue | undefined) => {
-      if (kv?.value === "" && kv.modRevision === revision) return undefined;
       const stored = kv && jobRecord.decode(kv);
       return stored?.addedAt === job.addedAt ? stored.end : "gone";
     };
     // Reading the record throws the error that explains what is wrong with it.
     if (job.isUnreadable === true) return await waitForKey(this.#on, key, options, check);
-    return job.end ?? (await waitForKey(this.#on, key, options, check, undefined, revision));
+    return job.end ?? (await waitForKey(this.#on, key, options, check));
   }
 
   #refusalOf(id: string, ending: Pick<Ending, "is" | "why"> | undefined): JobResult {
@@ -753,7 +750,6 @@ function toAccepted(reply: QueueReply): Accepted {
 /** A job, or how it has ended if it was deleted. */
 interface Looked extends Pick<QueueReply, "policy"> {
   readonly found?: FoundJob;
-  readonly revision?: number | undefined;
   /** See `numberedSince`. */
   readonly since?: number | undefined;
   readonly ending?: (Ending & { readonly name: string }) | undefined;

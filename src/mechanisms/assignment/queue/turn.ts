@@ -42,6 +42,8 @@ export interface Turn {
   readonly busyMs?: number | undefined;
   /** True if the worker is stopping, so its entry can be deleted. */
   readonly leaves?: boolean | undefined;
+  /** True if the turn uses the spare connection, and so must download nothing large. */
+  readonly isPassing?: boolean | undefined;
   /** If set, the worker claims only jobs with this priority. */
   readonly priority?: number | undefined;
   /** If set, the worker stops claiming at the first job with an id. See `Replacements`. */
@@ -95,6 +97,7 @@ const turnFields: is.FieldsOf<Turn> = {
   wantsFailures: is.optional(is.flag),
   busyMs: is.optional(is.count),
   leaves: is.optional(is.flag),
+  isPassing: is.optional(is.flag),
   priority: is.optional(is.integerBetween(-PRIORITY_MAX, PRIORITY_MAX)),
   stopsAtId: is.optional(is.flag),
   payloadMax: is.optional(is.count),
@@ -161,6 +164,7 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   const definition = leaves === true ? before?.definition : arrive(jobs, step.policy);
   const { claimMs, rate, tenantRate, keyRate } = jobs.policy;
   jobs.isInTurn = true;
+  jobs.isPassing = step.isPassing === true;
   jobs.idle.arrive(worker);
   confirmNotices(jobs, step.told ?? []);
   const { failures = [], isLarge = false } = step.wantsFailures ? takeNotices(jobs, worker) : {};
@@ -248,18 +252,21 @@ export function claimsOf(
   jobs: Jobs,
   { worker, knows, payloadMax = Infinity, isStopped }: KnownClaims,
 ): TurnResult {
-  let bulk = 0;
   const unknown = jobs
     .scan(ranges.claims(worker), CLAIMS_MAX)
     .flatMap(({ rest: name, value, modRevision: claim }) => {
       const job = knows[name] === claim ? undefined : jobs.job(name);
-      if (job === undefined || job.isUnreadable === true) return [];
-      const tries = triesOf(value);
-      const claimed = claimedJob(name, job, claim, tries.count, tries, jobs.salt());
-      if (isStopped === true) return { ...claimed, payload: undefined };
-      bulk += payloadBulk(jobs, name, job);
-      return claimed;
+      return job === undefined ? [] : { name, job, claim, tries: triesOf(value) };
     });
-  const reply = { is: "claimed", tokenBase: jobs.tx.tokenBase, jobs: unknown } as const;
-  return bulk > payloadMax ? { ...reply, jobs: [], hasMetLarge: true } : reply;
+  const reply = { is: "claimed", tokenBase: jobs.tx.tokenBase } as const;
+  let bulk = 0;
+  for (const { name, job } of isStopped === true ? [] : unknown)
+    bulk += payloadBulk(jobs, name, job);
+  if (bulk > payloadMax) return { ...reply, jobs: [], hasMetLarge: true };
+  const claimed = unknown.flatMap(({ name, job, claim, tries }) => {
+    const sent = isStopped === true ? { ...job, payload: undefined } : jobs.withPayload(name, job);
+    if (sent.isUnreadable === true) return [];
+    return claimedJob(name, sent, claim, tries.count, tries, jobs.salt());
+  });
+  return { ...reply, jobs: claimed };
 }

@@ -145,10 +145,8 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_
     });
   const claims = jobs.scan(ranges.claims(worker), page);
   for (const [at, { rest: name, value, modRevision }] of claims.entries()) {
-    // The size of a record counts before it is parsed, so that a large job begins a page.
-    const stored = jobs.get(keys.job(name));
     if (at > 0 && jobs.isPageFull) return again();
-    const job = stored && jobs.parse(name, stored);
+    const job = jobs.job(name);
     jobs.removeClaim(prefix + keys.claim(worker, name), value);
     if (job === undefined) continue;
     loseClaim(jobs, name, job, { ...triesOf(value), lostClaim: modRevision }, by, record?.claims);

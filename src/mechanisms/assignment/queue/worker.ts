@@ -38,6 +38,9 @@ type Request = kit.TurnRequest<JobTask, JobData>;
 
 /** How long a worker takes no jobs after a full store has refused its turn. */
 const FULL_PAUSE_MS = 1_000;
+const NOTHING: kit.Traffic = { up: 0, down: 0 };
+const SMALL: kit.Moves = { failedForGood: NOTHING, other: NOTHING };
+const SMALL_KEPT: kit.Moves = { ...SMALL, done: NOTHING };
 
 /** Takes turns for any primitive whose work is stored as jobs. `J` is the handler's argument. */
 export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData> {
@@ -102,6 +105,19 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     return task;
   }
 
+  /** `bulk` is that of the payload. Call it before the handler, which can change the payload. */
+  protected movesOf(job: ClaimedJob, bulk: number): kit.Moves {
+    const { payloadBytes: apart = 0, hasResult, isCopied } = job;
+    if (bulk === 0) return hasResult ? SMALL_KEPT : SMALL;
+    const inline = apart > 0 ? 0 : exactBulk(job.payload, bulk);
+    const failed = isCopied ? apart : inline;
+    return {
+      done: { up: hasResult ? inline : 0, down: inline },
+      failedForGood: { up: failed, down: failed },
+      other: { up: 0, down: inline },
+    };
+  }
+
   async turn(request: Request): Promise<kit.TurnReply<JobTask>> {
     const [{ itemName }, worker] = [this.#on, this.#name];
     this.#restMs = this.#on.layer.clock.rest?.(this.#endRest);
@@ -141,8 +157,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
         worker,
         tokenBase,
         bulk,
-        // Measure now, because the handler can change the payload.
-        keptBulk: job.hasResult && exactBulk(job.payload, bulk),
+        moves: this.movesOf(job, bulk),
         // Job numbers start again if the queue is deleted or a backup is restored.
         // An edited job is other work, so a handler of its old payload must not get its claim.
         key: `${name} ${job.addedAt} ${job.salt} ${job.editedAt}`,
@@ -198,7 +213,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     // The unanswered turn may already have claimed as many jobs as the worker can run.
     const want = this.#isReplyLost || isFull ? 0 : request.want;
     const [by, policy, restMs] = [processName(on), this.#ownPolicy, this.#restMs];
-    const step = { worker, by, policy, restMs, want, bulkMax, busyMs, leaves };
+    const isPassing = request.spare && true;
+    const step = { worker, by, policy, restMs, want, bulkMax, busyMs, leaves, isPassing };
     const notices = { told: request.told, wantsFailures: request.wantsFailures && !isFull };
     const [turn, reports] = [++this.#turn, [...progress, ...outcomes]];
     const order = { turn, mayPassFirst: turn > 1 && !this.#isRegistered ? true : undefined };

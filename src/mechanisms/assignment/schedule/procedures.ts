@@ -209,8 +209,8 @@ function requireAddable(tx: Tx, target: Target, { plan, last }: ScheduleState): 
   // A deleted schedule may have left a job with the same id.
   const name = jobs.ownerOf(utf8(jobId(target, at)));
   const old = name === undefined ? undefined : jobs.job(name);
-  if (old === undefined || old.end !== undefined) return;
-  if (JSON.stringify(old.payload) !== JSON.stringify(target.job.payload))
+  if (name === undefined || old === undefined || old.end !== undefined) return;
+  if (JSON.stringify(jobs.withPayload(name, old).payload) !== JSON.stringify(target.job.payload))
     throw fail("INVALID", {
       object: "schedule",
       what: `would never add this job, because job ${jobId(target, at)} has another payload and has not ended`,

@@ -65,7 +65,7 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string, isRevi
     }
     if (letter === "i" && value.length > 9)
       assert.ok(has(`i/${value.slice(9)}${rest}`), `${rest} is not in the index of rate waits`);
-    if ("ilmxy".includes(letter)) assert.ok(jobs.has(rest), `${letter}${rest} has no job`);
+    if ("ilmxyJ".includes(letter)) assert.ok(jobs.has(rest), `${letter}${rest} has no job`);
     if (letter === "m") {
       const outcomes = all.filter((each) => each.key.startsWith(`${prefix}o${rest}/`));
       const pending = outcomes.filter((each) => each.value.includes('"state":"pending"'));
@@ -90,6 +90,8 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string, isRevi
   }
   for (const name of jobs.keys())
     assert.equal(states.get(name)?.length, 1, `${name} is in ${String(states.get(name))}`);
+  for (const [name, { payloadBytes }] of jobs)
+    assert.equal(values.get(`J${name}`)?.length, payloadBytes, `the payload of ${name}`);
   const counter = all.find(({ key }) => key === `${prefix}nr`)?.value;
   const claims = [...held.values()].reduce((sum, count) => sum + count, 0);
   assert.equal(Number(counter ?? claims), claims, "the counter of claims");

@@ -18,6 +18,11 @@ export type View = ReadonlyMap<Entry, JobInfo<Payload>>;
 
 const ROLLBACK = new Error("rollback");
 
+/** Every third payload is large enough to get a key of its own. */
+function padBytesOf(n: number): number {
+  return n % 3 === 0 ? 1_100 : 0;
+}
+
 export class Operator {
   readonly #ledger: Ledger;
   readonly #queue: QueueHandle<Payload>;
@@ -42,7 +47,7 @@ export class Operator {
     // Guide: "`children` cannot be used with `replace` or `tx`."
     const replace = id !== undefined && children.length === 0 && spec.replace;
     const options = { id, replace, delayMs, priority, ...ledger.policyOf(spec) };
-    const payload = { n: job.n, pad: "x".repeat(spec.padBytes ?? 0) };
+    const payload = { n: job.n, pad: "x".repeat(spec.padBytes ?? padBytesOf(job.n)) };
     // Reference: with `tx`, a job whose id is in use "is dropped even though `add` returned
     // `duplicate: false`".
     const addBySql = this.#sqlFor(spec, payload, replace);
@@ -309,7 +314,8 @@ export class Operator {
     job.wasRetried = true;
     // Guide: callers without the definition "keep the old key and tenant".
     const queue = which % 2 === 0 ? this.#ledger.world.q.queue("jobs") : this.#queue;
-    const payload = { n: job.n, edits: (job.edits ?? 0) + 1 };
+    const edits = (job.edits ?? 0) + 1;
+    const payload = { n: job.n, edits, pad: "x".repeat(padBytesOf(job.n + edits)) };
     if ((await queue.retry(name, { payload })).ok) job.edits = payload.edits;
     const after = await this.#queue.get(name);
     const isTrue = after === undefined || after.payload?.edits === job.edits;

@@ -1,0 +1,51 @@
+/**
+ * Tells the outcomes of a connection's workers from a transfer. Both can block the connection, but
+ * an outcome that passes other outcomes only competes with them, and is uploaded twice.
+ *
+ * Invariant: the connection counts as free only while the turns in flight can explain the wait, and
+ * for at most `FREE_MS_MAX` after it was last seen to move.
+ */
+import type { Clock } from "../../base/ports/clock.ts";
+import { SLOWEST_BYTES_PER_SECOND } from "../../contract/send-window.ts";
+import { BLOCKED_MS } from "../../contract/spare.ts";
+
+/** Time for the next turn to begin, and for its round trip. */
+const GAP_MS = 250;
+const FREE_MS_MAX = 4_000;
+
+export class OwnUploads {
+  readonly #clock: Clock;
+  /** The bulk of the turn that each worker has in flight. */
+  readonly #sent = new Map<object, number>();
+  #movedAt = -Infinity;
+  #isSlow = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** The monotonic time until which a blocked connection does not show a transfer. */
+  get freeUntil(): number {
+    let bulk = 0;
+    for (const each of this.#sent.values()) bulk += each;
+    const neededMs = GAP_MS + (1_000 * bulk) / SLOWEST_BYTES_PER_SECOND;
+    return this.#movedAt + Math.min(neededMs, FREE_MS_MAX);
+  }
+
+  /** The monotonic time until which more turns at once would only delay each other. */
+  get fullUntil(): number {
+    return this.#isSlow ? this.#movedAt + FREE_MS_MAX : -Infinity;
+  }
+
+  begin(worker: object, bulk: number, isBlocked: boolean): void {
+    if (this.#sent.size === 0 && !isBlocked) this.#movedAt = this.#clock.monotonicMs();
+    this.#sent.set(worker, bulk);
+  }
+
+  /** `tookMs` is given if the turn has succeeded on the main connection. */
+  end(worker: object, tookMs?: number): void {
+    if (!this.#sent.delete(worker) || tookMs === undefined) return;
+    this.#movedAt = this.#clock.monotonicMs();
+    this.#isSlow = tookMs >= BLOCKED_MS;
+  }
+}
