@@ -447,3 +447,42 @@ test("[PROC-SPARE] many stopped workers share a slow link, and do not pass each 
   assert.ok(!link.link.passed.join("").includes('"is":"done"'));
   await clock.advance(60_000);
 });
+
+test("[PROC-SPARE] the final failure of a large payload passes a transfer, although its job is not kept", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepFailedMs: 0, retry: { attempts: 1 } };
+  for (const bytes of [200_000, 400_000]) await q.queue("q", policy).add("p".repeat(bytes));
+  const handler = () => clock.sleep(1_100).then(() => Promise.reject(new Error("no")));
+  const options = { signal: stop.signal, drainMs: 3_000, concurrency: 2, onError: () => {} };
+  const { done } = queue(on, "q", policy).work(handler, options);
+  await clock.advance(1_000);
+  link.block(60_000);
+  stop.abort();
+  await clock.runUntil(done);
+  assert.equal((await q.queue("q", policy).explain()).running, 0);
+  await clock.advance(1_000);
+  await checkQueue(q, "q");
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] with little time left, stopped workers pass a transfer that has just begun", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000 };
+  for (let n = 0; n < 10; n++) await q.queue("q", policy).add(n);
+  // A connection counts as blocked only a second after its transfer has begun.
+  const late = wrapped(on, (inner) => ({
+    spare: () => (clock.elapsedMs < 2_000 ? undefined : inner.spare?.()),
+  }));
+  const handler = () => clock.sleep(1_100 - clock.elapsedMs).then(() => "r".repeat(10_000));
+  const options = { signal: stop.signal, drainMs: 2_000 };
+  const workers = Array.from({ length: 10 }, () => queue(late, "q", policy).work(handler, options));
+  await clock.advance(1_000);
+  Object.assign(link, { timesOut: true }).block(60_000);
+  stop.abort();
+  await clock.advance(options.drainMs);
+  assert.equal((await q.queue("q", policy).explain()).running, 0);
+  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+  await clock.advance(120_000);
+});

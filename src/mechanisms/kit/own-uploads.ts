@@ -3,7 +3,8 @@
  * an outcome that passes other outcomes only competes with them, and is uploaded twice.
  *
  * Invariant: the connection counts as free only while the turns in flight can explain the wait, and
- * for at most `FREE_MS_MAX` after it was last seen to move.
+ * for at most `FREE_MS_MAX` after it was last seen to move. A stopped worker may be wrong about
+ * that, so it risks only `RISKED_SHARE` of its remaining time.
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import { SLOWEST_BYTES_PER_SECOND } from "../../contract/send-window.ts";
@@ -12,6 +13,7 @@ import { BLOCKED_MS } from "../../contract/spare.ts";
 /** Time for the next turn to begin, and for its round trip. */
 const GAP_MS = 250;
 const FREE_MS_MAX = 4_000;
+const RISKED_SHARE = 1 / 3;
 
 export class OwnUploads {
   readonly #clock: Clock;
@@ -25,11 +27,11 @@ export class OwnUploads {
   }
 
   /** The monotonic time until which a blocked connection does not show a transfer. */
-  get freeUntil(): number {
+  freeUntil(endsAt: number): number {
     let bulk = 0;
     for (const each of this.#sent.values()) bulk += each;
     const neededMs = GAP_MS + (1_000 * bulk) / SLOWEST_BYTES_PER_SECOND;
-    return this.#movedAt + Math.min(neededMs, FREE_MS_MAX);
+    return this.#movedAt + Math.min(neededMs, FREE_MS_MAX, RISKED_SHARE * (endsAt - this.#movedAt));
   }
 
   /** The monotonic time until which more turns at once would only delay each other. */

@@ -113,6 +113,8 @@ export function turnWindows(clock: Clock, connection: Keyspace): TurnWindows {
 }
 
 export class PendingOutcomes<A extends Reporter> {
+  /** The monotonic time at which a stopped worker's `drainMs` is over. */
+  endsAt: number = Infinity;
   readonly #clock: Clock;
   readonly #connection: Keyspace;
   readonly #ended = new Set<A>();
@@ -260,7 +262,9 @@ export class PendingOutcomes<A extends Reporter> {
    */
   get passesAfterMs(): number {
     const stays = !this.#passes && this.#sent.some(({ attempt }) => this.#isBulky(attempt));
-    const freeMs = stays ? Math.max(0, this.#windows.uploads.freeUntil - this.#sentAt) : 0;
+    const freeMs = stays
+      ? Math.max(0, this.#windows.uploads.freeUntil(this.endsAt) - this.#sentAt)
+      : 0;
     if (this.isSmall) return freeMs;
     const mayPass = this.#traffic.every((each) => isBelow(each, LARGE));
     const hasOutcome = this.#sent.some((item) => item.hasOutcome);
@@ -287,7 +291,7 @@ export class PendingOutcomes<A extends Reporter> {
     // If turns succeed without the spare connection, small ones would only wait more often.
     if (spare === undefined || (this.#passingLimit && spare.connectionError?.())) return [];
     const [passing, limit]: [Passing<A>[], Traffic] = [[], this.#passingLimit ?? PASSING];
-    const isFree = this.#clock.monotonicMs() < this.#windows.uploads.freeUntil;
+    const isFree = this.#clock.monotonicMs() < this.#windows.uploads.freeUntil(this.endsAt);
     let total = totalOf([]);
     for (const [attempt, size] of this.#fresh) {
       if (attempt.outcome === undefined || (isFree && this.#isBulky(attempt))) continue;
@@ -350,6 +354,11 @@ export class PendingOutcomes<A extends Reporter> {
     if (this.#isStopping) return;
     this.#isStopping = true;
     this.#deferredUntil = Math.min(this.#deferredUntil, this.#clock.monotonicMs() + DEFER_MS);
+  }
+
+  /** Makes the next turn one without items. */
+  renewFirst(): void {
+    this.#renewsFirst = "always";
   }
 
   endDrain(): void {

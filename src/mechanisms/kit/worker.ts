@@ -78,6 +78,8 @@ export const WORK_OPTIONS: OptionNames<WorkOptions> = {
 const DRAIN_MS = 25_000;
 /** With this much of `drainMs` left, a stopped worker no longer waits for room, unless the link is slow. */
 const HURRY_MS = 5_000;
+/** A turn without items has room to confirm at least this many failures. */
+const TOLD_MIN = 8;
 const TIMER_MS_MAX = 0x7fff_ffff;
 /** Even with short claims, the pause between failed turns grows to this. */
 const PAUSE_MS_MIN = 500;
@@ -150,8 +152,6 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #renewalDueAt = Infinity;
   /** An estimate of how many tasks can start within `START_MS`. */
   #startLimit = Infinity;
-  /** The monotonic time at which `HURRY_MS` are left after a stop. */
-  #lateAt = Infinity;
   /** Aborts the last turn that got extra time for a large outcome. */
   #longTurn: AbortController | undefined;
   /** True if a slow transfer has blocked the connection during the latest turn. */
@@ -251,12 +251,12 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   }
 
   #finishWithin(ms: number): void {
-    this.#lateAt = Math.min(this.#lateAt, this.#clock.monotonicMs() + ms - HURRY_MS);
+    this.#pending.endsAt = Math.min(this.#pending.endsAt, this.#clock.monotonicMs() + ms);
   }
 
   /** From this monotonic time on, outcomes do not wait for room. */
   get #hurriesAt(): number {
-    return Math.max(this.#lateAt, this.#pending.fullUntil);
+    return Math.max(this.#pending.endsAt - HURRY_MS, this.#pending.fullUntil);
   }
 
   async #loop(): Promise<void> {
@@ -288,7 +288,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         this.flush();
         // The outcomes of a turn that only waited behind a transfer are not to blame.
         if (isAborted && this.#gaveWay) continue;
-        if (this.#pending.refused(error, this.#wasBlocked) || isAborted) continue;
+        const isDifferent = this.#pending.refused(error, this.#wasBlocked);
+        // Confirmed failures make room in a full store, and a turn without items may use its reserve.
+        if (error.code === "QUOTA" && this.#failures.told(1).length > 0) this.#pending.renewFirst();
+        if (isDifferent || isAborted) continue;
         const isOutage = isTransient(error) && error.code !== "QUOTA";
         if (!this.#hasWorked && !isOutage && error.code !== "QUOTA") throw error;
         // The connection logs an outage once for all of its workers.
@@ -372,7 +375,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const starvedMs = isStarved ? Math.min(source.claimMs * RENEW_SHARE, STARVED_MS) : 0;
     this.#pollAt = this.#renewAt = Infinity;
     this.#wakeUps.turnBegins();
-    const [told, isWorking] = [this.#failures.told(room), !this.#stopping.signal.aborted];
+    const told = this.#failures.told(items.length === 0 ? Math.max(room, TOLD_MIN) : room);
+    const isWorking = !this.#stopping.signal.aborted;
     const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
     const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
     const { passesAfterMs } = this.#pending;

@@ -19,7 +19,6 @@ import {
 import { cancelledAncestorTest, PARENT_CANCELLED } from "./flows.ts";
 import type { FoundJob, Jobs } from "./jobs.ts";
 import { chargeKeyRate, chargeRate, noteStart } from "./key-slots.ts";
-import { isOutlasted } from "./notices.ts";
 import { promoteMessage } from "./outbox-order.ts";
 import type { Turn } from "./turn.ts";
 
@@ -52,8 +51,6 @@ export interface ClaimedJob extends Pick<
   readonly attempts: number;
   /** Set if the job's result is stored. */
   readonly hasResult?: true | undefined;
-  /** Set if a final failure copies a large payload into its notice. */
-  readonly isCopied?: true | undefined;
   readonly salt?: string | undefined;
 }
 
@@ -87,7 +84,6 @@ export function claimedJob(
     claimIsStart: job.rate !== undefined || (job.slots ?? 1) > 1 || undefined,
     attempts,
     hasResult,
-    isCopied: (payloadBytes !== undefined && isOutlasted(job)) || undefined,
     salt,
     payload,
     payloadBytes,

@@ -45,6 +45,7 @@ import {
   queueOf,
   ranges,
   readJob,
+  requireOneReply,
   requireRoom,
   RETIRED_TURN,
   SET_ASIDE,
@@ -55,7 +56,7 @@ import {
   triesText,
   workerOf,
 } from "./layout.ts";
-import { addNotice, type FailedJob } from "./notices.ts";
+import { addNotice, type FailedJob, sharesPayload } from "./notices.ts";
 import { Tenants } from "./tenants.ts";
 import {
   applyDefaults,
@@ -335,8 +336,12 @@ export class Jobs {
   /** Returns the job with its payload. The result is unreadable if the payload is. */
   withPayload(name: string, job: Job): Job {
     if (job.payloadBytes === undefined) return job;
+    return { ...job, ...(this.largePayload(name) ?? { isUnreadable: true }) };
+  }
+
+  largePayload(name: string): Pick<Job, "payload"> | undefined {
     const kv = this.get(keys.payload(name));
-    return { ...job, ...((kv && payloadRecord.read(kv)) ?? { isUnreadable: true }) };
+    return kv && payloadRecord.read(kv);
   }
 
   /** Decodes a job's record, at most once in a step. A large result makes that costly. */
@@ -360,11 +365,12 @@ export class Jobs {
     this.putJob(name, { ...job, payload: undefined, payloadBytes: apart.length });
   }
 
-  /** Stores a changed record. `job` must not be a result of `withPayload`. */
-  putJob(name: string, job: Job): void {
+  /** Stores a changed record, and returns its size. `job` must not be a result of `withPayload`. */
+  putJob(name: string, job: Job): number {
     const value = jobRecord.encode(job);
     this.put(keys.job(name), value);
     this.#parsed.set(name, { value, job });
+    return value.length;
   }
 
   /** Reports whether the job was cancelled while it was running. */
@@ -659,7 +665,8 @@ export class Jobs {
     if (is !== "cancelled" && keepMs > 0) {
       if (is === "failed") countFailed(this, job, 1);
       const until = this.tx.now + keepMs;
-      this.putJob(name, { ...job, end: { is, result, until } });
+      const bytes = this.putJob(name, { ...job, end: { is, result, until } });
+      if (result !== undefined) requireOneReply(job, tries, bytes);
       this.addEntry(keys.timed(is, until, name), name, tries, job.tenant);
       this.scheduleRipen(is, until);
     } else if (is === "done") this.forget(name, job);
@@ -712,14 +719,16 @@ export class Jobs {
     }
     if (job.isParent === true) detachChildren(this, name, cancelsChildren);
     if (job.hasNotes === true) this.delete(keys.notes(name));
-    if (job.payloadBytes !== undefined || job.isUnreadable) this.#deletePayload(name, job);
+    const isShared = (job.end ?? how)?.is === "failed" && sharesPayload(this, name, job);
+    if (!isShared && (job.payloadBytes !== undefined || job.isUnreadable))
+      this.deletePayload(name, job);
     this.delete(keys.job(name));
     this.tenants.track(job.tenant, name, "");
     if (how === undefined || !storeEnding(this, name, job, how)) this.dropId(name, job.id);
   }
 
   /** A client without a copy of the payload may have to download it in order to delete it. */
-  #deletePayload(name: string, { payloadBytes = 0 }: Job): void {
+  deletePayload(name: string, { payloadBytes = 0 }: Pick<Job, "payloadBytes">): void {
     const [{ tx, prefix }, key] = [this, keys.payload(name)];
     this.used.bytes += payloadBytes;
     if (!this.isPassing) return this.delete(key);

@@ -50,7 +50,7 @@
 import { after, text, utf8, type Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { RECORD_STEPS_MAX, requireParsable } from "../../../contract/budget.ts";
-import type { Tx } from "../../../contract/procedure.ts";
+import { type Tx, WRITE_BYTES_MAX } from "../../../contract/procedure.ts";
 import { type AttemptRecord, historySchema, LOST_BEFORE_ALONE } from "../../kit/attempt-history.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
 import { decodeKeyPart, prefixEnd } from "../../kit/name.ts";
@@ -251,6 +251,7 @@ export const tenantFields = {
 export const PRIORITY_MAX = 500;
 /** Leaves room beside a payload for the job's progress, log and 128 KiB of history. */
 const JOB_MARGIN_BYTES: number = 512 << 10;
+const REPLY_MARGIN_BYTES: number = 32 << 10;
 /** What parsing a new job may cost. The rest of a record's budget is for its end. */
 export const JOB_STEPS_MAX: number = 0.9 * RECORD_STEPS_MAX;
 export const PROGRESS_BYTES_MAX: number = 64 << 10;
@@ -266,6 +267,15 @@ export function requireBytes(tx: Tx, bytes: number, copies = 1): void {
   const most = (tx.writeBytesMax - JOB_MARGIN_BYTES) / copies;
   if (bytes <= most) return;
   const what = `the limit is ${most / 2 ** 20} MiB for a job`;
+  throw fail("TOO_LARGE", { object: "queue", what, remedy: "Store large data elsewhere." });
+}
+
+/** Throws TOO_LARGE unless one reply has room for all of a job. Its record has `bytes`. */
+export function requireOneReply(job: Job, tries: Tries, bytes: number): void {
+  const notes = job.hasNotes === true ? PROGRESS_BYTES_MAX + LOG_BYTES_MAX : 0;
+  const rest = (job.payloadBytes ?? 0) + notes + jsonBytes(tries.history) + REPLY_MARGIN_BYTES;
+  if (bytes + rest <= WRITE_BYTES_MAX) return;
+  const what = `the limit is ${WRITE_BYTES_MAX / 2 ** 20} MiB for a job with its result`;
   throw fail("TOO_LARGE", { object: "queue", what, remedy: "Store large data elsewhere." });
 }
 

@@ -5,6 +5,8 @@
  * Invariants:
  * - I1 One worker at a time holds a notice. If that worker's record is gone, any other may take it.
  * - I2 A notice expires, so a queue without workers does not collect them.
+ * - I3 A notice that outlasts its job shares the key of a large payload, until the job is retried.
+ *   Whichever of the two is deleted last deletes that key.
  */
 import { readJson } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
@@ -16,6 +18,7 @@ import {
   instantOf,
   type Job,
   jsonBytes,
+  keys,
   maxAttemptsOf,
   ranges,
   type Tries,
@@ -24,13 +27,17 @@ import {
 
 /** A notice lasts as long as its failed job is kept, and at least this long. */
 const KEEP_MS_MIN = 86_400_000;
-/** A notice that outlasts its job has a copy of a payload of up to this size. A saga's data fits. */
+/** A notice that outlasts its job keeps a payload of up to this size. A saga's data fits. */
 const PAYLOAD_BYTES_MAX = 300_000;
 /** The number of notices that a turn reads. */
 const PAGE = 4;
 const NOTICES = ranges.timed("notice");
+/** How a notice that shares a payload begins. Other notices can be too large to parse many of them. */
+const SHARING = '{"payloadBytes":';
 
 const noticeSchema = is.shape({
+  /** The size of the payload that it shares (I3). */
+  payloadBytes: is.optional(is.count),
   error: is.text,
   attempt: is.count,
   attempts: is.count,
@@ -58,32 +65,47 @@ export function addNotice(jobs: Jobs, name: string, job: Job, tries: Tries): voi
   const [{ count: attempt, lost = 0, error = "" }, { tenant, key }] = [tries, job];
   const attempts = maxAttemptsOf({ attempts: Math.ceil(job.retry[0] ?? 1), lost });
   const [{ addedAt, plannedAt, id, keep }, { tx, prefix, reporter }] = [job, jobs];
-  const keepMs = Math.max(KEEP_MS_MIN, keep[1] ?? 0);
-  const [copy, worker] = [isOutlasted(job) ? copyOf(jobs, name, job) : undefined, reporter?.worker];
+  const isOutlasted = (keep[1] ?? 0) < KEEP_MS_MIN;
+  const payloadBytes = isOutlasted && isKept(job) ? job.payloadBytes : undefined;
+  const copy = isOutlasted && payloadBytes === undefined ? copyOf(jobs, name, job) : undefined;
   const facts = { attempt, attempts, addedAt, editedAt: job.editedAt, plannedAt, id, tenant, key };
-  const notice: Notice = { error, ...facts, copy, worker };
-  const rest = encodeInstant(tx.now + keepMs) + name;
+  const notice: Notice = { payloadBytes, error, ...facts, copy, worker: reporter?.worker };
+  const rest = noticeOf(name, job, tx.now + (keep[1] ?? 0));
   jobs.putJson(NOTICES + rest, notice);
   // A notice that outlasts its job needs its own deadline. Other notices are deleted with the job.
-  if (isOutlasted(job))
+  if (isOutlasted)
     tx.setDeadline(instantOf(rest), prefix + NOTICES + rest, jobs.deadlines.ripen, { prefix });
   if (reporter === undefined) jobs.idle.wake();
   else reporter.failures.push(failedJob(rest, notice, undefined, jobs.salt()));
 }
 
-/** Reports whether the notice of a failure would last longer than the job. */
-export function isOutlasted({ keep }: Job): boolean {
-  return (keep[1] ?? 0) < KEEP_MS_MIN;
+/** Returns the end of a notice's key. `until` is when its failed job is deleted. */
+function noticeOf(name: string, { keep }: Job, until: number): string {
+  return encodeInstant(until + Math.max(0, KEEP_MS_MIN - (keep[1] ?? 0))) + name;
+}
+
+function isKept({ payload, payloadBytes }: Job): boolean {
+  return (payloadBytes ?? jsonBytes(payload)) <= PAYLOAD_BYTES_MAX;
 }
 
 function copyOf(jobs: Jobs, name: string, job: Job): Notice["copy"] {
-  if ((job.payloadBytes ?? jsonBytes(job.payload)) > PAYLOAD_BYTES_MAX) return undefined;
-  return payloadOf(jobs, name, job);
+  return isKept(job) ? payloadOf(jobs, name, job) : undefined;
+}
+
+function sharingNotice(jobs: Jobs, rest: string): Notice | undefined {
+  const value = jobs.get(NOTICES + rest)?.value;
+  return value?.startsWith(SHARING) ? readJson(value, noticeSchema) : undefined;
+}
+
+/** Reports whether the notice of a failed job still needs its payload. */
+export function sharesPayload(jobs: Jobs, name: string, job: Job): boolean {
+  if (job.payloadBytes === undefined) return false;
+  return sharingNotice(jobs, noticeOf(name, job, job.end?.until ?? jobs.tx.now)) !== undefined;
 }
 
 function payloadOf(jobs: Jobs, name: string, job: Job): Notice["copy"] {
-  const { payload, isUnreadable } = jobs.withPayload(name, job);
-  return isUnreadable && payload === undefined ? undefined : { payload };
+  if (job.payloadBytes !== undefined) return jobs.largePayload(name);
+  return job.isUnreadable && job.payload === undefined ? undefined : { payload: job.payload };
 }
 
 /** Calls `remove`, which replaces or retries a failed job. An unconfirmed notice stays, with a copy of the payload. */
@@ -105,13 +127,26 @@ export function keepNoticeThroughRetry(
   job: Job,
   store: () => void,
 ): void {
-  if (jobs.tx.room === "ample") keepNotice(jobs, name, job, store);
+  const isAmple = jobs.tx.room === "ample";
+  const rest = job.payloadBytes && job.end && noticeOf(name, job, job.end.until);
+  const sharing = rest && sharingNotice(jobs, rest);
+  if (sharing) {
+    const copy = isAmple ? copyOf(jobs, name, job) : undefined;
+    jobs.putJson(NOTICES + rest, { ...sharing, payloadBytes: undefined, copy });
+  }
+  if (isAmple && !sharing) keepNotice(jobs, name, job, store);
   else store();
+}
+
+export function deleteNotice(jobs: Jobs, rest: string): void {
+  const [name, notice] = [afterInstant(rest), sharingNotice(jobs, rest)];
+  if (notice && jobs.get(keys.job(name)) === undefined) jobs.deletePayload(name, notice);
+  jobs.delete(NOTICES + rest);
 }
 
 export function confirmNotices(jobs: Jobs, told: readonly string[]): void {
   for (const rest of told) {
-    jobs.delete(NOTICES + rest);
+    deleteNotice(jobs, rest);
     const dueAt = is.instantMs.read(instantOf(rest));
     if (dueAt !== undefined) jobs.tx.cancelDeadline(dueAt, jobs.prefix + NOTICES + rest);
   }
@@ -135,7 +170,8 @@ export function takeNotices(
       const job = notice.copy === undefined ? jobs.job(name) : undefined;
       // After an edit, the job no longer has the payload that failed.
       const isSame = job !== undefined && job.editedAt === notice.editedAt;
-      const source = isSame ? payloadOf(jobs, name, job) : notice.copy;
+      const kept = notice.payloadBytes === undefined ? notice.copy : jobs.largePayload(name);
+      const source = kept ?? (isSame ? payloadOf(jobs, name, job) : undefined);
       jobs.putJson(NOTICES + rest, { ...notice, worker });
       failures.push(failedJob(rest, notice, source, jobs.salt(worker)));
       bytes += jsonBytes(source?.payload);
@@ -152,7 +188,7 @@ export function wakeForNotices(jobs: Jobs): void {
 
 function failedJob(
   rest: string,
-  { error, copy: _copy, worker: _worker, ...facts }: Notice,
+  { error, payloadBytes: _bytes, copy: _copy, worker: _worker, ...facts }: Notice,
   source: Pick<Job, "payload"> | undefined,
   salt: string | undefined,
 ): FailedJob {

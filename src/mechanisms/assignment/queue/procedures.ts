@@ -84,7 +84,7 @@ import * as is from "../../kit/schema.ts";
 import { readJson } from "../../kit/record.ts";
 import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { keepNotice, keepNoticeThroughRetry } from "./notices.ts";
+import { deleteNotice, keepNotice, keepNoticeThroughRetry } from "./notices.ts";
 import { ACTIONS, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
 import { expireArgs, expireWorker, type Heartbeat, heartbeatSchema } from "./worker-records.ts";
@@ -263,7 +263,8 @@ export const ripen: Procedure<RipenArgs, void> = deadlineProcedure(
       left -= due.length;
       for (const { rest, value } of due) {
         if (jobs.isPageFull) return tx.setDeadline(tx.now, prefix, ripen, { prefix });
-        jobs.delete(ranges.timed(kind) + rest);
+        if (kind === "notice") deleteNotice(jobs, rest);
+        else jobs.delete(ranges.timed(kind) + rest);
         const name = afterInstant(rest);
         if (kind === "tenant") jobs.tenants.update(name);
         if (kind === "idleKey") expireKeyUsage(jobs, name);
@@ -663,7 +664,7 @@ function retry(jobs: Jobs, name: string, edit?: JobRequest, childrenFirst = fals
   if (childrenFirst && hasLeftovers(family)) return { is: "children", why: "they go first" };
   const { history, wasClaimed } = found.tries;
   jobs.removeEntry(found);
-  const store = (): void => jobs.putJob(name, job);
+  const store = (): void => void jobs.putJob(name, job);
   if (edit !== undefined) Object.assign(job, editJob(jobs, found, edit).job);
   else keepNoticeThroughRetry(jobs, name, found.job, store);
   const tries = { count: 0, history, wasClaimed, tenant: job.tenant, dueAt: jobs.tx.now };

@@ -107,13 +107,12 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
 
   /** `bulk` is that of the payload. Call it before the handler, which can change the payload. */
   protected movesOf(job: ClaimedJob, bulk: number): kit.Moves {
-    const { payloadBytes: apart = 0, hasResult, isCopied } = job;
+    const { payloadBytes, hasResult } = job;
     if (bulk === 0) return hasResult ? SMALL_KEPT : SMALL;
-    const inline = apart > 0 ? 0 : exactBulk(job.payload, bulk);
-    const failed = isCopied ? apart : inline;
+    const inline = payloadBytes === undefined ? exactBulk(job.payload, bulk) : 0;
     return {
       done: { up: hasResult ? inline : 0, down: inline },
-      failedForGood: { up: failed, down: failed },
+      failedForGood: { up: inline, down: inline },
       other: { up: 0, down: inline },
     };
   }

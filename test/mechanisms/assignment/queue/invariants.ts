@@ -33,6 +33,11 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string, isRevi
   );
   const values = new Map(all.map(({ key, value }) => [key.slice(prefix.length), value]));
   const has = (part: string): boolean => values.has(part);
+  const shared = [...values].flatMap(([part, value]) =>
+    part.startsWith("!") && value.startsWith('{"payloadBytes":') ? part.slice(10) : [],
+  );
+  for (const name of shared) assert.ok(has(`J${name}`), `the notice of ${name} has no payload`);
+  assert.equal(new Set(shared).size, shared.length, "notices that share one payload");
   const add = (map: Map<string, number>, name: string, by: number): void =>
     void map.set(name, (map.get(name) ?? 0) + by);
   for (const { key, value } of all) {
@@ -65,7 +70,8 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string, isRevi
     }
     if (letter === "i" && value.length > 9)
       assert.ok(has(`i/${value.slice(9)}${rest}`), `${rest} is not in the index of rate waits`);
-    if ("ilmxyJ".includes(letter)) assert.ok(jobs.has(rest), `${letter}${rest} has no job`);
+    if ("ilmxy".includes(letter)) assert.ok(jobs.has(rest), `${letter}${rest} has no job`);
+    if (letter === "J") assert.ok(jobs.has(rest) || shared.includes(rest), `${key} has no owner`);
     if (letter === "m") {
       const outcomes = all.filter((each) => each.key.startsWith(`${prefix}o${rest}/`));
       const pending = outcomes.filter((each) => each.value.includes('"state":"pending"'));

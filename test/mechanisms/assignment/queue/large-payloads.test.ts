@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { JobError } from "../../../../src/mechanisms/kit/outcome.ts";
 import { type Virtual, virtual } from "../../../../src/testing/index.ts";
+import { fill, type SmallStore, withSmallStore } from "../../../store/capacity/small-store.ts";
 import { HOUR_MS } from "./fixture.ts";
 import { checkQueue, readQueue } from "./invariants.ts";
 
@@ -48,17 +49,106 @@ test("[QUE-128] progress, failures, a retry and a success do not store a large p
   assert.deepEqual(await copies(world), []);
 });
 
-for (const keepFailedMs of [0, 48 * HOUR_MS])
-  test(`[QUE-128] a later listener gets a large payload, with keepFailedMs of ${keepFailedMs}`, async () => {
+async function failOnce(jobs: ReturnType<Virtual["q"]["queue"]>): Promise<void> {
+  const [claim] = (await jobs.claim()).jobs;
+  await jobs.fail(claim?.claimId ?? "", new JobError("no", { retry: false }));
+}
+
+for (const keepFailedMs of [0, HOUR_MS, 48 * HOUR_MS])
+  for (const hasListener of [true, false])
+    test(`[QUE-128] a failure keeps a large payload without a copy, with keepFailedMs of ${keepFailedMs} and ${hasListener ? "a later" : "no"} listener`, async () => {
+      await using world = await virtual({ strict: true });
+      const jobs = world.q.queue("q", { keepFailedMs });
+      await jobs.add(LARGE);
+      const [before, seen] = [await copies(world), [] as unknown[]];
+      await failOnce(jobs);
+      await world.clock.advance(2 * HOUR_MS);
+      assert.deepEqual(await copies(world), before);
+      await checkQueue(world.q, "q");
+      const onError = (_: unknown, { payload }: { payload: unknown }) => void seen.push(payload);
+      const stop = new AbortController();
+      if (hasListener) jobs.work(() => {}, { onError, signal: stop.signal });
+      await world.clock.advance(1_000);
+      assert.deepEqual(seen, hasListener ? [LARGE] : []);
+      stop.abort();
+      await world.clock.advance(keepFailedMs + (hasListener ? 0 : 24 * HOUR_MS));
+      assert.deepEqual(await copies(world), []);
+    });
+
+for (const way of ["retry", "edit", "replace", "deleteJob"])
+  test(`[QUE-128] a later listener gets the large payloads that failed before and after ${way}`, async () => {
     await using world = await virtual({ strict: true });
-    const jobs = world.q.queue<string>("q", { keepFailedMs });
-    await jobs.add(LARGE);
-    const [claim] = (await jobs.claim()).jobs;
-    await jobs.fail(claim?.claimId ?? "", new JobError("no", { retry: false }));
-    const seen: string[] = [];
+    const jobs = world.q.queue("q", { keepFailedMs: HOUR_MS });
+    const second = way === "retry" ? LARGE : `${LARGE}!`;
+    await jobs.add(LARGE, { id: "a" });
+    await failOnce(jobs);
+    if (way === "deleteJob") await jobs.deleteJob("a");
+    if (way === "retry" || way === "edit")
+      await jobs.retry("a", way === "edit" ? { payload: second } : {});
+    else await jobs.add(second, { id: "a", replace: way === "replace" });
+    await world.clock.advance(1_000);
+    await failOnce(jobs);
+    await world.clock.advance(2 * HOUR_MS);
+    await checkQueue(world.q, "q");
+    const seen: unknown[] = [];
     jobs.work(() => {}, { onError: (_, { payload }) => void seen.push(payload) });
     await world.clock.advance(1_000);
-    assert.deepEqual(seen, [LARGE]);
+    assert.deepEqual(seen, [LARGE, second]);
+    assert.deepEqual(await copies(world), []);
+  });
+
+test("[QUE-128] the deletion of a queue deletes a payload that only a failure keeps", async () => {
+  await using world = await virtual({ strict: true });
+  const jobs = world.q.queue("q", { keepFailedMs: HOUR_MS });
+  await jobs.add(LARGE);
+  await failOnce(jobs);
+  await jobs.delete();
+  assert.deepEqual(await copies(world), []);
+});
+
+/** Fills the store with jobs that fail for good, and starts their worker. */
+async function failAll({ connect }: SmallStore, bytes: number) {
+  const jobs = (await connect()).q.queue("q", { keepFailedMs: HOUR_MS, retry: { attempts: 1 } });
+  const counts = { added: (await fill(() => jobs.add("x".repeat(bytes)))).length, told: 0 };
+  const onError = (): void => void counts.told++;
+  jobs.work(() => Promise.reject(new Error("no")), { concurrency: 50, onError });
+  return counts;
+}
+
+test("[QUE-128] the failures of large payloads fit into the reserve of a full store", () =>
+  withSmallStore(2_400_000, async (store) => {
+    const counts = await failAll(store, 20_000);
+    await store.clock.sleep(20_000);
+    assert.equal(counts.told, counts.added);
+  }));
+
+test("[WRK-14] on a full store, a worker confirms failures at once to make room for more", () =>
+  withSmallStore(500_000, async (store) => {
+    const counts = await failAll(store, 1_000);
+    await store.clock.sleep(20_000);
+    const early = counts.told;
+    await store.clock.sleep(100_000);
+    assert.ok(early > 0 && early === counts.told, `${early} of ${counts.told} came early`);
+  }));
+
+for (const [bytes, logs, state] of [
+  [1_800_000, false, "done"],
+  [2_200_000, false, "failed"],
+  [1_900_000, true, "failed"],
+] as const)
+  test(`[QUE-128] a job with a result of ${bytes} bytes beside its payload${logs ? " and log" : ""} is ${state}, and can be read`, async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue<string>("q", { keepResultMs: HOUR_MS });
+    const { id } = await jobs.add("p".repeat(2_200_000));
+    jobs.work(
+      (job) => {
+        for (let n = 0; logs && n < 200; n++) job.log("l".repeat(1_000));
+        return "r".repeat(bytes);
+      },
+      { onError: () => {} },
+    );
+    await world.clock.advance(10_000);
+    assert.equal((await jobs.get(id))?.state, state);
   });
 
 test("[QUE-128] an edit can make a payload small, and large again", async () => {
