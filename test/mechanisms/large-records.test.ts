@@ -48,9 +48,12 @@ test("[INPUT-5] the large jobs of a dead worker become ready, and failed ones ar
   const reports = ["a1", "a2", "a3"].map((name) => ({ job: name, claim, is: "failed" as const }));
   store.run(queueSteps, [{ ...turn, worker: "next", turn: 2, want: 0, reports }]);
   assert.equal(store.keys(`${prefix}f`).length, 3);
-  store.most = 0;
+  [store.watched, store.most] = [`${prefix}J`, 0];
   store.tick(120_000);
-  assert.deepEqual([store.keys(`${prefix}j`).length, store.most], [1, 1]);
+  assert.equal(store.keys(`${prefix}j`).length, 1);
+  // No listener has had the failures, so their payloads stay for a day.
+  store.tick(86_400_000);
+  assert.deepEqual([store.keys(store.watched).length, store.most], [0, 1]);
 });
 
 test("[INPUT-5] a schedule adds its missed large jobs one at a time", () => {

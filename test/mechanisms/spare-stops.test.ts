@@ -1,6 +1,7 @@
 /** Tests in virtual time that a stopped worker stores its outcomes during a transfer. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { fail } from "../../src/base/errors.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 import { LARGE_BYTES } from "../../src/contract/spare.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
@@ -485,4 +486,42 @@ test("[PROC-SPARE] with little time left, stopped workers pass a transfer that h
   assert.equal((await q.queue("q", policy).explain()).running, 0);
   await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
   await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] a long round trip does not shrink the turns that pass a transfer", async () => {
+  await using world = await virtual();
+  const [{ clock }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const { work, open } = await startRuns(world, 30, 4_000);
+  const options = { signal: stop.signal, concurrency: 30 };
+  const { done } = work(on, () => clock.sleep(3_100 - clock.elapsedMs), options);
+  await clock.advance(1_000);
+  Object.assign(link, { spareDelayMs: 2_800 }).block(60_000);
+  await clock.advance(2_000);
+  stop.abort();
+  await clock.runUntil(done);
+  assert.equal(await open(), 0);
+  const counts = link.passed.map((args) => successesIn(JSON.parse(args))).filter(Boolean);
+  assert.ok(Math.min(...counts.slice(1, -1)) >= 6, counts.join(" "));
+  await clock.advance(120_000);
+});
+
+test("a worker pauses if a full store refuses even the confirmation of a failure", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, stop] = [world, new AbortController()];
+  let refused = 0;
+  const on = wrapped(q, (inner) => ({
+    run: async (...all) => {
+      if (clock.elapsedMs < 500 || clock.elapsedMs > 5_000) return await inner.run(...all);
+      refused++;
+      await clock.sleep(1);
+      throw fail("QUOTA", { object: "store", what: "is full", remedy: "Make room." });
+    },
+  }));
+  await q.queue("q", { retry: { attempts: 1 } }).add(0);
+  const options = { signal: stop.signal, onError: () => clock.sleep(1_000) };
+  const { done } = queue(on, "q").work(() => Promise.reject(new Error("no")), options);
+  await clock.advance(20_000);
+  assert.ok(refused > 0 && refused < 100, `${refused} turns were refused`);
+  stop.abort();
+  await clock.runUntil(done);
 });

@@ -403,7 +403,9 @@ export class PendingOutcomes<A extends Reporter> {
     const fresh = this.#passes ? passing : oldest === undefined ? this.#sendable : [];
     const sizes = fresh.map(([, size]) => size);
     const most = Math.min(this.limit, this.#place?.flight ? this.#place.count : Infinity);
-    const limited = this.#isLate ? fresh.map(([attempt]) => ({ bulk: ownBulk(attempt) })) : sizes;
+    // The limit of a passing turn has already counted the stored data.
+    const isOwnOnly = this.#isLate || this.#passes;
+    const limited = isOwnOnly ? fresh.map(([attempt]) => ({ bulk: ownBulk(attempt) })) : sizes;
     const count = this.#batchLimit.count(limited, most);
     this.#isBehind = count < Math.min(sizes.length, this.limit);
     this.#sentBulk = totalBulk(sizes.slice(0, count));

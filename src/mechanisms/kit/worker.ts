@@ -78,8 +78,8 @@ export const WORK_OPTIONS: OptionNames<WorkOptions> = {
 const DRAIN_MS = 25_000;
 /** With this much of `drainMs` left, a stopped worker no longer waits for room, unless the link is slow. */
 const HURRY_MS = 5_000;
-/** A turn without items has room to confirm at least this many failures. */
-const TOLD_MIN = 8;
+/** A turn that only confirms failures has room for this many. */
+const TOLD_ALONE = 8;
 const TIMER_MS_MAX = 0x7fff_ffff;
 /** Even with short claims, the pause between failed turns grows to this. */
 const PAUSE_MS_MIN = 500;
@@ -152,6 +152,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #renewalDueAt = Infinity;
   /** An estimate of how many tasks can start within `START_MS`. */
   #startLimit = Infinity;
+  /** True if the next turn only confirms failures. */
+  #confirms = false;
   /** Aborts the last turn that got extra time for a large outcome. */
   #longTurn: AbortController | undefined;
   /** True if a slow transfer has blocked the connection during the latest turn. */
@@ -268,7 +270,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     let backoff: Backoff | undefined;
     const warnOf = waitWarner(this.#on, "a worker");
     for (;;) {
-      const leaves = this.#mayLeave;
+      const [leaves, confirms] = [this.#mayLeave, this.#confirms];
       this.#pending.reserve(this.#clock.monotonicMs() >= this.#hurriesAt, () => this.#wake());
       try {
         if (leaves || this.#msUntilTurn() <= 0) await this.#turn(leaves);
@@ -290,7 +292,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         if (isAborted && this.#gaveWay) continue;
         const isDifferent = this.#pending.refused(error, this.#wasBlocked);
         // Confirmed failures make room in a full store, and a turn without items may use its reserve.
-        if (error.code === "QUOTA" && this.#failures.told(1).length > 0) this.#pending.renewFirst();
+        this.#confirms = !confirms && error.code === "QUOTA" && this.#failures.told(1).length > 0;
+        if (this.#confirms) this.#pending.renewFirst();
         if (isDifferent || isAborted) continue;
         const isOutage = isTransient(error) && error.code !== "QUOTA";
         if (!this.#hasWorked && !isOutage && error.code !== "QUOTA") throw error;
@@ -375,7 +378,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const starvedMs = isStarved ? Math.min(source.claimMs * RENEW_SHARE, STARVED_MS) : 0;
     this.#pollAt = this.#renewAt = Infinity;
     this.#wakeUps.turnBegins();
-    const told = this.#failures.told(items.length === 0 ? Math.max(room, TOLD_MIN) : room);
+    const told = this.#failures.told(this.#confirms ? TOLD_ALONE : room);
+    this.#confirms = false;
     const isWorking = !this.#stopping.signal.aborted;
     const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
     const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;

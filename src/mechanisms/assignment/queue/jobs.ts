@@ -653,8 +653,7 @@ export class Jobs {
     const keepMs = is === "done" ? keepResultMs : keepFailedMs;
     const reason = this.isCancelled(name) ? this.cancelReason(name) : undefined;
     if (reason !== undefined) this.delete(keys.cancelled(name));
-    // The notice may need the payload after the job is deleted.
-    if (is === "failed" && this.owner === undefined) addNotice(this, name, job, tries);
+    const isShared = is === "failed" && !this.owner && addNotice(this, name, job, tries);
     const why = is === "failed" ? tries.error : (reason ?? end.reason);
     if (this.owner === undefined && job.end === undefined)
       this.history.ended(name, job, tries, end.isReplaced ? "replaced" : is, why);
@@ -666,13 +665,19 @@ export class Jobs {
       if (is === "failed") countFailed(this, job, 1);
       const until = this.tx.now + keepMs;
       const bytes = this.putJob(name, { ...job, end: { is, result, until } });
-      if (result !== undefined) requireOneReply(job, tries, bytes);
+      const notes = result !== undefined && job.hasNotes ? this.get(keys.notes(name)) : undefined;
+      if (result !== undefined) requireOneReply(job, tries, bytes + (notes?.value.length ?? 0));
       this.addEntry(keys.timed(is, until, name), name, tries, job.tenant);
       this.scheduleRipen(is, until);
     } else if (is === "done") this.forget(name, job);
     else {
       const how = { is: end.isReplaced ? "replaced" : is, why, endedAt: this.tx.now } as const;
-      this.forget(name, { ...job, tenant: job.tenant ?? tries.tenant }, how, is === "cancelled");
+      // The key of a new notice depends on the time. On etcd, a read of it would never settle.
+      const left = {
+        tenant: job.tenant ?? tries.tenant,
+        ...(isShared && { payloadBytes: undefined }),
+      };
+      this.forget(name, { ...job, ...left }, how, is === "cancelled");
     }
     if (job.key !== undefined && hasSlot) freeSlot(this, name, job.key);
     notifyParent(this, name, job, {
@@ -719,9 +724,8 @@ export class Jobs {
     }
     if (job.isParent === true) detachChildren(this, name, cancelsChildren);
     if (job.hasNotes === true) this.delete(keys.notes(name));
-    const isShared = (job.end ?? how)?.is === "failed" && sharesPayload(this, name, job);
-    if (!isShared && (job.payloadBytes !== undefined || job.isUnreadable))
-      this.deletePayload(name, job);
+    const mayHavePayload = job.payloadBytes !== undefined || job.isUnreadable === true;
+    if (mayHavePayload && !sharesPayload(this, name, job)) this.deletePayload(name, job);
     this.delete(keys.job(name));
     this.tenants.track(job.tenant, name, "");
     if (how === undefined || !storeEnding(this, name, job, how)) this.dropId(name, job.id);

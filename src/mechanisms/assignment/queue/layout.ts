@@ -251,7 +251,7 @@ export const tenantFields = {
 export const PRIORITY_MAX = 500;
 /** Leaves room beside a payload for the job's progress, log and 128 KiB of history. */
 const JOB_MARGIN_BYTES: number = 512 << 10;
-const REPLY_MARGIN_BYTES: number = 32 << 10;
+const REPLY_MARGIN_BYTES: number = 8 << 10;
 /** What parsing a new job may cost. The rest of a record's budget is for its end. */
 export const JOB_STEPS_MAX: number = 0.9 * RECORD_STEPS_MAX;
 export const PROGRESS_BYTES_MAX: number = 64 << 10;
@@ -270,10 +270,9 @@ export function requireBytes(tx: Tx, bytes: number, copies = 1): void {
   throw fail("TOO_LARGE", { object: "queue", what, remedy: "Store large data elsewhere." });
 }
 
-/** Throws TOO_LARGE unless one reply has room for all of a job. Its record has `bytes`. */
+/** Throws TOO_LARGE unless one reply has room for all of a job. Its record and notes have `bytes`. */
 export function requireOneReply(job: Job, tries: Tries, bytes: number): void {
-  const notes = job.hasNotes === true ? PROGRESS_BYTES_MAX + LOG_BYTES_MAX : 0;
-  const rest = (job.payloadBytes ?? 0) + notes + jsonBytes(tries.history) + REPLY_MARGIN_BYTES;
+  const rest = (job.payloadBytes ?? 0) + jsonBytes(tries) + REPLY_MARGIN_BYTES;
   if (bytes + rest <= WRITE_BYTES_MAX) return;
   const what = `the limit is ${WRITE_BYTES_MAX / 2 ** 20} MiB for a job with its result`;
   throw fail("TOO_LARGE", { object: "queue", what, remedy: "Store large data elsewhere." });

@@ -60,8 +60,11 @@ export interface FailedJob {
   readonly hasPayload: boolean;
 }
 
-/** Stores a notice. During a worker's turn, that worker gets it, and knows the payload already. */
-export function addNotice(jobs: Jobs, name: string, job: Job, tries: Tries): void {
+/**
+ * Stores a notice, and returns whether it shares the payload. During a worker's turn, that worker
+ * gets it, and knows the payload already.
+ */
+export function addNotice(jobs: Jobs, name: string, job: Job, tries: Tries): boolean {
   const [{ count: attempt, lost = 0, error = "" }, { tenant, key }] = [tries, job];
   const attempts = maxAttemptsOf({ attempts: Math.ceil(job.retry[0] ?? 1), lost });
   const [{ addedAt, plannedAt, id, keep }, { tx, prefix, reporter }] = [job, jobs];
@@ -77,6 +80,7 @@ export function addNotice(jobs: Jobs, name: string, job: Job, tries: Tries): voi
     tx.setDeadline(instantOf(rest), prefix + NOTICES + rest, jobs.deadlines.ripen, { prefix });
   if (reporter === undefined) jobs.idle.wake();
   else reporter.failures.push(failedJob(rest, notice, undefined, jobs.salt()));
+  return payloadBytes !== undefined;
 }
 
 /** Returns the end of a notice's key. `until` is when its failed job is deleted. */
@@ -97,10 +101,10 @@ function sharingNotice(jobs: Jobs, rest: string): Notice | undefined {
   return value?.startsWith(SHARING) ? readJson(value, noticeSchema) : undefined;
 }
 
-/** Reports whether the notice of a failed job still needs its payload. */
+/** Reports whether the notice of a kept, failed job still needs its payload. */
 export function sharesPayload(jobs: Jobs, name: string, job: Job): boolean {
-  if (job.payloadBytes === undefined) return false;
-  return sharingNotice(jobs, noticeOf(name, job, job.end?.until ?? jobs.tx.now)) !== undefined;
+  if (job.payloadBytes === undefined || job.end?.is !== "failed") return false;
+  return sharingNotice(jobs, noticeOf(name, job, job.end.until)) !== undefined;
 }
 
 function payloadOf(jobs: Jobs, name: string, job: Job): Notice["copy"] {
