@@ -10,12 +10,14 @@ import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
 import type { Quorate, QuorateError } from "../../../src/sdk/index.ts";
 import { isFull, isLong } from "../../support/effort.ts";
+import { OffThread } from "../../support/off-thread.ts";
 import { CUTS } from "../../support/tcp-proxy.ts";
 import { until } from "../../support/until.ts";
 import { contend, inFewTries } from "./checks.ts";
 import { runCrowd } from "./crowd/crowd.ts";
 import { ALWAYS } from "./executor-mode.ts";
 import { onPostgres, quorate, servedClient, untilPosted } from "./fixture.ts";
+import type * as idleClient from "./idle-client.ts";
 import { withPooler } from "./pooler.ts";
 import { postgresMissing } from "./postgres-process.ts";
 import { PostgresProxy } from "./proxy.ts";
@@ -362,7 +364,7 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
     ).finally(() => holder.release(true));
   });
 
-  test("[PG-20] clients behind a pooler share an executor, and a direct client takes the role from it", (fixture) =>
+  test("[PG-20] clients behind a pooler share an executor, and an idle direct client takes the role from it", (fixture) =>
     withPooler(fixture.url, async (url) => {
       const lines: string[] = [];
       const logger = { warn: (line: string) => void lines.push(line) };
@@ -385,13 +387,17 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
         pooled,
         async () => (await hasReached(100)) && isServedBy("pooled"),
       );
-      const all = [...pooled, await fixture.client(fixture.url, { service: "direct" }, ALWAYS)];
-      const added =
-        alone +
-        (await contendUntil(
-          all,
-          async () => (await hasReached(alone + 300)) && isServedBy("direct"),
-        ));
+      const direct = new OffThread<typeof idleClient>(import.meta.resolve("./idle-client.js"));
+      await using _direct = {
+        [Symbol.asyncDispose]: () => direct.call("close").finally(() => direct.end()),
+      };
+      let added = alone;
+      const beside = await contendUntil(pooled, async () => {
+        await direct.call("add", fixture.url, "direct");
+        added++;
+        return (await hasReached(alone + 300)) && isServedBy("direct");
+      });
+      added += beside;
       await until(
         async () =>
           (await q.counter("n").get()) === added && lines.some((line) => line.includes("pooler")),
