@@ -56,7 +56,7 @@ import {
   triesText,
   workerOf,
 } from "./layout.ts";
-import { addNotice, type FailedJob, sharesPayload } from "./notices.ts";
+import { addNotice, type FailedJob, leavePayload } from "./notices.ts";
 import { Tenants } from "./tenants.ts";
 import {
   applyDefaults,
@@ -672,12 +672,8 @@ export class Jobs {
     } else if (is === "done") this.forget(name, job);
     else {
       const how = { is: end.isReplaced ? "replaced" : is, why, endedAt: this.tx.now } as const;
-      // The key of a new notice depends on the time. On etcd, a read of it would never settle.
-      const left = {
-        tenant: job.tenant ?? tries.tenant,
-        ...(isShared && { payloadBytes: undefined }),
-      };
-      this.forget(name, { ...job, ...left }, how, is === "cancelled");
+      const tenant = job.tenant ?? tries.tenant;
+      this.forget(name, { ...job, tenant }, how, is === "cancelled", isShared);
     }
     if (job.key !== undefined && hasSlot) freeSlot(this, name, job.key);
     notifyParent(this, name, job, {
@@ -717,7 +713,13 @@ export class Jobs {
   }
 
   /** Deletes a job's record and related keys. `how` says how it has ended, unless it is done. */
-  forget(name: string, job: Job, how?: HowEnded, cancelsChildren = false): void {
+  forget(
+    name: string,
+    job: Job,
+    how?: HowEnded,
+    cancelsChildren = false,
+    hasNewNotice = false,
+  ): void {
     if (job.end?.is === "failed") {
       this.delete(keys.timed("notice", job.end.until, name));
       countFailed(this, job, -1);
@@ -725,7 +727,8 @@ export class Jobs {
     if (job.isParent === true) detachChildren(this, name, cancelsChildren);
     if (job.hasNotes === true) this.delete(keys.notes(name));
     const mayHavePayload = job.payloadBytes !== undefined || job.isUnreadable === true;
-    if (mayHavePayload && !sharesPayload(this, name, job)) this.deletePayload(name, job);
+    if (!leavePayload(this, name, job, hasNewNotice) && mayHavePayload)
+      this.deletePayload(name, job);
     this.delete(keys.job(name));
     this.tenants.track(job.tenant, name, "");
     if (how === undefined || !storeEnding(this, name, job, how)) this.dropId(name, job.id);

@@ -14,6 +14,7 @@
  *
  * Other keys:
  * - `J<job>`: a large payload. It is kept apart, so that changes to the record do not upload it again.
+ * - `S<job>`: how many notices share the payload of a deleted job, if there are several.
  * - `n`: the last job number assigned.
  * - `nr`: the number of claimed jobs. It exists only once `concurrency` needs it, and while it is not 0.
  * - `nd`: the highest job number that a deletion of the queue has reached.
@@ -80,6 +81,9 @@ export const WAITING_LETTERS: readonly string[] = ["d", "h", "p", "r"];
 /** In a tenant's index: a delayed job that already counts against the tenant's caps. See `alone.ts`. */
 export const RESERVED = "D";
 
+/** A job lists this many notices in `unreported`. A deadline must be able to change all of them. */
+export const UNREPORTED_MAX = 8;
+
 /** The entries whose keys begin with an instant, in the order in which `ripen` visits them. */
 export const TIMED_KINDS = [
   "tenant",
@@ -127,6 +131,7 @@ export const ranges = {
 export const keys = {
   job: (job: string): string => ranges.jobs + job,
   payload: (job: string): string => `J${job}`,
+  sharers: (job: string): string => `S${job}`,
   ready: (tenant: string, priority: number | undefined, job: string): string =>
     ranges.ready(tenant) + priorityText(priority) + job,
   timed: (kind: TimedKind, atMs: number, jobOrKey: string): string =>
@@ -178,6 +183,8 @@ export interface Job {
   readonly addedAt: number;
   /** When `retry` last replaced the payload. Each edit gets a later time. */
   readonly editedAt?: number | undefined;
+  /** The instants of earlier notices that have no copy of the payload. See `notices.ts`. */
+  readonly unreported?: readonly number[] | undefined;
   /** The end of the delay that it was added with. */
   readonly dueAt?: number | undefined;
   readonly plannedAt?: number | undefined;
@@ -318,6 +325,7 @@ const jobFields: is.FieldsOf<Omit<Job, "isUnreadable">> = {
   keep: is.list(is.durationMs, 2),
   addedAt: is.instantMs,
   editedAt: is.optional(is.number),
+  unreported: is.optional(is.list(is.instantMs, UNREPORTED_MAX)),
   dueAt: is.optional(is.number),
   demotedAt: is.optional(is.instantMs),
   parent: is.optional(is.shape({ ...refFields, index: is.count })),

@@ -6,7 +6,9 @@
  * - I1 One worker at a time holds a notice. If that worker's record is gone, any other may take it.
  * - I2 A notice expires, so a queue without workers does not collect them.
  * - I3 A notice that outlasts its job shares the key of a large payload, until the job is retried.
- *   Whichever of the two is deleted last deletes that key.
+ *   Whichever of them is deleted last deletes that key.
+ * - I4 A retry in a nearly full store copies no payload. The job lists the notice in `unreported`
+ *   instead, and leaves its payload to that notice when it is deleted.
  */
 import { readJson } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
@@ -22,6 +24,7 @@ import {
   maxAttemptsOf,
   ranges,
   type Tries,
+  UNREPORTED_MAX,
   workerId,
 } from "./layout.ts";
 
@@ -101,10 +104,36 @@ function sharingNotice(jobs: Jobs, rest: string): Notice | undefined {
   return value?.startsWith(SHARING) ? readJson(value, noticeSchema) : undefined;
 }
 
-/** Reports whether the notice of a kept, failed job still needs its payload. */
-export function sharesPayload(jobs: Jobs, name: string, job: Job): boolean {
-  if (job.payloadBytes === undefined || job.end?.is !== "failed") return false;
-  return sharingNotice(jobs, noticeOf(name, job, job.end.until)) !== undefined;
+/**
+ * Call it when a job is deleted. Returns true if notices keep the key of its large payload.
+ * `hasNewNotice` says that `addNotice` has just shared it. That notice's key depends on the time,
+ * so on etcd a read of it would never settle.
+ */
+export function leavePayload(jobs: Jobs, name: string, job: Job, hasNewNotice: boolean): boolean {
+  const { payloadBytes, end } = job;
+  const latest = payloadBytes && end?.is === "failed" && noticeOf(name, job, end.until);
+  let sharers = Number(hasNewNotice || Boolean(latest && sharingNotice(jobs, latest)));
+  for (const [rest, notice] of unreportedOf(jobs, name, job)) {
+    const copy = payloadBytes === undefined ? payloadOf(jobs, name, job) : undefined;
+    jobs.putJson(NOTICES + rest, { payloadBytes, ...notice, copy });
+    if (payloadBytes !== undefined) sharers++;
+  }
+  if (sharers > 1) jobs.put(keys.sharers(name), String(sharers));
+  return sharers > 0;
+}
+
+/** Returns the notices of `instants` that exist, and depend on the job for its payload. */
+function unreportedOf(
+  jobs: Jobs,
+  name: string,
+  job: Job,
+  instants = job.unreported ?? [],
+): [string, Notice][] {
+  return [...new Set(instants)].flatMap<[string, Notice]>((instant) => {
+    const rest = encodeInstant(instant) + name;
+    const notice = jobs.getJson(NOTICES + rest, noticeSchema);
+    return notice && !notice.copy && !notice.payloadBytes ? [[rest, notice]] : [];
+  });
 }
 
 function payloadOf(jobs: Jobs, name: string, job: Job): Notice["copy"] {
@@ -112,7 +141,7 @@ function payloadOf(jobs: Jobs, name: string, job: Job): Notice["copy"] {
   return job.isUnreadable && job.payload === undefined ? undefined : { payload: job.payload };
 }
 
-/** Calls `remove`, which replaces or retries a failed job. An unconfirmed notice stays, with a copy of the payload. */
+/** Calls `remove`, which replaces a failed job. An unconfirmed notice stays, with a copy of the payload. */
 export function keepNotice(jobs: Jobs, name: string, job: Job, remove: () => void): void {
   const key = NOTICES + encodeInstant(job.end?.until ?? 0) + name;
   const notice = jobs.getJson(key, noticeSchema);
@@ -122,30 +151,39 @@ export function keepNotice(jobs: Jobs, name: string, job: Job, remove: () => voi
 }
 
 /**
- * Like `keepNotice`, but copies the payload only if the store has ample room. A retry may use the
- * reserve, and the copy must not take the space that a full store needs to drain.
+ * Call it before a retry stores the job, and store the result as its `unreported`. The job's notices
+ * get a copy of the payload only if the store has ample room. A retry may use the reserve, and the
+ * copy must not take the space that a full store needs to drain.
  */
-export function keepNoticeThroughRetry(
+export function keepNoticesThroughRetry(
   jobs: Jobs,
   name: string,
   job: Job,
-  store: () => void,
-): void {
-  const isAmple = jobs.tx.room === "ample";
-  const rest = job.payloadBytes && job.end && noticeOf(name, job, job.end.until);
-  const sharing = rest && sharingNotice(jobs, rest);
-  if (sharing) {
-    const copy = isAmple ? copyOf(jobs, name, job) : undefined;
-    jobs.putJson(NOTICES + rest, { ...sharing, payloadBytes: undefined, copy });
+  isEdit: boolean,
+): Job["unreported"] {
+  const notices = new Map(unreportedOf(jobs, name, job));
+  const latest = job.end && noticeOf(name, job, job.end.until);
+  const notice = latest && jobs.getJson(NOTICES + latest, noticeSchema);
+  if (notice && !notice.copy) notices.set(latest, notice);
+  const [isAmple, unreported] = [jobs.tx.room === "ample", [] as number[]];
+  for (const [rest, { payloadBytes, ...facts }] of notices) {
+    const isCopied = isAmple && (isEdit || rest === latest);
+    const needsCopy = isCopied || unreported.length === UNREPORTED_MAX;
+    const copy = needsCopy ? copyOf(jobs, name, job) : undefined;
+    if (copy ?? payloadBytes) jobs.putJson(NOTICES + rest, { ...facts, copy });
+    if (!needsCopy && !isEdit && isKept(job)) unreported.push(instantOf(rest));
   }
-  if (isAmple && !sharing) keepNotice(jobs, name, job, store);
-  else store();
+  return unreported.length > 0 ? unreported : undefined;
 }
 
 export function deleteNotice(jobs: Jobs, rest: string): void {
   const [name, notice] = [afterInstant(rest), sharingNotice(jobs, rest)];
-  if (notice && jobs.get(keys.job(name)) === undefined) jobs.deletePayload(name, notice);
   jobs.delete(NOTICES + rest);
+  if (notice === undefined || jobs.get(keys.job(name)) !== undefined) return;
+  const [sharers = 1] = jobs.numbers(keys.sharers(name));
+  if (sharers > 2) jobs.put(keys.sharers(name), String(sharers - 1));
+  else if (sharers === 2) jobs.delete(keys.sharers(name));
+  else jobs.deletePayload(name, notice);
 }
 
 export function confirmNotices(jobs: Jobs, told: readonly string[]): void {

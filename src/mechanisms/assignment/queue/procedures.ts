@@ -84,7 +84,7 @@ import * as is from "../../kit/schema.ts";
 import { readJson } from "../../kit/record.ts";
 import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { deleteNotice, keepNotice, keepNoticeThroughRetry } from "./notices.ts";
+import { deleteNotice, keepNotice, keepNoticesThroughRetry } from "./notices.ts";
 import { ACTIONS, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
 import { expireArgs, expireWorker, type Heartbeat, heartbeatSchema } from "./worker-records.ts";
@@ -664,9 +664,11 @@ function retry(jobs: Jobs, name: string, edit?: JobRequest, childrenFirst = fals
   if (childrenFirst && hasLeftovers(family)) return { is: "children", why: "they go first" };
   const { history, wasClaimed } = found.tries;
   jobs.removeEntry(found);
-  const store = (): void => void jobs.putJob(name, job);
   if (edit !== undefined) Object.assign(job, editJob(jobs, found, edit).job);
-  else keepNoticeThroughRetry(jobs, name, found.job, store);
+  else {
+    Object.assign(job, { unreported: keepNoticesThroughRetry(jobs, name, found.job, false) });
+    jobs.putJob(name, job);
+  }
   const tries = { count: 0, history, wasClaimed, tenant: job.tenant, dueAt: jobs.tx.now };
   if (end !== undefined) {
     countFailed(jobs, job, -1);

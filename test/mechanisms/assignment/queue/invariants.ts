@@ -37,7 +37,12 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string, isRevi
     part.startsWith("!") && value.startsWith('{"payloadBytes":') ? part.slice(10) : [],
   );
   for (const name of shared) assert.ok(has(`J${name}`), `the notice of ${name} has no payload`);
-  assert.equal(new Set(shared).size, shared.length, "notices that share one payload");
+  for (const name of new Set(shared))
+    assert.equal(
+      shared.filter((each) => each === name).length,
+      has(`j${name}`) ? 1 : Number(values.get(`S${name}`) ?? 1),
+      `the notices that share the payload of ${name}`,
+    );
   const add = (map: Map<string, number>, name: string, by: number): void =>
     void map.set(name, (map.get(name) ?? 0) + by);
   for (const { key, value } of all) {
@@ -71,6 +76,7 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string, isRevi
     if (letter === "i" && value.length > 9)
       assert.ok(has(`i/${value.slice(9)}${rest}`), `${rest} is not in the index of rate waits`);
     if ("ilmxy".includes(letter)) assert.ok(jobs.has(rest), `${letter}${rest} has no job`);
+    if (letter === "S") assert.ok(shared.includes(rest) && !jobs.has(rest), `${key} is left over`);
     if (letter === "J") assert.ok(jobs.has(rest) || shared.includes(rest), `${key} has no owner`);
     if (letter === "m") {
       const outcomes = all.filter((each) => each.key.startsWith(`${prefix}o${rest}/`));

@@ -122,6 +122,37 @@ test("[QUE-128] the failures of large payloads fit into the reserve of a full st
     assert.equal(counts.told, counts.added);
   }));
 
+for (const payload of ["small", LARGE])
+  for (const keepFailedMs of [HOUR_MS, 48 * HOUR_MS])
+    for (const [failures, end] of [
+      [1, "complete"],
+      [3, "complete"],
+      [3, "fail"],
+      [10, "complete"],
+    ] as const)
+      test(`[WRK-14] a listener gets ${failures} failures with ${payload.length} bytes after retries in a full store and a last ${end}, with keepFailedMs of ${keepFailedMs}`, () =>
+        withSmallStore(1_000_000, async ({ connect, clock }) => {
+          const { q } = await connect();
+          const [jobs, filler] = [q.queue("q", { keepFailedMs }), q.queue("filler")];
+          const { id } = await jobs.add(payload);
+          await fill(() => filler.add("x".repeat(5_000)), 1);
+          for (let n = 0; n < failures; n++) {
+            await failOnce(jobs);
+            assert.deepEqual(await jobs.retry(id), { ok: true });
+            await clock.sleep(10);
+          }
+          if (end === "fail") await failOnce(jobs);
+          else await jobs.complete((await jobs.claim()).jobs[0]?.claimId ?? "");
+          await filler.delete();
+          await clock.sleep(2 * HOUR_MS);
+          await checkQueue(q, "q");
+          const seen: unknown[] = [];
+          jobs.work(() => {}, { onError: (_, job) => void seen.push(job.payload === payload) });
+          await clock.sleep(10_000);
+          assert.deepEqual(seen, Array(failures + Number(end === "fail")).fill(true));
+          await checkQueue(q, "q");
+        }));
+
 test("[WRK-14] on a full store, a worker confirms failures at once to make room for more", () =>
   withSmallStore(500_000, async (store) => {
     const counts = await failAll(store, 1_000);
