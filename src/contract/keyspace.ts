@@ -143,6 +143,8 @@ export interface Keyspace {
    * with those of this client. It has a `connectionError` until it is open. See `spare.ts`.
    */
   spare?(): Keyspace | undefined;
+  /** Tells a result of `spare` that its next request may take `ms` longer without being stalled. */
+  expectDelay?(ms: number): void;
   /** How many keys a commit should touch. Defined while a larger commit would delay renewals. */
   keysMax?(): number | undefined;
   /** How long a closing connection waits to end its session, in ms. Default: 1,000. */

@@ -54,6 +54,7 @@ export class Spare {
   #requests = 0;
   /** When the requests last made progress. */
   #movedAt = 0;
+  #delayedUntil = 0;
   #cancelClose = (): void => {};
 
   constructor(main: Keyspace, clock: Clock, open: (signal: AbortSignal) => Promise<Keyspace>) {
@@ -72,6 +73,7 @@ export class Spare {
       watch: (request, options) => main.watch(request, options),
       observe: (listener) => main.observe(listener),
       connectionError: () => (this.#client === undefined ? this.#notOpen() : undefined),
+      expectDelay: (ms) => void (this.#delayedUntil = clock.monotonicMs() + ms),
       close: () => this.close(),
     };
   }
@@ -79,7 +81,8 @@ export class Spare {
   /** False if renewals cannot pass a transfer at present. */
   get works(): boolean {
     const now = this.#clock.monotonicMs();
-    const isStalled = this.#requests > 0 && now - this.#movedAt >= STALLED_MS;
+    const waitedMs = now - Math.max(this.#movedAt, this.#delayedUntil);
+    const isStalled = this.#requests > 0 && waitedMs >= STALLED_MS;
     return !isStalled && this.#mayOpen;
   }
 
@@ -197,7 +200,7 @@ export class Spare {
 
   async #drop(client: Keyspace | undefined): Promise<void> {
     if (client === undefined || client !== this.#client) return;
-    this.#client = undefined;
+    [this.#client, this.#delayedUntil] = [undefined, 0];
     this.#cancelClose();
     await client.close();
   }

@@ -1,6 +1,6 @@
 /**
  * Tells the outcomes of a connection's workers from a transfer. Both can block the connection, but
- * an outcome that passes other outcomes only competes with them, and is uploaded twice.
+ * a turn that passes other outcomes only competes with them, and can make them conflict.
  *
  * Invariant: the connection counts as free only while the turns in flight can explain the wait, and
  * for at most `FREE_MS_MAX` after it was last seen to move. A stopped worker may be wrong about
@@ -21,6 +21,10 @@ export class OwnUploads {
   readonly #sent = new Map<object, number>();
   #movedAt = -Infinity;
   #isSlow = false;
+  /** When turns last began on a connection that had none, and was not blocked. */
+  #beganAt = -Infinity;
+  /** True if the turns in flight certainly wait behind a transfer. */
+  areBehind = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -40,14 +44,23 @@ export class OwnUploads {
   }
 
   begin(worker: object, bulk: number, isBlocked: boolean): void {
-    if (this.#sent.size === 0 && !isBlocked) this.#movedAt = this.#clock.monotonicMs();
+    if (this.#sent.size === 0) this.areBehind = false;
+    if (this.#sent.size === 0 && !isBlocked)
+      this.#beganAt = this.#movedAt = this.#clock.monotonicMs();
     this.#sent.set(worker, bulk);
+  }
+
+  /** Notes that the connection is blocked. Turns need `BLOCKED_MS` to cause that themselves. */
+  noteBlocked(): void {
+    if (this.#sent.size === 0 || this.#clock.monotonicMs() >= this.#beganAt + BLOCKED_MS) return;
+    [this.areBehind, this.#movedAt] = [true, -Infinity];
   }
 
   /** `tookMs` is given if the turn has succeeded on the main connection. */
   end(worker: object, tookMs?: number): void {
     if (!this.#sent.delete(worker) || tookMs === undefined) return;
     this.#movedAt = this.#clock.monotonicMs();
+    this.areBehind = false;
     this.#isSlow = tookMs >= BLOCKED_MS;
   }
 }

@@ -15,7 +15,9 @@
  *   Progress that holds back an outcome is dropped sooner, because a late outcome can repeat work.
  * - I7 After a stop, very large outcomes go last, because they may use up the remaining time.
  *   Behind a transfer, the outcomes that can pass it go first, in short turns.
- *   These have a window of their own, because the transfer may fill the other one.
+ *   `PassingGroups` paces these, because the transfer may fill the window.
+ * - I8 Stopped workers use one client at a time. A turn on one would make a slow turn on the other
+ *   conflict, and so repeat its upload.
  */
 import type { QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -29,12 +31,20 @@ import {
   totalBulk,
   uploadMs,
   uploadMsOf,
-  type WindowCall,
 } from "../../contract/send-window.ts";
 import { exactBulk, LARGE_BYTES } from "../../contract/spare.ts";
 import { exceedsLimit } from "./batch.ts";
 import { type Outcome, unstorableResult } from "./outcome.ts";
 import { OwnUploads } from "./own-uploads.ts";
+import {
+  GROUP_MS,
+  isBelow,
+  LARGE,
+  NOTHING,
+  type Passer,
+  PassingGroups,
+  totalOf,
+} from "./passing-groups.ts";
 import { isTransient } from "./transient.ts";
 import type { Task, Traffic } from "./work-source.ts";
 
@@ -77,24 +87,18 @@ const DEFERRED_MAX = 1_000;
 export const SMALL_BULK: number = 2 << 10;
 /** A turn may wait for the batch before it, so a shorter delay does not show a full link. */
 const TURN_DELAY_MS = 450;
-const NOTHING: Traffic = { up: 0, down: 0 };
-const LARGE: Traffic = { up: LARGE_BYTES, down: LARGE_BYTES };
-/** Several outcomes that pass a transfer stay below this size, until a turn has measured the link. */
-const PASSING: Traffic = { up: LARGE_BYTES / 2, down: LARGE_BYTES / 2 };
-/** Later passing turns are sized to take this long, because renewals wait behind them. */
-const TURN_MS = 2_000;
-/** After a stop, other turns may take this long, so that a distant link needs few of them. */
+/** After a stop, turns may take this long, so that a distant link needs few of them. */
 const STOP_TURN_MS = 1_500;
-const RESIZE_MAX = 8;
-/** A window admits calls until it is full. With this weight, passing turns stay near its size. */
-const PASSING_WEIGHT = 1.5;
+/** After a stop, only quicker turns let a window grow. There is no time to recover from too many. */
+const QUICK_MS = 1_000;
 /** About what a client uploads for the keys and records of an outcome, beside its data. */
 const RECORD_BYTES = 700;
 /** How often outcomes that wait for room after a stop check whether they can pass a transfer. */
 const RECHECK_MS = 250;
 const WINDOWS = new WeakMap<Keyspace, TurnWindows>();
 
-interface TurnWindows extends Record<"outcomes" | "passing" | "payloads", SendWindow> {
+interface TurnWindows extends Record<"outcomes" | "payloads", SendWindow> {
+  readonly passing: PassingGroups;
   readonly uploads: OwnUploads;
 }
 
@@ -103,7 +107,7 @@ export function turnWindows(clock: Clock, connection: Keyspace): TurnWindows {
   const create = (): SendWindow => new SendWindow(clock, Infinity, TURN_DELAY_MS);
   const windows = WINDOWS.get(connection) ?? {
     outcomes: create(),
-    passing: create(),
+    passing: new PassingGroups(clock),
     payloads: create(),
     uploads: new OwnUploads(clock),
   };
@@ -145,15 +149,19 @@ export class PendingOutcomes<A extends Reporter> {
   #isLate = false;
   /** True if a transfer has blocked a turn that failed, and no turn with items has succeeded since. */
   #wasBlocked = false;
+  /** True if the latest turn certainly waits behind a transfer, and is not one itself. */
+  #isBehindTransfer = false;
   /** The traffic of each item in the latest turn. */
   #traffic: readonly Traffic[] = [];
   /** True if the latest turn was sized to pass a transfer. */
   #passes = false;
   /** Set once such a turn has succeeded. */
-  #passingLimit: Traffic | undefined;
+  #hasPassed = false;
+  /** True while the last turns of others pass a transfer that has ended (I8). */
+  #awaitsGroup = false;
   readonly #windows: TurnWindows;
   /** The place in a window for the next `count` outcomes. */
-  #place: (WindowCall & { readonly count: number; readonly window: SendWindow }) | undefined;
+  #place: (Passer & { readonly window: SendWindow | PassingGroups }) | undefined;
 
   constructor(clock: Clock, connection: Keyspace) {
     this.#windows = turnWindows(clock, connection);
@@ -172,7 +180,7 @@ export class PendingOutcomes<A extends Reporter> {
   }
 
   get lacksRoom(): boolean {
-    return this.#place !== undefined && this.#place.flight === undefined;
+    return this.#awaitsGroup || (this.#place !== undefined && this.#place.flight === undefined);
   }
 
   /** The monotonic time before which a hurry would not help. */
@@ -182,12 +190,12 @@ export class PendingOutcomes<A extends Reporter> {
 
   /** True if outcomes wait for the passing turns of other workers. */
   get waitsToPass(): boolean {
-    return this.lacksRoom && this.#place?.window === this.#windows.passing;
+    return this.#awaitsGroup || (this.lacksRoom && this.#place?.window === this.#windows.passing);
   }
 
   /** The time that a passing turn gets in addition, because it can wait for those of others. */
   get passingMs(): number {
-    return this.#passes && this.#place !== undefined ? TURN_MS : 0;
+    return this.#passes && this.#place !== undefined ? GROUP_MS.max : 0;
   }
 
   get #sendable(): [A, Bulky][] {
@@ -261,20 +269,20 @@ export class PendingOutcomes<A extends Reporter> {
    * that transfer itself. It is Infinity if an item can never pass.
    */
   get passesAfterMs(): number {
-    const stays = !this.#passes && this.#sent.some(({ attempt }) => this.#isBulky(attempt));
-    const freeMs = stays
-      ? Math.max(0, this.#windows.uploads.freeUntil(this.endsAt) - this.#sentAt)
-      : 0;
+    const freeUntil = this.#passes ? 0 : this.#windows.uploads.freeUntil(this.endsAt);
+    const freeMs = Math.max(0, freeUntil - this.#sentAt);
     if (this.isSmall) return freeMs;
     const mayPass = this.#traffic.every((each) => isBelow(each, LARGE));
     const hasOutcome = this.#sent.some((item) => item.hasOutcome);
     const { up, down } = totalOf(this.#traffic);
-    return mayPass && hasOutcome ? Math.max(freeMs, uploadMs(Math.max(up, down))) : Infinity;
+    const ownMs = this.#isBehindTransfer ? 0 : uploadMs(Math.max(up, down));
+    return mayPass && hasOutcome ? Math.max(freeMs, ownMs) : Infinity;
   }
 
-  /** Such an outcome does not pass the other outcomes of its connection. */
-  #isBulky(attempt: A): boolean {
-    return (this.#fresh.get(attempt)?.bulk ?? 0) > SMALL_BULK;
+  /** Call it while the connection is blocked during a turn. */
+  noteBlocked(): void {
+    this.#windows.uploads.noteBlocked();
+    this.#isBehindTransfer ||= this.#windows.uploads.areBehind;
   }
 
   #trafficOf(item: Item<A>): Traffic {
@@ -289,17 +297,13 @@ export class PendingOutcomes<A extends Reporter> {
   get #passing(): Passing<A>[] {
     const spare = this.#isStopping ? this.#connection.spare?.() : undefined;
     // If turns succeed without the spare connection, small ones would only wait more often.
-    if (spare === undefined || (this.#passingLimit && spare.connectionError?.())) return [];
-    const [passing, limit]: [Passing<A>[], Traffic] = [[], this.#passingLimit ?? PASSING];
-    const isFree = this.#clock.monotonicMs() < this.#windows.uploads.freeUntil(this.endsAt);
-    let total = totalOf([]);
+    if (spare === undefined || (this.#hasPassed && spare.connectionError?.())) return [];
+    if (this.#clock.monotonicMs() < this.#windows.uploads.freeUntil(this.endsAt)) return [];
+    const passing: Passing<A>[] = [];
     for (const [attempt, size] of this.#fresh) {
-      if (attempt.outcome === undefined || (isFree && this.#isBulky(attempt))) continue;
+      if (attempt.outcome === undefined) continue;
       const traffic = this.#trafficOf({ attempt, progress: attempt.progress, hasOutcome: true });
-      if (!isBelow(traffic, LARGE)) continue;
-      total = totalOf([total, traffic]);
-      if (passing.length > 0 && !isBelow(total, limit)) break;
-      passing.push([attempt, size, traffic]);
+      if (isBelow(traffic, LARGE) && passing.push([attempt, size, traffic]) === TURN_MAX) break;
     }
     return passing;
   }
@@ -333,19 +337,20 @@ export class PendingOutcomes<A extends Reporter> {
   reserve(hurries: boolean, send: () => void): void {
     const passing = this.#passing;
     const passes = passing.length > 0;
-    if (hurries && !passes) return this.release();
+    if (!passes && this.#place?.window === this.#windows.passing) this.release();
+    this.#awaitsGroup = !passes && this.#isStopping && this.#windows.passing.isBusy;
+    if (this.#awaitsGroup || (hurries && !passes)) return this.release();
     const window = passes ? this.#windows.passing : this.#windows.outcomes;
-    if (this.#place?.window === window) return;
+    if (this.#place?.window === window) return passes ? this.#windows.passing.admit() : undefined;
     this.release();
-    const sizes = passes
-      ? passing.map(([, , traffic]) => ({
-          bulk: PASSING_WEIGHT * Math.max(traffic.up, traffic.down),
-        }))
-      : [...this.#fresh.values()];
-    const count = passes ? sizes.length : this.#batchLimit.count(sizes, this.limit);
-    const bytes = totalBulk(sizes.slice(0, count));
+    const sizes = [...this.#fresh.values()];
+    const count = this.#batchLimit.count(sizes, this.limit);
+    const { up, down } = totalOf(passing.map(([, , traffic]) => traffic));
+    const bytes = passes ? Math.max(up, down) : totalBulk(sizes.slice(0, count));
     if (bytes <= SMALL_BULK) return;
-    const place = { bytes, count, window, send, isWanted: (): boolean => this.#place === place };
+    const waiting = (): Traffic[] => this.#passing.map(([, , traffic]) => traffic);
+    const isWanted = (): boolean => this.#place === place;
+    const place = { bytes, count, window, send, waiting, isWanted };
     window.add((this.#place = place), this.#clock.monotonicMs());
   }
 
@@ -372,14 +377,19 @@ export class PendingOutcomes<A extends Reporter> {
 
   /** Returns the items for the next turn. Call `stored` or `refused` with its result. */
   take(renewAt: number): readonly Item<A>[] {
-    [this.#sentAt, this.#passes] = [this.#clock.monotonicMs(), false];
+    [this.#sentAt, this.#passes, this.#isBehindTransfer] = [
+      this.#clock.monotonicMs(),
+      false,
+      false,
+    ];
     this.#sent = this.#choose(renewAt);
     this.#traffic = this.#sent.map((item) => this.#trafficOf(item));
     const { uploads } = this.#windows;
     uploads.end(this);
     // An outcome that is too large to pass a transfer is itself one.
     const isMedium =
-      this.#sentBulk > SMALL_BULK && this.#traffic.every((each) => isBelow(each, LARGE));
+      (this.#sentBulk > SMALL_BULK || !this.isSmall) &&
+      this.#traffic.every((each) => isBelow(each, LARGE));
     if (isMedium && !this.#passes)
       uploads.begin(this, this.#sentBulk, this.#connection.spare?.() !== undefined);
     return this.#sent;
@@ -403,10 +413,11 @@ export class PendingOutcomes<A extends Reporter> {
     const fresh = this.#passes ? passing : oldest === undefined ? this.#sendable : [];
     const sizes = fresh.map(([, size]) => size);
     const most = Math.min(this.limit, this.#place?.flight ? this.#place.count : Infinity);
-    // The limit of a passing turn has already counted the stored data.
-    const isOwnOnly = this.#isLate || this.#passes;
-    const limited = isOwnOnly ? fresh.map(([attempt]) => ({ bulk: ownBulk(attempt) })) : sizes;
-    const count = this.#batchLimit.count(limited, most);
+    const limited = this.#isLate ? fresh.map(([attempt]) => ({ bulk: ownBulk(attempt) })) : sizes;
+    // The group of a passing turn has already limited its bytes.
+    const count = this.#passes
+      ? Math.min(most, fresh.length)
+      : this.#batchLimit.count(limited, most);
     this.#isBehind = count < Math.min(sizes.length, this.limit);
     this.#sentBulk = totalBulk(sizes.slice(0, count));
     const attempts = oldest === undefined ? fresh.slice(0, count).map(([a]) => a) : [oldest];
@@ -422,10 +433,11 @@ export class PendingOutcomes<A extends Reporter> {
     const bulk = Math.max(this.#sentBulk, totalBulk(claimed));
     const tookMs = this.#clock.monotonicMs() - this.#sentAt;
     this.#batchLimit.note(bulk, tookMs, true, this.#isStopping ? STOP_TURN_MS : 0);
-    if (this.#passes) this.#resize(tookMs);
+    this.#hasPassed ||= this.#passes;
+    if (this.#passes && this.#place)
+      this.#windows.passing.noteStored(this.#place, totalOf(this.#traffic), this.#sentAt);
     this.#windows.uploads.end(this, usedSpare ? undefined : tookMs);
-    // After a stop, only quick turns let a window grow. There is no time to recover from too many.
-    if (this.#passes || this.#sentBulk > 0) this.release(!this.#isStopping || tookMs < TURN_MS / 2);
+    if (this.#passes || this.#sentBulk > 0) this.release(!this.#isStopping || tookMs < QUICK_MS);
     this.#successes++;
     this.#turnIs = "usual";
     this.#limit = Math.min(TURN_MAX, this.#limit * GROWTH);
@@ -447,19 +459,11 @@ export class PendingOutcomes<A extends Reporter> {
     if (this.#fresh.size === 0) this.#searchLimit = Infinity;
   }
 
-  /** Sizes later passing turns to take `TURN_MS`. It assumes that the bytes of this turn took all its time. */
-  #resize(tookMs: number): void {
-    const factor = Math.min(TURN_MS / Math.max(1, tookMs), RESIZE_MAX);
-    const sent = totalOf(this.#traffic);
-    const [up, down] = [sent.up * factor, sent.down * factor];
-    this.#passingLimit = { up: Math.max(PASSING.up, up), down: Math.max(PASSING.down, down) };
-  }
-
   /** Returns true if the next turn is different, so that it can follow at once. */
   refused(error: QuorateError, wasBlocked: boolean): boolean {
     const [{ code }, { limit }, turnIs] = [error, this, this.#turnIs];
     this.#turnIs = "usual";
-    this.#passingLimit &&= PASSING;
+    if (this.#passes) this.#windows.passing.noteFailure();
     this.#windows.uploads.end(this);
     if (turnIs !== "deferred") this.release();
     this.#batchLimit.note(0, this.#clock.monotonicMs() - this.#sentAt, false);
@@ -564,14 +568,4 @@ function ownBulk({ outcome, progress }: Reporter): number {
 
 function sizeOfItem({ attempt, progress, hasOutcome }: Item<Reporter>): Bulky {
   return { bulk: bulkOf(progress) + (hasOutcome ? bulkOf(attempt.outcome) : 0) };
-}
-
-function totalOf(all: readonly Traffic[]): Traffic {
-  let [up, down] = [0, 0];
-  for (const each of all) [up, down] = [up + each.up, down + each.down];
-  return { up, down };
-}
-
-function isBelow({ up, down }: Traffic, limit: Traffic): boolean {
-  return up < limit.up && down < limit.down;
 }

@@ -387,6 +387,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const mayPass = passesAfterMs < Infinity;
     const spare = passesAfterMs === 0 && !isWorking ? this.#spare : undefined;
     this.#usesSpare = spare !== undefined;
+    const passingMs = spare ? this.#pending.passingMs : 0;
+    // If this turn looked like a stall, the transfer would be cut off and begin again.
+    if (passingMs > 0) spare?.expectDelay?.(passingMs);
     const passing = mayPass && !spare ? (long?.aborter ?? new AbortController()) : undefined;
     const request = {
       reports,
@@ -400,7 +403,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       isStopped: !isWorking,
       leaves,
       timeoutMs: Math.max(
-        timeoutMs + (long ? extraMs : spare ? this.#pending.passingMs : 0),
+        timeoutMs + (long ? extraMs : passingMs),
         this.#isContended ? CONTENDED_TURN_MS : 0,
         starvedMs,
       ),
@@ -491,7 +494,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
 
   /**
    * Returns the turn's reply, and when its claims were last renewed. A large turn gets until half of
-   * their time, because a renewal can make it conflict.
+   * their time, because a renewal can make it conflict. So does any turn after a stop.
    */
   async #renewWhileBlocked<R>(
     turn: Promise<R>,
@@ -508,12 +511,13 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     let renewedAt = Math.min(sentAt, this.#renewalDueAt - claimMs * RENEW_SHARE);
     const reply = await whileBlocked(this.#on.layer, turn, async () => {
       this.#wasBlocked = true;
+      this.#pending.noteBlocked();
       this.#mayHold ||= want > 0;
       const [now, { isSmall, passesAfterMs }] = [this.#clock.monotonicMs(), this.#pending];
       const isDue = stopping.aborted && now >= sentAt + passesAfterMs;
       if (isDue && ((beganBeforeStop && isSmall) || this.#spare !== undefined))
         this.#giveWay(passing);
-      const dueAt = renewedAt + claimMs * (isSmall ? RENEW_SHARE : 1 / 2);
+      const dueAt = renewedAt + claimMs * (isSmall && !stopping.aborted ? RENEW_SHARE : 1 / 2);
       if (now < dueAt || !(await source.renew(timeoutMs))) return undefined;
       this.#noteRenewal((renewedAt = now), claimMs);
       return undefined;
