@@ -2,17 +2,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fail } from "../../src/base/errors.ts";
-import type { OnCommitment } from "../../src/contract/layer.ts";
 import { LARGE_BYTES } from "../../src/contract/spare.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { saga } from "../../src/mechanisms/agreement/saga/saga.ts";
 import { define, steps } from "../../src/sdk/index.ts";
-import type { WorkOptions } from "../../src/mechanisms/kit/worker.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { blockable } from "../support/blockable.ts";
 import { times } from "../support/shorthands.ts";
 import { wrapped } from "../support/wrapped.ts";
 import { checkQueue } from "./assignment/queue/invariants.ts";
+import { startRuns, successesIn } from "./stopped-runs.ts";
 
 test("[PROC-SPARE] a stopped worker stores an outcome on the first client if the second hangs", async () => {
   await using world = await virtual();
@@ -234,20 +233,6 @@ test("[PROC-SPARE] the records of many tiny outcomes do not fill the second clie
   await clock.advance(120_000);
 });
 
-/** Starts runs whose outcomes store their inputs again. Returns a function that starts their worker. */
-async function startRuns({ q }: Virtual, count: number, bytes: number, name = "s") {
-  const definition = define.saga<string, { only: number }>(name);
-  for (let n = 0; n < count; n++) await q.saga(definition).start("p".repeat(bytes));
-  const work = (on: OnCommitment, handler: () => Promise<unknown>, options: WorkOptions) => {
-    const run = () => handler().then(() => 0);
-    return saga(on, definition).work(steps(definition).step("only", { run }), options);
-  };
-  const open = async () => (await q.saga(definition).explain()).running;
-  return { work, open };
-}
-
-const successesIn = (args: unknown): number => JSON.stringify(args).split('"is":"done"').length - 1;
-
 test("the first turns of a worker limit the inputs that its outcomes store again", async () => {
   await using world = await virtual();
   const [{ clock, q }, stop] = [world, new AbortController()];
@@ -449,8 +434,7 @@ test("[PROC-SPARE] many stopped workers share a slow link, and do not pass each 
   await clock.runUntil(Promise.all(workers));
   for (const { open } of sagas) assert.equal(await open(), 0);
   assert.ok(mostMs < 4_000, `a turn has waited ${mostMs} ms`);
-  // Even the turn of a worker that leaves would make a slow turn conflict.
-  assert.ok(link.link.passed.every((args) => !args.includes('"do":"turn"')));
+  assert.ok(!link.link.passed.join("").includes('"is":"done"'));
   await clock.advance(60_000);
 });
 
@@ -509,133 +493,6 @@ test("[PROC-SPARE] a long round trip does not shrink the turns that pass a trans
   assert.ok(Math.min(...counts.slice(1, -1)) >= 6, counts.join(" "));
   await clock.advance(120_000);
 });
-
-/**
- * Gives the second client a bandwidth, and `tripsMs` for the round trips of a round. Like a client of
- * PostgreSQL or Redis, it runs one round at a time, with all turns that wait.
- */
-function inRounds({ clock }: Virtual, on: OnCommitment, tripsMs: number, outcomeMs: number) {
-  const rounds: number[] = [];
-  let [last, next]: [Promise<void>, { count: number } | undefined] = [Promise.resolve(), undefined];
-  const join = (count: number): Promise<void> => {
-    if (next === undefined) {
-      const round = (next = { count: 0 });
-      last = last.then(async () => {
-        await clock.sleep(1);
-        next = undefined;
-        rounds.push(tripsMs + outcomeMs * round.count);
-        await clock.sleep(tripsMs + outcomeMs * round.count);
-      });
-    }
-    next.count += count;
-    return last;
-  };
-  const slow = wrapped(on, (inner) => ({
-    spare: () => {
-      const spare = inner.spare?.();
-      const run: typeof inner.run = async (...all) => {
-        await join(successesIn(all[1]));
-        return await (spare ?? inner).run(...all);
-      };
-      return spare && { ...spare, run };
-    },
-  }));
-  return { slow, rounds };
-}
-
-for (const [what, { workers, runs, tripsMs, outcomeMs, drainMs }] of Object.entries({
-  "on a distant link": { workers: 1, runs: 70, tripsMs: 1_900, outcomeMs: 5, drainMs: 17_000 },
-  "of several workers": { workers: 4, runs: 20, tripsMs: 700, outcomeMs: 60, drainMs: 10_000 },
-}))
-  test(`[PROC-SPARE] the turns ${what} that pass a transfer grow, and stay short`, async () => {
-    await using world = await virtual();
-    const [{ clock }, { on, link }, stop] = [world, blockable(world), new AbortController()];
-    const { slow, rounds } = inRounds(world, on, tripsMs, outcomeMs);
-    const sagas = await times(workers, (at) => startRuns(world, runs, 4_000, `s${at}`));
-    const options = { signal: stop.signal, concurrency: runs, drainMs };
-    const done = sagas.map(
-      ({ work }, at) =>
-        work(slow, () => clock.sleep(3_100 + 50 * at - clock.elapsedMs), options).done,
-    );
-    await clock.advance(1_000);
-    link.block(60_000);
-    await clock.advance(2_000);
-    stop.abort();
-    await clock.advance(drainMs);
-    for (const { open } of sagas) assert.equal(await open(), 0, rounds.join(" "));
-    assert.ok(Math.max(...rounds) <= 3_000, rounds.join(" "));
-    await clock.runUntil(Promise.all(done));
-    await clock.advance(120_000);
-  });
-
-for (const bytes of [0, 10_000])
-  test(`[PROC-SPARE] a large turn with inputs of ${bytes} bytes does not wait behind a transfer that began before it`, async () => {
-    await using world = await virtual();
-    const [{ clock }, { on, link }, stop] = [world, blockable(world), new AbortController()];
-    const { work, open } = await startRuns(world, 128, bytes);
-    // A connection counts as blocked only a second after its transfer has begun.
-    const late = wrapped(on, (inner) => ({
-      spare: () => (clock.elapsedMs < 1_500 ? undefined : inner.spare?.()),
-    }));
-    const options = { signal: stop.signal, concurrency: 128 };
-    const together = clock.sleep(1_000);
-    const { done } = work(late, () => together, options);
-    await clock.advance(500);
-    Object.assign(link, { timesOut: true }).block(60_000);
-    stop.abort();
-    await clock.advance(1_500);
-    assert.equal(await open(), 0);
-    await clock.runUntil(done);
-    await clock.advance(120_000);
-  });
-
-test("[PROC-SPARE] after a transfer, stopped workers wait for the turns that still pass it", async () => {
-  await using world = await virtual();
-  const [{ clock }, { on, link }, stop] = [world, blockable(world), new AbortController()];
-  let overlaps = 0;
-  const watched = wrapped(on, (inner) => ({
-    run: (...all) => {
-      if (successesIn(all[1]) > 0 && link.spareBulk > 0) overlaps++;
-      return inner.run(...all);
-    },
-    spare: () => inner.spare?.(),
-  }));
-  const policy = { keepResultMs: 600_000 };
-  const names = Array.from({ length: 8 }, (_, n) => `q${n}`);
-  for (const name of names) await world.q.queue(name, policy).add(0);
-  const handler = () => clock.sleep(2_000 - clock.elapsedMs).then(() => "r".repeat(50_000));
-  const workers = names.map((name) =>
-    queue(watched, name, policy).work(handler, { signal: stop.signal }),
-  );
-  await clock.advance(1_000);
-  Object.assign(link, { spareDelayMs: 2_900, downloads: true });
-  stop.abort();
-  await clock.advance(2_000);
-  link.downloads = false;
-  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
-  for (const name of names) assert.equal((await world.q.queue(name, policy).explain()).running, 0);
-  assert.equal(overlaps, 0);
-  await clock.advance(120_000);
-});
-
-for (const [spareDelayMs, works] of [
-  [2_800, true],
-  [6_000, false],
-] as const)
-  test(`[PROC-SPARE] a passing turn of ${spareDelayMs} ms ${works ? "lets the transfer go on" : "counts as a stall"}`, async () => {
-    await using world = await virtual();
-    const [{ clock }, { on, link, spare }, stop] = [world, blockable(world), new AbortController()];
-    const { work } = await startRuns(world, 1, 20_000);
-    const { done } = work(on, () => clock.sleep(2_000), { signal: stop.signal });
-    await clock.advance(1_000);
-    Object.assign(link, { spareDelayMs }).block(60_000);
-    stop.abort();
-    await clock.advance(1_000 + spareDelayMs - 100);
-    assert.equal(link.passed.length, 1);
-    assert.equal(spare.works, works);
-    await clock.runUntil(done);
-    await clock.advance(120_000);
-  });
 
 test("a worker pauses if a full store refuses even the confirmation of a failure", async () => {
   await using world = await virtual();
