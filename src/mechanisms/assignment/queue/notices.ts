@@ -8,7 +8,8 @@
  * - I3 A notice that outlasts its job shares the key of a large payload, until the job is retried.
  *   Whichever of them is deleted last deletes that key.
  * - I4 A retry in a nearly full store copies no payload. The job lists the notice in `unreported`
- *   instead, and leaves its payload to that notice when it is deleted.
+ *   instead, and leaves its payload to that notice when it is deleted. But a full store must drain, so
+ *   without workers only a notice that outlasts the job gets it.
  */
 import { readJson } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
@@ -16,6 +17,7 @@ import type { ClaimedJob } from "./claiming.ts";
 import type { Jobs } from "./jobs.ts";
 import {
   afterInstant,
+  CALLER_SIGN,
   encodeInstant,
   instantOf,
   type Job,
@@ -113,7 +115,8 @@ export function leavePayload(jobs: Jobs, name: string, job: Job, hasNewNotice: b
   const { payloadBytes, end } = job;
   const latest = payloadBytes && end?.is === "failed" && noticeOf(name, job, end.until);
   let sharers = Number(hasNewNotice || Boolean(latest && sharingNotice(jobs, latest)));
-  for (const [rest, notice] of unreportedOf(jobs, name, job)) {
+  const earlier = job.unreported && mayLeavePayload(jobs, job) ? unreportedOf(jobs, name, job) : [];
+  for (const [rest, notice] of earlier) {
     const copy = payloadBytes === undefined ? payloadOf(jobs, name, job) : undefined;
     jobs.putJson(NOTICES + rest, { payloadBytes, ...notice, copy });
     if (payloadBytes !== undefined) sharers++;
@@ -122,14 +125,13 @@ export function leavePayload(jobs: Jobs, name: string, job: Job, hasNewNotice: b
   return sharers > 0;
 }
 
-/** Returns the notices of `instants` that exist, and depend on the job for its payload. */
-function unreportedOf(
-  jobs: Jobs,
-  name: string,
-  job: Job,
-  instants = job.unreported ?? [],
-): [string, Notice][] {
-  return [...new Set(instants)].flatMap<[string, Notice]>((instant) => {
+function mayLeavePayload(jobs: Jobs, { keep }: Job): boolean {
+  return (keep[1] ?? 0) < KEEP_MS_MIN || jobs.scan(ranges.workers, 1, CALLER_SIGN).length > 0;
+}
+
+/** Returns the earlier notices that still depend on the job for its payload. */
+function unreportedOf(jobs: Jobs, name: string, { unreported = [] }: Job): [string, Notice][] {
+  return unreported.flatMap<[string, Notice]>((instant) => {
     const rest = encodeInstant(instant) + name;
     const notice = jobs.getJson(NOTICES + rest, noticeSchema);
     return notice && !notice.copy && !notice.payloadBytes ? [[rest, notice]] : [];
@@ -168,12 +170,11 @@ export function keepNoticesThroughRetry(
   const [isAmple, unreported] = [jobs.tx.room === "ample", [] as number[]];
   for (const [rest, { payloadBytes, ...facts }] of notices) {
     const isCopied = isAmple && (isEdit || rest === latest);
-    const needsCopy = isCopied || unreported.length === UNREPORTED_MAX;
-    const copy = needsCopy ? copyOf(jobs, name, job) : undefined;
+    const copy = isCopied ? copyOf(jobs, name, job) : undefined;
     if (copy ?? payloadBytes) jobs.putJson(NOTICES + rest, { ...facts, copy });
-    if (!needsCopy && !isEdit && isKept(job)) unreported.push(instantOf(rest));
+    if (!isCopied && !isEdit && isKept(job)) unreported.push(instantOf(rest));
   }
-  return unreported.length > 0 ? unreported : undefined;
+  return unreported.length > 0 ? unreported.slice(-UNREPORTED_MAX) : undefined;
 }
 
 export function deleteNotice(jobs: Jobs, rest: string): void {

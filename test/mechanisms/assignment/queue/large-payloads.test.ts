@@ -128,12 +128,17 @@ for (const payload of ["small", LARGE])
       [1, "complete"],
       [3, "complete"],
       [3, "fail"],
-      [10, "complete"],
+      [8, "complete"],
     ] as const)
       test(`[WRK-14] a listener gets ${failures} failures with ${payload.length} bytes after retries in a full store and a last ${end}, with keepFailedMs of ${keepFailedMs}`, () =>
         withSmallStore(1_000_000, async ({ connect, clock }) => {
           const { q } = await connect();
           const [jobs, filler] = [q.queue("q", { keepFailedMs }), q.queue("filler")];
+          // A long retention needs a registered worker. This one dies, and so takes no failure.
+          const other = await connect();
+          if (keepFailedMs > HOUR_MS) other.q.queue("q", { keepFailedMs }).work(() => {});
+          await clock.sleep(100);
+          other.kill();
           const { id } = await jobs.add(payload);
           await fill(() => filler.add("x".repeat(5_000)), 1);
           for (let n = 0; n < failures; n++) {
@@ -152,6 +157,45 @@ for (const payload of ["small", LARGE])
           assert.deepEqual(seen, Array(failures + Number(end === "fail")).fill(true));
           await checkQueue(q, "q");
         }));
+
+test("[WRK-14] in a full store, a worker gets the failures of retried jobs that it has completed first", () =>
+  withSmallStore(1_000_000, async ({ connect, clock }) => {
+    const { q } = await connect();
+    const [jobs, seen] = [q.queue("q"), [] as boolean[]];
+    for (let n = 0; n < 12; n++) await jobs.add(LARGE);
+    await fill(() => q.queue("filler").add("x".repeat(5_000)), 1);
+    for (let n = 0; n < 12; n++) await failOnce(jobs);
+    assert.equal(await jobs.retryAll(), 12);
+    const onError = (_: unknown, { payload }: { payload: unknown }) =>
+      void seen.push(payload === LARGE);
+    jobs.work(() => {}, { concurrency: 12, onError });
+    await clock.sleep(10_000);
+    assert.deepEqual(seen, Array(12).fill(true));
+  }));
+
+for (const [retries, end] of [
+  [1, "complete"],
+  [1, "cancel"],
+  [12, "complete"],
+] as const)
+  test(`[WRK-14] a full store without workers has room again after ${retries} retries and a ${end} of each job`, () =>
+    withSmallStore(1_000_000, async ({ connect, clock }) => {
+      const { q } = await connect();
+      const [jobs, payload] = [q.queue("q"), "x".repeat(30_000)];
+      const { length } = await fill((n) => jobs.add(payload, { id: `j${n}` }), 1);
+      for (let round = 0; round < retries; round++) {
+        const count = round === 0 ? length : 5;
+        for (let n = 0; n < count; n++) await failOnce(jobs);
+        assert.equal(await jobs.retryAll(), count);
+        await clock.sleep(10);
+      }
+      for (let n = 0; n < length; n++)
+        if (end === "cancel") await jobs.cancel(`j${n}`);
+        else await jobs.complete((await jobs.claim()).jobs[0]?.claimId ?? "");
+      await clock.sleep(10_000);
+      const refilled = await fill(() => q.queue("other").add(payload), 1);
+      assert.ok(refilled.length >= length - 2, `${refilled.length} of ${length} fit again`);
+    }));
 
 test("[WRK-14] on a full store, a worker confirms failures at once to make room for more", () =>
   withSmallStore(500_000, async (store) => {
