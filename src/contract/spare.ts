@@ -209,18 +209,22 @@ export class Spare {
 /**
  * Settles like `waiting`. Until then, it calls `send` whenever a transfer blocks `keyspace`, one
  * call at a time. A result of `send` other than undefined ends the wait, and its errors are ignored.
+ * The signal of `send` aborts once `waiting` has succeeded.
  */
 export function whileBlocked<R>(
   { keyspace, clock }: { readonly keyspace: Keyspace; readonly clock: Clock },
   waiting: Promise<R>,
-  send: (spare: Keyspace) => Promise<R | undefined>,
+  send: (spare: Keyspace, signal: AbortSignal) => Promise<R | undefined>,
 ): Promise<R> {
   if (keyspace.spare === undefined) return waiting;
   return new Promise((resolve, reject) => {
     let isOver = false;
+    let needless: AbortController | undefined;
     const check = async (): Promise<void> => {
       const spare = keyspace.spare?.();
-      const result = spare && (await send(spare).catch(() => undefined));
+      const result =
+        spare &&
+        (await send(spare, (needless ??= new AbortController()).signal).catch(() => undefined));
       if (result !== undefined) resolve(result);
       else if (!isOver) cancel = checkLater();
     };
@@ -230,7 +234,10 @@ export function whileBlocked<R>(
       isOver = true;
       cancel();
     };
-    waiting.then(end, end);
+    waiting.then(() => {
+      end();
+      needless?.abort();
+    }, end);
     waiting.then(resolve, reject);
   });
 }

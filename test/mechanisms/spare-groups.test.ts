@@ -171,3 +171,130 @@ for (const [what, { stopsAtMs, smallRuns }] of Object.entries({
     assert.deepEqual([await large.open(), await small.open(), link.passed], [0, 0, []]);
     await clock.advance(120_000);
   });
+
+test("[PROC-SPARE] a renewal between slow turns does not send the next ones to the second client", async () => {
+  await using world = await virtual();
+  const [{ clock }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  let freeAt = 0;
+  const slow = wrapped(on, (inner) => ({
+    // One request runs at a time. Each outcome takes 320 ms, and a turn without any takes 400 ms.
+    run: async (...all) => {
+      const [count, startsAt] = [successesIn(all[1]), Math.max(freeAt, clock.elapsedMs)];
+      if (stop.signal.aborted) freeAt = startsAt + (320 * count || 400);
+      if (count > 3)
+        void clock.sleep(startsAt + 1_000 - clock.elapsedMs).then(() => link.block(260));
+      await clock.sleep(Math.max(0, freeAt - clock.elapsedMs));
+      return await inner.run(...all);
+    },
+    spare: () => inner.spare?.(),
+  }));
+  const policy = { keepResultMs: 600_000, claimMs: 10_000 };
+  const names = ["a", "b", "c", "d"];
+  for (const name of names) await times(12, (n) => world.q.queue(name, policy).add(n));
+  const together = clock.sleep(1_001).then(() => "r".repeat(20_000));
+  const options = { signal: stop.signal, concurrency: 12 };
+  const workers = names.map((name) => queue(slow, name, policy).work(() => together, options));
+  await clock.advance(1_000);
+  stop.abort();
+  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+  for (const name of names) assert.equal((await world.q.queue(name, policy).explain()).running, 0);
+  assert.equal(link.passed.join("").split('"is":"done"').length - 1, 0);
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] the groups that pass a transfer leave time for the renewal of a short claim", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const { slow, rounds } = inRounds(world, on, 400, 200);
+  const policy = { keepResultMs: 600_000, claimMs: 6_000 };
+  await times(40, (n) => q.queue("q", policy).add(n));
+  const together = clock.sleep(1_500).then(() => "r".repeat(8_000));
+  const options = { signal: stop.signal, concurrency: 40 };
+  const { done } = queue(slow, "q", policy).work(() => together, options);
+  await clock.advance(1_000);
+  link.block(60_000);
+  stop.abort();
+  await clock.runUntil(done);
+  assert.equal((await q.queue("q", policy).explain()).running, 0);
+  assert.ok(Math.max(...rounds) <= policy.claimMs / 4, rounds.join(" "));
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] workers that wait to pass a transfer renew short claims once, and keep them", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000, claimMs: 6_000 };
+  await times(12, (n) => q.queue("q", policy).add(n));
+  const together = clock.sleep(1_500).then(() => "r".repeat(30_000));
+  const workers = Array.from({ length: 12 }, () =>
+    queue(on, "q", policy).work(() => together, { signal: stop.signal }),
+  );
+  await clock.advance(1_000);
+  let repeats = 0;
+  q.queue("q", policy).work(() => void repeats++);
+  Object.assign(link, { spareDelayMs: 1_400 }).block(60_000);
+  stop.abort();
+  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+  assert.deepEqual([(await q.queue("q", policy).explain()).running, repeats], [0, 0]);
+  // Each worker needs an outcome, a renewal and its leave. One more can precede the long renewal.
+  assert.ok(link.passed.length <= 4 * 12, `${link.passed.length} requests`);
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] small turns that give way to a transfer share one round", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const { slow, rounds } = inRounds(world, on, 2_500, 10);
+  await times(8, (n) => q.queue("q").add(n));
+  const workers = Array.from({ length: 8 }, (_, at) =>
+    queue(slow, "q").work(() => clock.sleep(1_100 + 2 * at), { signal: stop.signal }),
+  );
+  await clock.advance(1_000);
+  Object.assign(link, { timesOut: true, dialMs: 300 }).block(60_000);
+  stop.abort();
+  await clock.advance(3_500);
+  assert.equal((await q.queue("q").explain()).running, 0, rounds.join(" "));
+  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] a renewal that has succeeded on the first client is not sent on the second", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { claimMs: 6_000 };
+  await q.queue("q", policy).add(0);
+  const { done } = queue(on, "q", policy).work(() => clock.sleep(5_000), { signal: stop.signal });
+  await clock.advance(1_900);
+  Object.assign(link, { dialMs: 800 }).block(900);
+  await clock.advance(1_700);
+  assert.deepEqual([link.open, link.passed], [1, []]);
+  stop.abort();
+  await clock.runUntil(done);
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] the long renewal of a stopped worker keeps the claims of its running handlers", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000, claimMs: 6_000 };
+  await times(8, (n) => q.queue("q", policy).add(n));
+  let [lost, repeats] = [0, 0];
+  const workers = Array.from({ length: 4 }, () =>
+    queue<number>(on, "q", policy).work(
+      async ({ payload, signal }) => {
+        await clock.sleep(payload % 2 === 0 ? 1_500 : 40_000);
+        lost += Number(signal.aborted);
+        return "r".repeat(30_000);
+      },
+      { signal: stop.signal, concurrency: 2, drainMs: 60_000 },
+    ),
+  );
+  await clock.advance(1_000);
+  q.queue("q", policy).work(() => void repeats++);
+  Object.assign(link, { spareDelayMs: 500 }).block(10_000);
+  stop.abort();
+  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+  assert.ok(link.passed.some((args) => args.includes('"isLong":true')));
+  assert.deepEqual([(await q.queue("q", policy).explain()).running, lost, repeats], [0, 0, 0]);
+  await clock.advance(120_000);
+});

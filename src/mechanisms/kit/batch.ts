@@ -160,7 +160,10 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     if (spare !== undefined) return this.#sendOn(spare, step, options);
     const sending = this.#send(step, options);
     if (renewal !== "automatic") return sending;
-    return whileBlocked(this.layer, sending, (keyspace) => this.#sendOn(keyspace, step, options));
+    // A needless second renewal would make a slow turn on the first client conflict.
+    return whileBlocked(this.layer, sending, (keyspace, signal) =>
+      this.#sendOn(keyspace, step, { ...options, signal: options.signal ?? signal }),
+    );
   }
 
   #sendOn(keyspace: Keyspace, step: S, options: RunOptions): Promise<R> {

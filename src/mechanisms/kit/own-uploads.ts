@@ -34,7 +34,8 @@ export class OwnUploads {
   freeUntil(endsAt: number): number {
     let bulk = 0;
     for (const each of this.#sent.values()) bulk += each;
-    const neededMs = GAP_MS + (1_000 * bulk) / SLOWEST_BYTES_PER_SECOND;
+    const leastMs = this.#sent.size > 0 ? BLOCKED_MS : 0;
+    const neededMs = Math.max(leastMs, GAP_MS + (1_000 * bulk) / SLOWEST_BYTES_PER_SECOND);
     return this.#movedAt + Math.min(neededMs, FREE_MS_MAX, RISKED_SHARE * (endsAt - this.#movedAt));
   }
 
@@ -58,9 +59,10 @@ export class OwnUploads {
 
   /** `tookMs` is given if the turn has succeeded on the main connection. */
   end(worker: object, tookMs?: number): void {
+    const bulk = this.#sent.get(worker);
     if (!this.#sent.delete(worker) || tookMs === undefined) return;
     this.#movedAt = this.#clock.monotonicMs();
     this.areBehind = false;
-    this.#isSlow = tookMs >= BLOCKED_MS;
+    if (bulk !== 0) this.#isSlow = tookMs >= BLOCKED_MS;
   }
 }

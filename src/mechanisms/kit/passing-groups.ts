@@ -7,7 +7,7 @@
  * - I2 A group is sized by the time of the one before it, because renewals wait behind it.
  *   Its first outcome always fits.
  */
-import type { Clock } from "../../base/ports/clock.ts";
+import { type Clock, sleep } from "../../base/ports/clock.ts";
 import type { WindowCall } from "../../contract/send-window.ts";
 import { LARGE_BYTES } from "../../contract/spare.ts";
 import type { Traffic } from "./work-source.ts";
@@ -17,8 +17,11 @@ import type { Traffic } from "./work-source.ts";
  * the round trips of a distant link would leave none for bytes.
  */
 export const GROUP_MS = { min: 2_000, plus: 1_000, max: 3_000 } as const;
+/** A group takes at most this share of the connection's shortest claim. */
+const CLAIM_SHARE = 1 / 4;
 /** After this time, a group no longer holds back others, and its measurement is forgotten. */
 const OVERDUE_MS = 5_000;
+const GATHER_MS = 50;
 const GROWTH_MAX = 8;
 export const NOTHING: Traffic = { up: 0, down: 0 };
 /** The size of a group until the link is measured. */
@@ -37,8 +40,10 @@ export class PassingGroups {
   readonly #clock: Clock;
   readonly #waiting = new Set<Passer>();
   readonly #members = new Set<Passer>();
+  #gathering: Promise<void> | undefined;
   #beganAt = 0;
   #admitted = NOTHING;
+  #shortest = { claimMs: Infinity, until: 0 };
   /** What the group has stored, and when the first of those turns was sent. */
   #stored = { traffic: NOTHING, since: Infinity };
   #measured: { readonly size: Traffic; readonly leastMs: number; readonly at: number } | undefined;
@@ -51,6 +56,13 @@ export class PassingGroups {
     return this.#members.size > 0 && this.#clock.monotonicMs() < this.#beganAt + OVERDUE_MS;
   }
 
+  /** Lets the workers that change to the spare client begin together. Otherwise one would go alone. */
+  gather(): Promise<void> {
+    return (this.#gathering ??= sleep(this.#clock, GATHER_MS).then(
+      () => (this.#gathering = undefined),
+    ));
+  }
+
   add(passer: Passer): void {
     this.#waiting.add(passer);
     this.admit();
@@ -61,6 +73,21 @@ export class PassingGroups {
     if (!this.#members.has(passer)) return;
     const { traffic: before, since } = this.#stored;
     this.#stored = { traffic: totalOf([before, traffic]), since: Math.min(since, sentAt) };
+  }
+
+  /** Notes that a worker of the connection renews claims of this length. */
+  noteClaim(claimMs: number): void {
+    const now = this.#clock.monotonicMs();
+    if (claimMs <= this.#shortest.claimMs || now >= this.#shortest.until)
+      this.#shortest = { claimMs, until: now + claimMs };
+  }
+
+  get #mostMs(): number {
+    const { claimMs, until } = this.#shortest;
+    return Math.min(
+      GROUP_MS.max,
+      this.#clock.monotonicMs() < until ? CLAIM_SHARE * claimMs : Infinity,
+    );
   }
 
   noteFailure(): void {
@@ -93,10 +120,11 @@ export class PassingGroups {
 
   #fit(passer: Passer): boolean {
     const [all, size] = [passer.waiting(), this.#measured?.size];
+    const room = size ?? (this.#mostMs < GROUP_MS.min ? SMALL : LARGE);
     let [count, own] = [0, NOTHING];
     for (const each of all) {
       const more = totalOf([own, each]);
-      const fitsGroup = isBelow(totalOf([this.#admitted, more]), size ?? LARGE);
+      const fitsGroup = isBelow(totalOf([this.#admitted, more]), room);
       const fitsTurn = count === 0 || isBelow(more, size ?? SMALL);
       if (!(fitsGroup && fitsTurn) && count + this.#members.size > 0) break;
       [count, own] = [count + 1, more];
@@ -112,7 +140,7 @@ export class PassingGroups {
     if (since === Infinity) return;
     const tookMs = Math.max(1, at - since);
     const leastMs = Math.min(tookMs, this.#measured?.leastMs ?? Infinity);
-    const allowedMs = Math.min(Math.max(GROUP_MS.min, leastMs + GROUP_MS.plus), GROUP_MS.max);
+    const allowedMs = Math.min(Math.max(GROUP_MS.min, leastMs + GROUP_MS.plus), this.#mostMs);
     const factor = Math.min(allowedMs / tookMs, GROWTH_MAX);
     const [up, down] = [Math.max(SMALL.up, traffic.up * factor), traffic.down * factor];
     this.#measured = { size: { up, down: Math.max(SMALL.down, down) }, leastMs, at };

@@ -188,6 +188,11 @@ export class PendingOutcomes<A extends Reporter> {
     return this.#isLate ? -Infinity : this.#windows.uploads.fullUntil;
   }
 
+  /** True while the connection's own turns explain a wait. See `OwnUploads`. */
+  get isMoving(): boolean {
+    return this.#clock.monotonicMs() < this.#windows.uploads.freeUntil(this.endsAt);
+  }
+
   /** True if outcomes wait for the passing turns of other workers. */
   get waitsToPass(): boolean {
     return this.#awaitsGroup || (this.lacksRoom && this.#place?.window === this.#windows.passing);
@@ -195,7 +200,7 @@ export class PendingOutcomes<A extends Reporter> {
 
   /** The time that a passing turn gets in addition, because it can wait for those of others. */
   get passingMs(): number {
-    return this.#passes && this.#place !== undefined ? GROUP_MS.max : 0;
+    return this.#passes ? GROUP_MS.max : 0;
   }
 
   get #sendable(): [A, Bulky][] {
@@ -298,7 +303,7 @@ export class PendingOutcomes<A extends Reporter> {
     const spare = this.#isStopping ? this.#connection.spare?.() : undefined;
     // If turns succeed without the spare connection, small ones would only wait more often.
     if (spare === undefined || (this.#hasPassed && spare.connectionError?.())) return [];
-    if (this.#clock.monotonicMs() < this.#windows.uploads.freeUntil(this.endsAt)) return [];
+    if (this.isMoving) return [];
     const passing: Passing<A>[] = [];
     for (const [attempt, size] of this.#fresh) {
       if (attempt.outcome === undefined) continue;
@@ -361,6 +366,10 @@ export class PendingOutcomes<A extends Reporter> {
     this.#deferredUntil = Math.min(this.#deferredUntil, this.#clock.monotonicMs() + DEFER_MS);
   }
 
+  gather(): Promise<void> {
+    return this.#windows.passing.gather();
+  }
+
   /** Makes the next turn one without items. */
   renewFirst(): void {
     this.#renewsFirst = "always";
@@ -376,7 +385,7 @@ export class PendingOutcomes<A extends Reporter> {
   }
 
   /** Returns the items for the next turn. Call `stored` or `refused` with its result. */
-  take(renewAt: number): readonly Item<A>[] {
+  take(renewAt: number, claimMs: number): readonly Item<A>[] {
     [this.#sentAt, this.#passes, this.#isBehindTransfer] = [
       this.#clock.monotonicMs(),
       false,
@@ -384,14 +393,17 @@ export class PendingOutcomes<A extends Reporter> {
     ];
     this.#sent = this.#choose(renewAt);
     this.#traffic = this.#sent.map((item) => this.#trafficOf(item));
-    const { uploads } = this.#windows;
+    const { uploads, passing } = this.#windows;
+    passing.noteClaim(claimMs);
     uploads.end(this);
     // An outcome that is too large to pass a transfer is itself one.
     const isMedium =
       (this.#sentBulk > SMALL_BULK || !this.isSmall) &&
       this.#traffic.every((each) => isBelow(each, LARGE));
-    if (isMedium && !this.#passes)
-      uploads.begin(this, this.#sentBulk, this.#connection.spare?.() !== undefined);
+    // A small turn between them also shows that the connection moves.
+    const isBetween = this.#isStopping && this.isSmall && this.isMoving;
+    if ((isMedium || isBetween) && !this.#passes)
+      uploads.begin(this, isMedium ? this.#sentBulk : 0, this.#connection.spare?.() !== undefined);
     return this.#sent;
   }
 

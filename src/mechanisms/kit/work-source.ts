@@ -146,8 +146,9 @@ export interface WorkSource<T extends Task, J, D> {
   /**
    * Renews the claims while a turn waits for other writers or behind a transfer. Before a long turn,
    * it renews them for `longMs`, and no turn shortens them. Returns false if they have ended.
+   * `via` names the only client to use. By default, a blocked renewal uses both.
    */
-  renew(timeoutMs: number, longMs?: number): Promise<boolean>;
+  renew(timeoutMs: number, longMs?: number, via?: Keyspace): Promise<boolean>;
   /** The start of this worker's keys in `IdleWorkers`. When one is deleted, it takes a turn. */
   readonly idleKey?: Bytes | undefined;
   /** Each function watches the backend until `signal` aborts. It is restarted if it throws. */

@@ -19,6 +19,7 @@ import {
   requireKnownOptions,
   type OptionNames,
 } from "../../contract/call-options.ts";
+import { epochOf } from "../../contract/epoch.ts";
 import { isStoreReplaced } from "../../contract/gone.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
 import { whileBlocked } from "../../contract/spare.ts";
@@ -78,6 +79,8 @@ export const WORK_OPTIONS: OptionNames<WorkOptions> = {
 const DRAIN_MS = 25_000;
 /** With this much of `drainMs` left, a stopped worker no longer waits for room, unless the link is slow. */
 const HURRY_MS = 5_000;
+/** Half of such a claim is enough for a renewal that waits behind a group of passing turns. */
+const PATIENT_CLAIM_MS = 10_000;
 /** A turn that only confirms failures has room for this many. */
 const TOLD_ALONE = 8;
 const TIMER_MS_MAX = 0x7fff_ffff;
@@ -150,6 +153,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #renewAt = Infinity;
   /** Unlike `#renewAt`, this changes only after a successful turn. */
   #renewalDueAt = Infinity;
+  /** Set once the worker has tried `#holdForDrain`. `ms` is 0 until that has succeeded. */
+  #hold: { readonly sentAt: number; readonly epoch: number; ms: number } | undefined;
   /** An estimate of how many tasks can start within `START_MS`. */
   #startLimit = Infinity;
   /** True if the next turn only confirms failures. */
@@ -272,6 +277,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     for (;;) {
       const [leaves, confirms] = [this.#mayLeave, this.#confirms];
       this.#pending.reserve(this.#clock.monotonicMs() >= this.#hurriesAt, () => this.#wake());
+      this.#holdForDrain();
       try {
         if (leaves || this.#msUntilTurn() <= 0) await this.#turn(leaves);
         backoff = undefined;
@@ -289,7 +295,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         if (error.code === "CLOSED" || (stopping.aborted && isDone)) return;
         this.flush();
         // The outcomes of a turn that only waited behind a transfer are not to blame.
-        if (isAborted && this.#gaveWay) continue;
+        if (isAborted && this.#gaveWay) {
+          await this.#pending.gather();
+          continue;
+        }
         const isDifferent = this.#pending.refused(error, this.#wasBlocked);
         // Confirmed failures make room in a full store, and a turn without items may use its reserve.
         this.#confirms = !confirms && error.code === "QUOTA" && this.#failures.told(1).length > 0;
@@ -308,6 +317,38 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       if (leaves && this.#attempts.size === 0) return;
       await (this.#mayStart ? this.#startSome() : this.#sleep());
     }
+  }
+
+  /**
+   * Renews the claims for the rest of `drainMs`, if outcomes wait for a slow link. Frequent renewals
+   * would take the link's time, and make slow turns conflict.
+   */
+  #holdForDrain(): void {
+    if (!this.#stopping.signal.aborted || this.#hold !== undefined) return;
+    const [{ source }, { layer }] = [this.#context, this.#on];
+    const { size, lacksRoom, waitsToPass, isMoving, endsAt } = this.#pending;
+    const spare = size > 0 && (lacksRoom || isMoving) ? layer.keyspace.spare?.() : undefined;
+    if (spare === undefined) return;
+    const sentAt = this.#clock.monotonicMs();
+    const ms = Math.ceil(Math.min(Math.max(0, endsAt - sentAt), DRAIN_MS)) + source.claimMs;
+    const hold = (this.#hold = { sentAt, epoch: epochOf(layer), ms: 0 });
+    const accept = (isRenewed: boolean): void => {
+      if (!isRenewed || this.#hold !== hold) return;
+      hold.ms = ms;
+      const wasNext = this.#renewAt === this.#renewalDueAt;
+      this.#noteRenewal(this.#heldFrom, source.claimMs);
+      if (wasNext) this.#renewAt = this.#renewalDueAt;
+    };
+    void source
+      .renew(source.claimMs, ms, waitsToPass ? spare : layer.keyspace)
+      .then(accept, () => {});
+  }
+
+  /** The claims last as if they were renewed at this time, unless the store has lost writes. */
+  get #heldFrom(): number {
+    const { sentAt = 0, ms = 0, epoch } = this.#hold ?? {};
+    const isValid = ms > 0 && epoch === epochOf(this.#on.layer);
+    return isValid ? sentAt + SAFE_SHARE * (ms - this.#context.source.claimMs) : -Infinity;
   }
 
   /** The connection on which a stopped worker should pass a transfer, if there is one (I5). */
@@ -357,7 +398,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
 
   async #turn(leaves: boolean): Promise<void> {
     const { source } = this.#context;
-    const items = this.#pending.take(this.#renewalDueAt);
+    const items = this.#pending.take(this.#renewalDueAt, source.claimMs);
     const timeoutMs = renewalTimeoutMs(this.#on, source.claimMs, source.shortClaimMs);
     const { limit, bulkMax, claimsMax } = this.#pending;
     // More time than closing takes would only keep the tasks from other workers.
@@ -422,7 +463,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const [reply, renewedAt] = long
       ? [await this.#passIfBlocked(turn, passing), 0]
       : await this.#renewWhileBlocked(turn, sentAt, timeoutMs, passing, want);
-    sentAt = Math.max(sentAt, renewedAt);
+    sentAt = Math.max(sentAt, renewedAt, this.#heldFrom);
     [this.#isContended, this.#starvedAt] = [false, undefined];
     this.#hasWorked = true;
     this.#mayHold &&= reply.is === "ok" && reply.awaitsRoom === true;
@@ -494,7 +535,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
 
   /**
    * Returns the turn's reply, and when its claims were last renewed. A large turn gets until half of
-   * their time, because a renewal can make it conflict. So does any turn after a stop.
+   * their time, because a renewal can make it conflict. So does any turn after a stop, unless
+   * the claims are short. It gets two thirds while the connection's own turns explain the wait.
    */
   async #renewWhileBlocked<R>(
     turn: Promise<R>,
@@ -512,12 +554,16 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const reply = await whileBlocked(this.#on.layer, turn, async () => {
       this.#wasBlocked = true;
       this.#pending.noteBlocked();
+      this.#holdForDrain();
       this.#mayHold ||= want > 0;
       const [now, { isSmall, passesAfterMs }] = [this.#clock.monotonicMs(), this.#pending];
       const isDue = stopping.aborted && now >= sentAt + passesAfterMs;
       if (isDue && ((beganBeforeStop && isSmall) || this.#spare !== undefined))
         this.#giveWay(passing);
-      const dueAt = renewedAt + claimMs * (isSmall && !stopping.aborted ? RENEW_SHARE : 1 / 2);
+      const isPatient = stopping.aborted && claimMs >= PATIENT_CLAIM_MS;
+      const share =
+        isPatient && this.#pending.isMoving ? 2 / 3 : isPatient || !isSmall ? 1 / 2 : RENEW_SHARE;
+      const dueAt = Math.max(renewedAt, this.#heldFrom) + claimMs * share;
       if (now < dueAt || !(await source.renew(timeoutMs))) return undefined;
       this.#noteRenewal((renewedAt = now), claimMs);
       return undefined;
@@ -582,6 +628,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   }
 
   #loseAll(): void {
+    this.#hold = undefined;
     this.#claim?.lose("its claim has expired");
     const labels = [...this.#attempts.values()].flatMap((each) =>
       each.isHeld ? each.task.label : [],

@@ -13,7 +13,7 @@ import { type Bytes, text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { epochOf } from "../../../contract/epoch.ts";
-import { type CallOptions, HEARTBEAT, SPARE } from "../../../contract/keyspace.ts";
+import { type CallOptions, HEARTBEAT, type Keyspace, SPARE } from "../../../contract/keyspace.ts";
 import { bulkOf } from "../../../contract/send-window.ts";
 import { exactBulk } from "../../../contract/spare.ts";
 import { hasLostTooMany, processName } from "../../kit/attempt-history.ts";
@@ -187,11 +187,12 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     return { is: "ok", tasks, failures, idleSince, isPaused, mustDrain, awaitsRoom, pollInMs };
   }
 
-  async renew(timeoutMs: number, longMs?: number): Promise<boolean> {
+  async renew(timeoutMs: number, longMs?: number, via?: Keyspace): Promise<boolean> {
     const claim =
       longMs === undefined ? { claimMs: this.claimMs } : { claimMs: longMs, isLong: true };
     const step = { prefix: this.#on.prefix, worker: this.#name, ...claim };
-    return (await this.#on.unordered.urgent.step(heartbeats, step, { timeoutMs })) > 0;
+    const options = { timeoutMs, [SPARE]: via };
+    return (await this.#on.unordered.urgent.step(heartbeats, step, options)) > 0;
   }
 
   async #send(request: Request, isFull: boolean, payloadMax?: number): Promise<TurnResult> {
