@@ -365,6 +365,13 @@ export class Jobs {
     this.putJob(name, { ...job, payload: undefined, payloadBytes: apart.length });
   }
 
+  /** Gives a small payload a key of its own, and returns its size. */
+  putPayload(name: string, { payload }: Job): number {
+    const value = payloadRecord.encode({ payload });
+    this.put(keys.payload(name), value);
+    return value.length;
+  }
+
   /** Stores a changed record, and returns its size. `job` must not be a result of `withPayload`. */
   putJob(name: string, job: Job): number {
     const value = jobRecord.encode(job);

@@ -14,7 +14,7 @@
  *
  * Other keys:
  * - `J<job>`: a large payload. It is kept apart, so that changes to the record do not upload it again.
- * - `S<job>`: how many notices share the payload of a deleted job, if there are several.
+ * - `N<job>`: how many notices share the payload of a deleted job, if there are several.
  * - `n`: the last job number assigned.
  * - `nr`: the number of claimed jobs. It exists only once `concurrency` needs it, and while it is not 0.
  * - `nd`: the highest job number that a deletion of the queue has reached.
@@ -131,7 +131,7 @@ export const ranges = {
 export const keys = {
   job: (job: string): string => ranges.jobs + job,
   payload: (job: string): string => `J${job}`,
-  sharers: (job: string): string => `S${job}`,
+  sharers: (job: string): string => `N${job}`,
   ready: (tenant: string, priority: number | undefined, job: string): string =>
     ranges.ready(tenant) + priorityText(priority) + job,
   timed: (kind: TimedKind, atMs: number, jobOrKey: string): string =>

@@ -107,7 +107,7 @@ function sharingNotice(jobs: Jobs, rest: string): Notice | undefined {
 }
 
 /**
- * Call it when a job is deleted. Returns true if notices keep the key of its large payload.
+ * Call it when a job is deleted. Returns true if notices keep the key of its payload.
  * `hasNewNotice` says that `addNotice` has just shared it. That notice's key depends on the time,
  * so on etcd a read of it would never settle.
  */
@@ -115,12 +115,15 @@ export function leavePayload(jobs: Jobs, name: string, job: Job, hasNewNotice: b
   const { payloadBytes, end } = job;
   const latest = payloadBytes && end?.is === "failed" && noticeOf(name, job, end.until);
   let sharers = Number(hasNewNotice || Boolean(latest && sharingNotice(jobs, latest)));
-  const earlier = job.unreported && mayLeavePayload(jobs, job) ? unreportedOf(jobs, name, job) : [];
-  for (const [rest, notice] of earlier) {
-    const copy = payloadBytes === undefined ? payloadOf(jobs, name, job) : undefined;
-    jobs.putJson(NOTICES + rest, { payloadBytes, ...notice, copy });
-    if (payloadBytes !== undefined) sharers++;
-  }
+  const earlier =
+    job.unreported && !job.isUnreadable && mayLeavePayload(jobs, job)
+      ? unreportedOf(jobs, name, job)
+      : [];
+  // Several copies of a small payload would need more room than the job's deletion frees.
+  const bytes = payloadBytes ?? (earlier.length > 0 ? jobs.putPayload(name, job) : undefined);
+  for (const [rest, notice] of earlier)
+    jobs.putJson(NOTICES + rest, { payloadBytes: bytes, ...notice });
+  sharers += earlier.length;
   if (sharers > 1) jobs.put(keys.sharers(name), String(sharers));
   return sharers > 0;
 }

@@ -40,7 +40,7 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string, isRevi
   for (const name of new Set(shared))
     assert.equal(
       shared.filter((each) => each === name).length,
-      has(`j${name}`) ? 1 : Number(values.get(`S${name}`) ?? 1),
+      has(`j${name}`) ? 1 : Number(values.get(`N${name}`) ?? 1),
       `the notices that share the payload of ${name}`,
     );
   const add = (map: Map<string, number>, name: string, by: number): void =>
@@ -76,7 +76,7 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string, isRevi
     if (letter === "i" && value.length > 9)
       assert.ok(has(`i/${value.slice(9)}${rest}`), `${rest} is not in the index of rate waits`);
     if ("ilmxy".includes(letter)) assert.ok(jobs.has(rest), `${letter}${rest} has no job`);
-    if (letter === "S") assert.ok(shared.includes(rest) && !jobs.has(rest), `${key} is left over`);
+    if (letter === "N") assert.ok(shared.includes(rest) && !jobs.has(rest), `${key} is left over`);
     if (letter === "J") assert.ok(jobs.has(rest) || shared.includes(rest), `${key} has no owner`);
     if (letter === "m") {
       const outcomes = all.filter((each) => each.key.startsWith(`${prefix}o${rest}/`));

@@ -197,6 +197,27 @@ for (const [retries, end] of [
       assert.ok(refilled.length >= length - 2, `${refilled.length} of ${length} fit again`);
     }));
 
+test("[WRK-14] in a full store, the end of a job needs no room for its unreported failures", () =>
+  withSmallStore(1_000_000, async ({ connect, clock, usedBytes }) => {
+    const [{ q }, other] = [await connect(), await connect()];
+    other.q.queue("q").work(() => {});
+    await clock.sleep(100);
+    other.kill();
+    const jobs = q.queue("q");
+    await jobs.add("x".repeat(900));
+    await fill(() => q.queue("filler").add("x".repeat(5_000)), 1);
+    for (let n = 0; n < 8; n++) {
+      await failOnce(jobs);
+      await jobs.retryAll();
+      await clock.sleep(10);
+    }
+    const [claim] = (await jobs.claim()).jobs;
+    const before = await usedBytes();
+    await jobs.complete(claim?.claimId ?? "");
+    const after = await usedBytes();
+    assert.ok(after <= before, `${before} bytes have grown to ${after}`);
+  }));
+
 test("[WRK-14] on a full store, a worker confirms failures at once to make room for more", () =>
   withSmallStore(500_000, async (store) => {
     const counts = await failAll(store, 1_000);
