@@ -148,3 +148,16 @@ test("[PG-32] a pause between a timer and its check does not drop a waiting repl
   for (nowMs of [1_000, 5_000]) due.shift()?.();
   assert.equal(await waiting, "reply");
 });
+
+for (const [sentBytes, blocks] of [
+  [1 << 20, true],
+  [100, false],
+] as const)
+  test(`[PROC-SPARE] a request of ${sentBytes} bytes that is cut off ${blocks ? "still blocks" : "does not block"} its connection for a second`, async () => {
+    await using world = await virtual();
+    const [{ clock }, { timer, giveUp }] = [world, start(world, 10_000)];
+    await clock.runUntil(giveUp({ sentBytes }));
+    const seen = [];
+    for (const ms of [900, 200]) seen.push(await clock.advance(ms).then(() => timer.isBlocked));
+    assert.deepEqual(seen, [blocks, false]);
+  });

@@ -220,27 +220,6 @@ test("[PROC-SPARE] the groups that pass a transfer leave time for the renewal of
   await clock.advance(120_000);
 });
 
-test("[PROC-SPARE] workers that wait to pass a transfer renew short claims once, and keep them", async () => {
-  await using world = await virtual();
-  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
-  const policy = { keepResultMs: 600_000, claimMs: 6_000 };
-  await times(12, (n) => q.queue("q", policy).add(n));
-  const together = clock.sleep(1_500).then(() => "r".repeat(30_000));
-  const workers = Array.from({ length: 12 }, () =>
-    queue(on, "q", policy).work(() => together, { signal: stop.signal }),
-  );
-  await clock.advance(1_000);
-  let repeats = 0;
-  q.queue("q", policy).work(() => void repeats++);
-  Object.assign(link, { spareDelayMs: 1_400 }).block(60_000);
-  stop.abort();
-  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
-  assert.deepEqual([(await q.queue("q", policy).explain()).running, repeats], [0, 0]);
-  // Each worker needs an outcome, a renewal and its leave. One more can precede the long renewal.
-  assert.ok(link.passed.length <= 4 * 12, `${link.passed.length} requests`);
-  await clock.advance(120_000);
-});
-
 test("[PROC-SPARE] small turns that give way to a transfer share one round", async () => {
   await using world = await virtual();
   const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
@@ -296,5 +275,65 @@ test("[PROC-SPARE] the long renewal of a stopped worker keeps the claims of its 
   await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
   assert.ok(link.passed.some((args) => args.includes('"isLong":true')));
   assert.deepEqual([(await q.queue("q", policy).explain()).running, lost, repeats], [0, 0, 0]);
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] a long renewal that waits behind a new transfer is sent again on the second client", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000, claimMs: 10_000 };
+  await times(24, (n) => q.queue("q", policy).add(n));
+  const late = wrapped(on, (inner) => ({
+    spare: () => (clock.elapsedMs < 2_100 ? undefined : inner.spare?.()),
+  }));
+  const together = clock.sleep(1_050).then(() => "r".repeat(30_000));
+  const workers = Array.from({ length: 8 }, () =>
+    queue(late, "q", policy).work(() => together, { signal: stop.signal, concurrency: 3 }),
+  );
+  await clock.advance(1_000);
+  Object.assign(link, { spareDelayMs: 500, timesOut: true }).block(60_000);
+  stop.abort();
+  await clock.advance(6_000);
+  assert.ok(link.passed.some((args) => args.includes('"isLong":true')));
+  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+  assert.equal((await q.queue("q", policy).explain()).running, 0);
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] a slow first group is not overtaken, and its workers do not ask for their claims", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000 };
+  await times(3, (n) => q.queue("q", policy).add(n));
+  const together = clock.sleep(1_050).then(() => "r".repeat(50_000));
+  const workers = Array.from({ length: 3 }, () =>
+    queue(on, "q", policy).work(() => together, { signal: stop.signal }),
+  );
+  await clock.advance(1_000);
+  Object.assign(link, { dialMs: 1_800, spareDelayMs: 4_000, timesOut: true }).block(60_000);
+  stop.abort();
+  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+  assert.equal((await q.queue("q", policy).explain()).running, 0);
+  assert.ok(link.spareBulkMax < 60_000, `${link.spareBulkMax} bytes were in flight`);
+  assert.ok(!link.passed.join("").includes('"do":"claims"'));
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] the first group does not begin before the renewals that are in flight", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000, claimMs: 10_000 };
+  await times(2, (n) => q.queue("q", policy).add(n));
+  const options = { signal: stop.signal };
+  const workers = [3_200, 20_000].map((ms) =>
+    queue(on, "q", policy).work(() => clock.sleep(ms).then(() => "r".repeat(30_000)), options),
+  );
+  await clock.advance(3_100);
+  Object.assign(link, { dialMs: 1_000, spareDelayMs: 600, timesOut: true }).block(60_000);
+  stop.abort();
+  const hasOutcome = (): boolean => link.passed.some((args) => args.includes('"is":"done"'));
+  while (!hasOutcome()) await clock.advance(10);
+  assert.ok(clock.elapsedMs >= 3_100 + 1_000 + 600, `it began at ${clock.elapsedMs} ms`);
+  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
   await clock.advance(120_000);
 });

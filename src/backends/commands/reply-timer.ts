@@ -60,6 +60,7 @@ export class ReplyTimer {
   readonly #uploads = new Map<Transfer, number>();
   /** How long the previous request has waited. */
   #previousMs = 0;
+  #cutAt = -Infinity;
   /** The size and the wait of a recent large request. A much smaller, quick one does not replace it. */
   #upload = { sentBytes: 0, ms: 0 };
 
@@ -70,9 +71,13 @@ export class ReplyTimer {
     this.#uploadMsMax = sessionTtlMs * UPLOAD_TTL_SHARE;
   }
 
-  /** True if a large request or reply has been on its way for `BLOCKED_MS`. */
+  /**
+   * True if a large request or reply has been on its way for `BLOCKED_MS`. It stays true for that long
+   * after such a transfer is cut off, because its next attempt will block the new connection.
+   */
   get isBlocked(): boolean {
     const sentBy = this.#clock.monotonicMs() - BLOCKED_MS;
+    if (this.#cutAt > sentBy) return true;
     for (const [{ socket, sentBytes }, { sentAt, bytesReadBefore }] of this.#flights) {
       const readBytes = (socket.bytesRead?.() ?? 0) - bytesReadBefore;
       if (sentAt <= sentBy && Math.max(sentBytes, readBytes) >= LARGE_BYTES) return true;
@@ -115,6 +120,7 @@ export class ReplyTimer {
         }
         if (now >= deadline && this.#mayGoOn(now)) deadline = now + CHECK_MS;
         if (now < deadline) return void (cancel = checkIn(Math.min(CHECK_MS, deadline - now)));
+        if (this.isBlocked) this.#cutAt = now;
         end();
         reject(new Error(`no reply within ${Math.round(deadline - sentAt)} ms`));
       };

@@ -19,8 +19,9 @@ import type { Traffic } from "./work-source.ts";
 export const GROUP_MS = { min: 2_000, plus: 1_000, max: 3_000 } as const;
 /** A group takes at most this share of the connection's shortest claim. */
 const CLAIM_SHARE = 1 / 4;
-/** After this time, a group no longer holds back others, and its measurement is forgotten. */
-const OVERDUE_MS = 5_000;
+/** After this time, a group no longer holds back others. It can include opening the spare client. */
+const OVERDUE_MS = 10_000;
+const FORGET_MS = 5_000;
 const GATHER_MS = 50;
 const GROWTH_MAX = 8;
 export const NOTHING: Traffic = { up: 0, down: 0 };
@@ -40,6 +41,7 @@ export class PassingGroups {
   readonly #clock: Clock;
   readonly #waiting = new Set<Passer>();
   readonly #members = new Set<Passer>();
+  readonly #renewals = new Set<Promise<unknown>>();
   #gathering: Promise<void> | undefined;
   #beganAt = 0;
   #admitted = NOTHING;
@@ -56,11 +58,18 @@ export class PassingGroups {
     return this.#members.size > 0 && this.#clock.monotonicMs() < this.#beganAt + OVERDUE_MS;
   }
 
+  /** Makes `gather` wait for a renewal that is due. Its claim may not last through a group. */
+  async letPass<R>(renewal: Promise<R>): Promise<R> {
+    this.#renewals.add(renewal);
+    return await renewal.finally(() => this.#renewals.delete(renewal));
+  }
+
   /** Lets the workers that change to the spare client begin together. Otherwise one would go alone. */
   gather(): Promise<void> {
-    return (this.#gathering ??= sleep(this.#clock, GATHER_MS).then(
-      () => (this.#gathering = undefined),
-    ));
+    return (this.#gathering ??= sleep(this.#clock, GATHER_MS).then(async () => {
+      await Promise.allSettled(this.#renewals);
+      this.#gathering = undefined;
+    }));
   }
 
   add(passer: Passer): void {
@@ -107,7 +116,7 @@ export class PassingGroups {
       this.#members.clear();
       [this.#beganAt, this.#admitted] = [now, NOTHING];
       this.#stored = { traffic: NOTHING, since: Infinity };
-      if (this.#measured && now >= this.#measured.at + OVERDUE_MS) this.#measured = undefined;
+      if (this.#measured && now >= this.#measured.at + FORGET_MS) this.#measured = undefined;
     }
     for (const passer of this.#waiting) {
       if (!this.#fit(passer)) return;

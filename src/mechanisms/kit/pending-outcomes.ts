@@ -198,7 +198,7 @@ export class PendingOutcomes<A extends Reporter> {
     return this.#awaitsGroup || (this.lacksRoom && this.#place?.window === this.#windows.passing);
   }
 
-  /** The time that a passing turn gets in addition, because it can wait for those of others. */
+  /** How long a passing turn may take. It can also wait that long for other calls. */
   get passingMs(): number {
     return this.#passes ? GROUP_MS.max : 0;
   }
@@ -366,8 +366,8 @@ export class PendingOutcomes<A extends Reporter> {
     this.#deferredUntil = Math.min(this.#deferredUntil, this.#clock.monotonicMs() + DEFER_MS);
   }
 
-  gather(): Promise<void> {
-    return this.#windows.passing.gather();
+  get groups(): Pick<PassingGroups, "gather" | "letPass"> {
+    return this.#windows.passing;
   }
 
   /** Makes the next turn one without items. */

@@ -80,7 +80,7 @@ const DRAIN_MS = 25_000;
 /** With this much of `drainMs` left, a stopped worker no longer waits for room, unless the link is slow. */
 const HURRY_MS = 5_000;
 /** Half of such a claim is enough for a renewal that waits behind a group of passing turns. */
-const PATIENT_CLAIM_MS = 10_000;
+const PATIENT_CLAIM_MS = 20_000;
 /** A turn that only confirms failures has room for this many. */
 const TOLD_ALONE = 8;
 const TIMER_MS_MAX = 0x7fff_ffff;
@@ -128,6 +128,14 @@ export function readDrainMs<J>(
   return drainMs;
 }
 
+/** A renewal for the rest of `drainMs`. `ms` is 0 until it has succeeded. */
+interface Hold {
+  readonly sentAt: number;
+  readonly epoch: number;
+  readonly via: Keyspace;
+  ms: number;
+}
+
 class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   readonly #on: PrimitiveObject;
   /** The loop's timers do not keep the process alive. `run` does, until `done` settles. */
@@ -153,8 +161,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #renewAt = Infinity;
   /** Unlike `#renewAt`, this changes only after a successful turn. */
   #renewalDueAt = Infinity;
-  /** Set once the worker has tried `#holdForDrain`. `ms` is 0 until that has succeeded. */
-  #hold: { readonly sentAt: number; readonly epoch: number; ms: number } | undefined;
+  #hold: Hold | undefined;
   /** An estimate of how many tasks can start within `START_MS`. */
   #startLimit = Infinity;
   /** True if the next turn only confirms failures. */
@@ -294,11 +301,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         const isDone = this.#attempts.size === 0 && !triesAgain;
         if (error.code === "CLOSED" || (stopping.aborted && isDone)) return;
         this.flush();
+        if (stopping.aborted && this.#wasBlocked) await this.#pending.groups.gather();
         // The outcomes of a turn that only waited behind a transfer are not to blame.
-        if (isAborted && this.#gaveWay) {
-          await this.#pending.gather();
-          continue;
-        }
+        if (isAborted && this.#gaveWay) continue;
         const isDifferent = this.#pending.refused(error, this.#wasBlocked);
         // Confirmed failures make room in a full store, and a turn without items may use its reserve.
         this.#confirms = !confirms && error.code === "QUOTA" && this.#failures.told(1).length > 0;
@@ -324,14 +329,18 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
    * would take the link's time, and make slow turns conflict.
    */
   #holdForDrain(): void {
-    if (!this.#stopping.signal.aborted || this.#hold !== undefined) return;
+    if (!this.#stopping.signal.aborted || (this.#hold?.ms ?? 0) > 0) return;
     const [{ source }, { layer }] = [this.#context, this.#on];
-    const { size, lacksRoom, waitsToPass, isMoving, endsAt } = this.#pending;
-    const spare = size > 0 && (lacksRoom || isMoving) ? layer.keyspace.spare?.() : undefined;
-    if (spare === undefined) return;
+    const { size, lacksRoom, isMoving, endsAt } = this.#pending;
+    const isNeeded = size > 0 && (lacksRoom || isMoving || this.#hold !== undefined);
+    const spare = isNeeded ? layer.keyspace.spare?.() : undefined;
+    // A renewal on the first client is sent again if it proves to wait behind a transfer.
+    const mayWait = this.#hold !== undefined && (isMoving || this.#hold.via !== layer.keyspace);
+    if (spare === undefined || mayWait) return;
+    const via = isMoving ? layer.keyspace : spare;
     const sentAt = this.#clock.monotonicMs();
     const ms = Math.ceil(Math.min(Math.max(0, endsAt - sentAt), DRAIN_MS)) + source.claimMs;
-    const hold = (this.#hold = { sentAt, epoch: epochOf(layer), ms: 0 });
+    const hold = (this.#hold = { sentAt, epoch: epochOf(layer), via, ms: 0 });
     const accept = (isRenewed: boolean): void => {
       if (!isRenewed || this.#hold !== hold) return;
       hold.ms = ms;
@@ -339,9 +348,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       this.#noteRenewal(this.#heldFrom, source.claimMs);
       if (wasNext) this.#renewAt = this.#renewalDueAt;
     };
-    void source
-      .renew(source.claimMs, ms, waitsToPass ? spare : layer.keyspace)
-      .then(accept, () => {});
+    const forget = (): void => {
+      if (this.#hold === hold) this.#hold = undefined;
+    };
+    void source.renew(source.claimMs, ms, via).then(accept, forget);
   }
 
   /** The claims last as if they were renewed at this time, unless the store has lost writes. */
@@ -444,7 +454,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       isStopped: !isWorking,
       leaves,
       timeoutMs: Math.max(
-        timeoutMs + (long ? extraMs : passingMs),
+        timeoutMs + (long ? extraMs : 2 * passingMs),
         this.#isContended ? CONTENDED_TURN_MS : 0,
         starvedMs,
       ),
@@ -536,7 +546,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   /**
    * Returns the turn's reply, and when its claims were last renewed. A large turn gets until half of
    * their time, because a renewal can make it conflict. So does any turn after a stop, unless
-   * the claims are short. It gets two thirds while the connection's own turns explain the wait.
+   * the claims are short.
    */
   async #renewWhileBlocked<R>(
     turn: Promise<R>,
@@ -560,11 +570,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       const isDue = stopping.aborted && now >= sentAt + passesAfterMs;
       if (isDue && ((beganBeforeStop && isSmall) || this.#spare !== undefined))
         this.#giveWay(passing);
-      const isPatient = stopping.aborted && claimMs >= PATIENT_CLAIM_MS;
-      const share =
-        isPatient && this.#pending.isMoving ? 2 / 3 : isPatient || !isSmall ? 1 / 2 : RENEW_SHARE;
-      const dueAt = Math.max(renewedAt, this.#heldFrom) + claimMs * share;
-      if (now < dueAt || !(await source.renew(timeoutMs))) return undefined;
+      const mayWait = !isSmall || (stopping.aborted && claimMs >= PATIENT_CLAIM_MS);
+      const dueAt = Math.max(renewedAt, this.#heldFrom) + claimMs * (mayWait ? 1 / 2 : RENEW_SHARE);
+      if (now < dueAt || !(await this.#pending.groups.letPass(source.renew(timeoutMs))))
+        return undefined;
       this.#noteRenewal((renewedAt = now), claimMs);
       return undefined;
     });

@@ -223,7 +223,9 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const call = { signal, timeoutMs, [SPARE]: spare };
     const options = { ...call, [HEARTBEAT]: { send, mayPause: true } };
     const reply = await this.call(whole, options).catch((error: unknown) => {
-      this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
+      // A stopped worker has no time to look for claims that its turn cannot have made.
+      const mayClaim = !request.isStopped || turn === 1;
+      this.#isReplyLost ||= mayClaim && (!QuorateError.is(error) || error.outcome === "indefinite");
       // The backend registers a worker only in turn 1.
       if (turn === 1 && !this.#isReplyLost) this.#turn = 0;
       throw error;

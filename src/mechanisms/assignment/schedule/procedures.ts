@@ -391,8 +391,11 @@ function change(
   if (run === undefined || run.claim !== step.claim) return undefined;
   // Only a worker's own reports show that it was working. The time after the last one may be an outage.
   const busy = { from: run.claimedAt, to: now, backfill: run.backfill === true };
-  if (step.do === "extend")
-    return markBusy({ ...state, run: { ...run, until: now + step.claimMs } }, busy, run.startedAt);
+  if (step.do === "extend") {
+    // A late renewal must not shorten a long one.
+    const until = Math.max(run.until, now + step.claimMs);
+    return markBusy({ ...state, run: { ...run, until } }, busy, run.startedAt);
+  }
   const after = endAttempt(now, state, run, step);
   return markBusy(after, { ...busy, to: Math.max(now, after.run?.until ?? now) }, run.startedAt);
 }
