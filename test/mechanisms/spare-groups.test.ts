@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
+import { schedule } from "../../src/mechanisms/assignment/schedule/schedule.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { blockable } from "../support/blockable.ts";
 import { times } from "../support/shorthands.ts";
@@ -335,5 +336,23 @@ test("[PROC-SPARE] the first group does not begin before the renewals that are i
   while (!hasOutcome()) await clock.advance(10);
   assert.ok(clock.elapsedMs >= 3_100 + 1_000 + 600, `it began at ${clock.elapsedMs} ms`);
   await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] the confirmation of an earlier failure does not hold back a stopped schedule's outcome", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const [plan, together] = [{ everyMs: 1_000, retry: { attempts: 1 } }, clock.sleep(4_000)];
+  let runs = 0;
+  const { done } = schedule(on, "s", plan).work(
+    () => (++runs === 1 ? Promise.reject(new Error("no")) : together.then(() => clock.sleep(0))),
+    { signal: stop.signal, drainMs: 5_000, onError: () => together },
+  );
+  await clock.advance(3_900);
+  Object.assign(link, { timesOut: true }).block(60_000);
+  stop.abort();
+  await clock.runUntil(done);
+  assert.equal(runs, 2);
+  assert.equal((await q.schedule("s", plan).explain()).running, undefined);
   await clock.advance(120_000);
 });

@@ -108,7 +108,8 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
 
   /** Also returns final failures: this worker's own, and those that another has not confirmed within `claimMs`. */
   async turn(request: kit.TurnRequest<RunTask, never>): Promise<Reply> {
-    for (const at of request.told) await this.#step({ do: "told", at: Number(at) });
+    const call = { signal: request.signal, [SPARE]: request.spare };
+    for (const at of request.told) await this.#step({ do: "told", at: Number(at) }, call);
     const reply = await this.#turn(request);
     const { state: { untold = [] } = {}, now = 0 } = this.#latest ?? {};
     if (reply.is === "lost" || untold.length === 0) return reply;
