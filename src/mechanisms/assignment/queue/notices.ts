@@ -170,12 +170,13 @@ export function keepNoticesThroughRetry(
   const latest = job.end && noticeOf(name, job, job.end.until);
   const notice = latest && jobs.getJson(NOTICES + latest, noticeSchema);
   if (notice && !notice.copy) notices.set(latest, notice);
-  const [isAmple, unreported] = [jobs.tx.room === "ample", [] as number[]];
-  for (const [rest, { payloadBytes, ...facts }] of notices) {
-    const isCopied = isAmple && (isEdit || rest === latest);
+  const unreported: number[] = [];
+  // Each copy takes room, so the latest failure goes first.
+  for (const [rest, { payloadBytes, ...facts }] of [...notices].reverse()) {
+    const isCopied = jobs.tx.room === "ample" && (isEdit || rest === latest);
     const copy = isCopied ? copyOf(jobs, name, job) : undefined;
     if (copy ?? payloadBytes) jobs.putJson(NOTICES + rest, { ...facts, copy });
-    if (!isCopied && !isEdit && isKept(job)) unreported.push(instantOf(rest));
+    if (!isCopied && !isEdit && isKept(job)) unreported.unshift(instantOf(rest));
   }
   return unreported.length > 0 ? unreported.slice(-UNREPORTED_MAX) : undefined;
 }

@@ -218,6 +218,23 @@ test("[WRK-14] in a full store, the end of a job needs no room for its unreporte
     assert.ok(after <= before, `${before} bytes have grown to ${after}`);
   }));
 
+test("[WRK-14] an edit copies a payload for its unreported failures only while there is room", () =>
+  withSmallStore(1_000_000, async ({ connect, clock }) => {
+    const { q } = await connect();
+    const [jobs, some] = [q.queue("q"), q.queue("some")];
+    const { id } = await jobs.add("x".repeat(40_000));
+    await some.add("x".repeat(100_000));
+    await fill(() => q.queue("filler").add("x".repeat(5_000)), 1);
+    for (let n = 0; n < 8; n++) {
+      if (n > 0) await jobs.retry(id);
+      await failOnce(jobs);
+      await clock.sleep(10);
+    }
+    await some.delete();
+    await clock.sleep(1_000);
+    assert.deepEqual(await jobs.retry(id, { payload: "y".repeat(40_000) }), { ok: true });
+  }));
+
 test("[WRK-14] on a full store, a worker confirms failures at once to make room for more", () =>
   withSmallStore(500_000, async (store) => {
     const counts = await failAll(store, 1_000);
