@@ -145,6 +145,8 @@ export interface Keyspace {
   spare?(): Keyspace | undefined;
   /** Tells a result of `spare` that its next request may take `ms` longer without being stalled. */
   expectDelay?(ms: number): void;
+  /** Lets a result of `spare` wait until it is open, or has failed to open. It never rejects. */
+  awaitOpen?(signal?: AbortSignal): Promise<unknown>;
   /** How many keys a commit should touch. Defined while a larger commit would delay renewals. */
   keysMax?(): number | undefined;
   /** How long a closing connection waits to end its session, in ms. Default: 1,000. */

@@ -73,6 +73,7 @@ export class Spare {
       watch: (request, options) => main.watch(request, options),
       observe: (listener) => main.observe(listener),
       connectionError: () => (this.#client === undefined ? this.#notOpen() : undefined),
+      awaitOpen: async (signal) => this.#client ?? (await this.#awaitOpen(TIMEOUT_MS, signal)),
       expectDelay: (ms) => void (this.#delayedUntil = clock.monotonicMs() + ms),
       close: () => this.close(),
     };

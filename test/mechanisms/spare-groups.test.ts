@@ -7,7 +7,7 @@ import { schedule } from "../../src/mechanisms/assignment/schedule/schedule.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { blockable } from "../support/blockable.ts";
 import { times } from "../support/shorthands.ts";
-import { wrapped } from "../support/wrapped.ts";
+import { lostReply, wrapped } from "../support/wrapped.ts";
 import { startRuns, successesIn } from "./stopped-runs.ts";
 
 /**
@@ -354,5 +354,93 @@ test("[PROC-SPARE] the confirmation of an earlier failure does not hold back a s
   await clock.runUntil(done);
   assert.equal(runs, 2);
   assert.equal((await q.schedule("s", plan).explain()).running, undefined);
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] a renewal has time for both the opening of the second client and its round trips", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { claimMs: 10_000 };
+  await q.queue("q", policy).add(0);
+  const distant = wrapped(on, (inner) => ({
+    spare: () => {
+      const spare = inner.spare?.();
+      const run: typeof inner.run = async (...all) => {
+        const expiresAt = clock.elapsedMs + (all[2]?.timeoutMs ?? Infinity);
+        await clock.sleep(spare?.connectionError?.() === undefined ? 2_000 : 3_700);
+        if (clock.elapsedMs > expiresAt) throw lostReply();
+        return await (spare ?? inner).run(...all);
+      };
+      return spare && { ...spare, run };
+    },
+  }));
+  let isLost: boolean | undefined;
+  const { done } = queue(distant, "q", policy).work(
+    ({ signal }) => clock.sleep(9_500).then(() => (isLost = signal.aborted)),
+    { signal: stop.signal },
+  );
+  await clock.advance(3_000);
+  Object.assign(link, { dialMs: 1_700 }).block(8_000);
+  await clock.advance(10_000);
+  assert.equal(isLost, false);
+  stop.abort();
+  await clock.runUntil(done);
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] with claims of 10 s, the first group is small", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { keepResultMs: 600_000, claimMs: 10_000 };
+  await times(3, (n) => q.queue("q", policy).add(n));
+  const together = clock.sleep(1_500).then(() => "r".repeat(20_000));
+  const workers = Array.from({ length: 3 }, () =>
+    queue(on, "q", policy).work(() => together, { signal: stop.signal }),
+  );
+  await clock.advance(1_000);
+  Object.assign(link, { spareDelayMs: 1_000 }).block(60_000);
+  stop.abort();
+  await clock.advance(1_000);
+  assert.ok(link.spareBulk > 0 && link.spareBulk < 32 << 10, `${link.spareBulk} bytes`);
+  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] the renewals that wait for the second client to open share one request", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { claimMs: 10_000 };
+  const workers = [];
+  for (let n = 0; n < 4; n++) {
+    await q.queue("q", policy).add(n);
+    workers.push(queue(on, "q", policy).work(() => clock.sleep(9_000), { signal: stop.signal }));
+    await clock.advance(100);
+  }
+  await clock.advance(2_500);
+  Object.assign(link, { dialMs: 1_400, spareDelayMs: 800 }).block(5_000);
+  while (link.passed.length === 0) await clock.advance(10);
+  assert.equal(link.passed.join("").split('"worker"').length - 1, 4);
+  stop.abort();
+  await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+  await clock.advance(120_000);
+});
+
+test("[PROC-SPARE] behind a transfer, a stopped worker's short claim needs only one renewal", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const policy = { claimMs: 6_000 };
+  await q.queue("q", policy).add(0);
+  let isLost: boolean | undefined;
+  const { done } = queue(on, "q", policy).work(
+    ({ signal }) => clock.sleep(15_000).then(() => (isLost = signal.aborted)),
+    { signal: stop.signal },
+  );
+  await clock.advance(1_000);
+  Object.assign(link, { timesOut: true }).block(60_000);
+  stop.abort();
+  await clock.advance(2_000);
+  link.spareDelayMs = 6_000;
+  await clock.runUntil(done);
+  assert.deepEqual([isLost, (await q.queue("q", policy).explain()).running], [false, 0]);
   await clock.advance(120_000);
 });

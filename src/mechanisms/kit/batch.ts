@@ -160,10 +160,12 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     if (spare !== undefined) return this.#sendOn(spare, step, options);
     const sending = this.#send(step, options);
     if (renewal !== "automatic") return sending;
-    // A needless second renewal would make a slow turn on the first client conflict.
-    return whileBlocked(this.layer, sending, (keyspace, signal) =>
-      this.#sendOn(keyspace, step, { ...options, signal: options.signal ?? signal }),
-    );
+    return whileBlocked(this.layer, sending, async (keyspace, signal) => {
+      // Otherwise the first renewal would wait in a batch of its own, and delay the others.
+      await keyspace.awaitOpen?.(signal);
+      // A needless second renewal would make a slow turn on the first client conflict.
+      return await this.#sendOn(keyspace, step, { ...options, signal: options.signal ?? signal });
+    });
   }
 
   #sendOn(keyspace: Keyspace, step: S, options: RunOptions): Promise<R> {

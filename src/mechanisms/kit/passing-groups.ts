@@ -129,7 +129,7 @@ export class PassingGroups {
 
   #fit(passer: Passer): boolean {
     const [all, size] = [passer.waiting(), this.#measured?.size];
-    const room = size ?? (this.#mostMs < GROUP_MS.min ? SMALL : LARGE);
+    const room = size ?? (this.#mostMs < GROUP_MS.max ? SMALL : LARGE);
     let [count, own] = [0, NOTHING];
     for (const each of all) {
       const more = totalOf([own, each]);

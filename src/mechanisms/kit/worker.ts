@@ -325,14 +325,15 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   }
 
   /**
-   * Renews the claims for the rest of `drainMs`, if outcomes wait for a slow link. Frequent renewals
-   * would take the link's time, and make slow turns conflict.
+   * Renews the claims for the rest of `drainMs`, if the link is slow and outcomes wait or claims are
+   * short. Frequent renewals would take the link's time, and make slow turns conflict.
    */
   #holdForDrain(): void {
     if (!this.#stopping.signal.aborted || (this.#hold?.ms ?? 0) > 0) return;
     const [{ source }, { layer }] = [this.#context, this.#on];
     const { size, lacksRoom, isMoving, endsAt } = this.#pending;
-    const isNeeded = size > 0 && (lacksRoom || isMoving || this.#hold !== undefined);
+    const isShort = source.claimMs < PATIENT_CLAIM_MS && this.#attempts.size > 0;
+    const isNeeded = isShort || (size > 0 && (lacksRoom || isMoving || this.#hold !== undefined));
     const spare = isNeeded ? layer.keyspace.spare?.() : undefined;
     // A renewal on the first client is sent again if it proves to wait behind a transfer.
     const mayWait = this.#hold !== undefined && (isMoving || this.#hold.via !== layer.keyspace);
@@ -351,7 +352,11 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const forget = (): void => {
       if (this.#hold === hold) this.#hold = undefined;
     };
-    void source.renew(source.claimMs, ms, via).then(accept, forget);
+    const send = async (): Promise<boolean> => {
+      await via.awaitOpen?.();
+      return await source.renew(source.claimMs, ms, via);
+    };
+    void send().then(accept, forget);
   }
 
   /** The claims last as if they were renewed at this time, unless the store has lost writes. */
@@ -572,7 +577,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         this.#giveWay(passing);
       const mayWait = !isSmall || (stopping.aborted && claimMs >= PATIENT_CLAIM_MS);
       const dueAt = Math.max(renewedAt, this.#heldFrom) + claimMs * (mayWait ? 1 / 2 : RENEW_SHARE);
-      if (now < dueAt || !(await this.#pending.groups.letPass(source.renew(timeoutMs))))
+      if (now < dueAt) return undefined;
+      // The spare client may have to open first. A renewal that times out loses its place there.
+      if (!(await this.#pending.groups.letPass(source.renew(Math.ceil(1.5 * timeoutMs)))))
         return undefined;
       this.#noteRenewal((renewedAt = now), claimMs);
       return undefined;
