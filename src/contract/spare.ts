@@ -30,6 +30,7 @@ const LINGER_MS = 5_000;
 const REOPEN_MS = 3_000;
 const REDIAL_AT_MS = [3_000, 5_000];
 const UNUSED_MS = 15_000;
+const PASSING = new WeakMap<Keyspace, Set<Promise<unknown>>>();
 
 /**
  * Returns the bytes of JSON data whose `bulkOf` is `bulk`, unless it is clearly small or large.
@@ -207,6 +208,13 @@ export class Spare {
   }
 }
 
+/** Returns the calls of `whileBlocked` that are in flight. Most of them are renewals. */
+export function passingCalls(keyspace: Keyspace): Set<Promise<unknown>> {
+  const calls = PASSING.get(keyspace) ?? new Set();
+  PASSING.set(keyspace, calls);
+  return calls;
+}
+
 /**
  * Settles like `waiting`. Until then, it calls `send` whenever a transfer blocks `keyspace`, one
  * call at a time. A result of `send` other than undefined ends the wait, and its errors are ignored.
@@ -221,11 +229,14 @@ export function whileBlocked<R>(
   return new Promise((resolve, reject) => {
     let isOver = false;
     let needless: AbortController | undefined;
+    const pass = async (spare: Keyspace): Promise<R | undefined> => {
+      const call = send(spare, (needless ??= new AbortController()).signal).catch(() => undefined);
+      const calls = passingCalls(keyspace).add(call);
+      return await call.finally(() => calls.delete(call));
+    };
     const check = async (): Promise<void> => {
       const spare = keyspace.spare?.();
-      const result =
-        spare &&
-        (await send(spare, (needless ??= new AbortController()).signal).catch(() => undefined));
+      const result = spare && (await pass(spare));
       if (result !== undefined) resolve(result);
       else if (!isOver) cancel = checkLater();
     };

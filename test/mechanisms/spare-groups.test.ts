@@ -4,6 +4,7 @@ import { test } from "node:test";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { schedule } from "../../src/mechanisms/assignment/schedule/schedule.ts";
+import { once } from "../../src/mechanisms/suppression/once/once.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { blockable } from "../support/blockable.ts";
 import { times } from "../support/shorthands.ts";
@@ -444,3 +445,32 @@ test("[PROC-SPARE] behind a transfer, a stopped worker's short claim needs only 
   assert.deepEqual([isLost, (await q.queue("q", policy).explain()).running], [false, 0]);
   await clock.advance(120_000);
 });
+
+for (const [holder, claimMs] of [
+  ["job", 6_500],
+  ["idempotent call", 10_000],
+] as const)
+  test(`[PROC-SPARE] a running ${holder} keeps its claim while the outcomes of stopped workers pass a transfer`, async () => {
+    await using world = await virtual();
+    const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+    const { slow } = inRounds(world, on, 200, 2_200);
+    const policy = { keepResultMs: 600_000 };
+    await times(6, (n) => q.queue("q", policy).add(n));
+    const together = clock.sleep(1_500).then(() => "r".repeat(55_000));
+    const workers = Array.from({ length: 6 }, () =>
+      queue(slow, "q", policy).work(() => together, { signal: stop.signal }),
+    );
+    let isLost: boolean | undefined;
+    const hold = ({ signal }: { readonly signal: AbortSignal }): Promise<boolean> =>
+      clock.sleep(25_000).then(() => (isLost = signal.aborted));
+    await q.queue("other", { claimMs }).add(0);
+    if (holder === "job") queue(slow, "other", { claimMs }).work(hold);
+    else void once(slow, "o", { keepMs: 60_000, onUnknown: "rerun", claimMs }).run("k", hold);
+    await clock.advance(1_000);
+    link.block(24_000);
+    stop.abort();
+    await clock.runUntil(Promise.all(workers.map(({ done }) => done)));
+    assert.equal((await q.queue("q", policy).explain()).running, 0);
+    await clock.advance(25_000);
+    assert.equal(isLost, false);
+  });

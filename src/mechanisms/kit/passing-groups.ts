@@ -41,7 +41,6 @@ export class PassingGroups {
   readonly #clock: Clock;
   readonly #waiting = new Set<Passer>();
   readonly #members = new Set<Passer>();
-  readonly #renewals = new Set<Promise<unknown>>();
   #gathering: Promise<void> | undefined;
   #beganAt = 0;
   #admitted = NOTHING;
@@ -58,16 +57,9 @@ export class PassingGroups {
     return this.#members.size > 0 && this.#clock.monotonicMs() < this.#beganAt + OVERDUE_MS;
   }
 
-  /** Makes `gather` wait for a renewal that is due. Its claim may not last through a group. */
-  async letPass<R>(renewal: Promise<R>): Promise<R> {
-    this.#renewals.add(renewal);
-    return await renewal.finally(() => this.#renewals.delete(renewal));
-  }
-
   /** Lets the workers that change to the spare client begin together. Otherwise one would go alone. */
   gather(): Promise<void> {
-    return (this.#gathering ??= sleep(this.#clock, GATHER_MS).then(async () => {
-      await Promise.allSettled(this.#renewals);
+    return (this.#gathering ??= sleep(this.#clock, GATHER_MS).then(() => {
       this.#gathering = undefined;
     }));
   }

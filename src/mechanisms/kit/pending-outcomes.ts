@@ -198,6 +198,11 @@ export class PendingOutcomes<A extends Reporter> {
     return this.#awaitsGroup || (this.lacksRoom && this.#place?.window === this.#windows.passing);
   }
 
+  /** True if the next turn belongs to a group that passes a transfer. */
+  get isInGroup(): boolean {
+    return !this.lacksRoom && this.#place?.window === this.#windows.passing;
+  }
+
   /** How long a passing turn may take. It can also wait that long for other calls. */
   get passingMs(): number {
     return this.#passes ? GROUP_MS.max : 0;
@@ -366,8 +371,8 @@ export class PendingOutcomes<A extends Reporter> {
     this.#deferredUntil = Math.min(this.#deferredUntil, this.#clock.monotonicMs() + DEFER_MS);
   }
 
-  get groups(): Pick<PassingGroups, "gather" | "letPass"> {
-    return this.#windows.passing;
+  gather(): Promise<void> {
+    return this.#windows.passing.gather();
   }
 
   /** Makes the next turn one without items. */

@@ -10,6 +10,7 @@
  * - I4 Once a turn has succeeded, only a stop ends the worker.
  * - I5 After a stop, a small turn passes a large transfer, which may outlast `drainMs`. Outcomes stay
  *   on the main connection until the spare one is open, because that may never happen.
+ * - I6 A group of such turns lets the renewals in flight go first. So a renewal waits for one group at most.
  */
 import { fail, QuorateError } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
@@ -22,7 +23,7 @@ import {
 import { epochOf } from "../../contract/epoch.ts";
 import { isStoreReplaced } from "../../contract/gone.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
-import { whileBlocked } from "../../contract/spare.ts";
+import { passingCalls, whileBlocked } from "../../contract/spare.ts";
 import { Attempt, type AttemptContext, type ErrorListener } from "./attempt.ts";
 import { AttemptBatches, type Batching } from "./attempt-batches.ts";
 import { outageGraceMs } from "./attempt-history.ts";
@@ -31,7 +32,9 @@ import { waitWarner, warn } from "./warn.ts";
 import { FinalFailures } from "./final-failures.ts";
 import type { PrimitiveObject } from "./object.ts";
 import { type Outcome, UNSTARTED } from "./outcome.ts";
+import { GROUP_MS } from "./passing-groups.ts";
 import { PendingOutcomes } from "./pending-outcomes.ts";
+import { waitBounded } from "./retry-release.ts";
 import { runLoop } from "./run-loop.ts";
 import { isTransient } from "./transient.ts";
 import { WakeUps } from "./wake-ups.ts";
@@ -285,6 +288,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       const [leaves, confirms] = [this.#mayLeave, this.#confirms];
       this.#pending.reserve(this.#clock.monotonicMs() >= this.#hurriesAt, () => this.#wake());
       this.#holdForDrain();
+      const renewals = this.#renewalsBeforeTurn;
+      if (renewals.length > 0) await waitBounded(this.#clock, Promise.all(renewals), GROUP_MS.max);
       try {
         if (leaves || this.#msUntilTurn() <= 0) await this.#turn(leaves);
         backoff = undefined;
@@ -301,7 +306,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         const isDone = this.#attempts.size === 0 && !triesAgain;
         if (error.code === "CLOSED" || (stopping.aborted && isDone)) return;
         this.flush();
-        if (stopping.aborted && this.#wasBlocked) await this.#pending.groups.gather();
+        if (stopping.aborted && this.#wasBlocked) await this.#pending.gather();
         // The outcomes of a turn that only waited behind a transfer are not to blame.
         if (isAborted && this.#gaveWay) continue;
         const isDifferent = this.#pending.refused(error, this.#wasBlocked);
@@ -322,6 +327,12 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       if (leaves && this.#attempts.size === 0) return;
       await (this.#mayStart ? this.#startSome() : this.#sleep());
     }
+  }
+
+  /** Implements I6. A client runs all waiting calls in one round, which ends with its slowest upload. */
+  get #renewalsBeforeTurn(): readonly Promise<unknown>[] {
+    const passes = this.#pending.isInGroup && this.#spare !== undefined;
+    return passes ? [...passingCalls(this.#on.layer.keyspace)] : [];
   }
 
   /**
@@ -579,9 +590,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       const dueAt = Math.max(renewedAt, this.#heldFrom) + claimMs * (mayWait ? 1 / 2 : RENEW_SHARE);
       if (now < dueAt) return undefined;
       // The spare client may have to open first. A renewal that times out loses its place there.
-      if (!(await this.#pending.groups.letPass(source.renew(Math.ceil(1.5 * timeoutMs)))))
-        return undefined;
-      this.#noteRenewal((renewedAt = now), claimMs);
+      if (await source.renew(Math.ceil(1.5 * timeoutMs)))
+        this.#noteRenewal((renewedAt = now), claimMs);
       return undefined;
     });
     return [reply, source.claimMs === claimMs ? renewedAt : 0];
