@@ -10,7 +10,7 @@
  * - I3 A round whose outcome is unknown is withdrawn before its calls run again.
  * - I4 A round that is sent has no call that has timed out or was aborted.
  * - I5 After a slow upload, contention makes no large round take the commit lock. All clients would
- *   wait for its upload.
+ *   wait for its upload. A round that the backend has kept needs no such upload.
  *
  * Cost: one round trip if the mirror has the reads, or if its guesses are right. Otherwise one more
  * for each level of dependent reads. Under the commit lock, a round takes two.
@@ -185,7 +185,7 @@ export class Rounds {
       // The executor cannot renew its term under the lock. So it fetches first, or it would seem silent.
       const mayLock =
         !isBypassing && !(this.#role.isHeld && misses.length > 0 && fetches < FETCHES_MAX);
-      const isSlow = this.#uploadsSlowly && writesMuch(plan);
+      const isSlow = this.#uploadsSlowly && !this.#options.backend.hasKeptRound && writesMuch(plan);
       const isContended = plan.needsCommit && this.#lockedRounds > 0 && mayLock && !isSlow;
       const takesLock: boolean = isLocked || resets >= RESETS_MAX || isContended;
       const mayGuess = fetches === 0 && !this.#wasRefused && isSmall(plan.evaluation);
@@ -291,9 +291,10 @@ export class Rounds {
     for (const { state } of writers) state.sent = true;
     const sentAt = this.#options.clock.monotonicMs();
     let reply: Snapshot & { readonly verdict: Verdict };
+    const { hasKeptRound } = this.#options.backend;
     const noteUpload = (hasWaited: boolean): void => {
       const isSlow = this.#options.clock.monotonicMs() - sentAt >= BLOCKED_MS;
-      if (writesMuch(plan)) this.#uploadsSlowly = isSlow && !hasWaited;
+      if (writesMuch(plan) && (isSlow || !hasKeptRound)) this.#uploadsSlowly = isSlow && !hasWaited;
     };
     try {
       reply = await this.#paced.fetch(request, false, (all) => link.commit(all, round));

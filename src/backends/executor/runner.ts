@@ -306,11 +306,13 @@ export class Runner {
   /**
    * Lets the other calls pass a large outcome before it is sent again. The client also gives up the
    * role, because a round that answers posts could not commit after such a delay.
+   * A kept round first gets quick attempts, because another large call would replace it.
    */
   #yieldAfterUpload(taken: readonly OwnCall[]): void {
     const large = taken.filter((call) => !call.isOver && call.isUrgent && isLarge(call));
     if (large.length === 0) return;
-    this.#requeue((call) => large.includes(call));
+    const { hasKeptRound } = this.#options.backend;
+    this.#requeue((call) => large.includes(call) && (!hasKeptRound || call.goesAlone === true));
     for (const call of large) call.goesAlone = true;
     this.#survivors = undefined;
     this.#role.noteError();

@@ -1,10 +1,12 @@
 /** Implements `executor/port.ts` with the functions of `executor-sql.ts`, on the commit connection. */
 import type { Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
+import type { Clock } from "../../base/ports/clock.ts";
 import { asciiJson } from "../../contract/json-data.ts";
 import type { Reply } from "../commands/client.ts";
 import { keyValue, hasNotRun, type Row } from "../commands/dialect.ts";
 import { escapeBytes, unescapeBytes } from "../commands/escape.ts";
+import { KeptRound } from "../commands/kept-round.ts";
 import type { Lane } from "../commands/lane.ts";
 import { summarize } from "../commands/notices.ts";
 import type * as port from "../executor/port.ts";
@@ -14,6 +16,7 @@ import type { Access } from "./access.ts";
 import { TURN_MS } from "./commit-sql.ts";
 import { type Connection, DATA, ISOLATION } from "./connection.ts";
 import { failureOf, isTransient, sqlState, FAULTS } from "./errors.ts";
+import { NO_BASE } from "./executor-sql.ts";
 import type { Messages } from "./messages.ts";
 import { KEY_BYTES_MAX } from "./read-sql.ts";
 import { DIALECT } from "./rows.ts";
@@ -25,6 +28,7 @@ const UNIQUE_VIOLATION = "23505";
 interface LinkOptions {
   readonly schema: string;
   readonly label: string;
+  readonly clock: Clock;
   readonly caller: string;
   /** Names this client while it is the executor. */
   readonly name: string;
@@ -66,11 +70,13 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   tokenBase: number;
   readonly keyBytesMax: number = KEY_BYTES_MAX;
   readonly #options: LinkOptions;
+  readonly #kept: KeptRound;
 
   constructor(options: LinkOptions) {
     this.caller = options.caller;
     this.tokenBase = options.tokenBase;
     this.#options = options;
+    this.#kept = new KeptRound(options.clock, options.caller);
   }
 
   get skips(): port.ExecutorBackend["skips"] {
@@ -83,6 +89,10 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
 
   get isNotified(): boolean {
     return this.#options.isNotified();
+  }
+
+  get hasKeptRound(): boolean {
+    return this.#kept.exists;
   }
 
   requireWritable(): void {
@@ -127,8 +137,16 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
       skips: this.skips,
     };
     connection.keepsTransaction = false;
+    const whole = JSON.stringify(data);
     const send = (limitMs: number): Promise<RoundReply> =>
-      messages.send(connection, messages.call("commit_round"), data, limitMs);
+      this.#kept.send<RoundReply>(whole, {
+        send: (json) => {
+          const text = messages.call("commit_round", json === whole ? "jsonb" : "json");
+          return messages.send(connection, text, json, limitMs);
+        },
+        hasCommitted: ({ isCommitted }) => isCommitted,
+        lacksBase: (error) => sqlState(error) === NO_BASE,
+      });
     const reply = await this.#attempt(send, true);
     this.tokenBase = reply.tokenBase;
     this.#options.lane.noteWritten();

@@ -232,6 +232,7 @@ class Postgres extends CommandClient {
     const link = new ExecutorLink({
       schema,
       label,
+      clock,
       caller: postCaller,
       name: options.clientName,
       tokenBase: store.tokenBase,

@@ -20,6 +20,7 @@ import type { Skips } from "../../contract/epoch.ts";
 import type { Reply } from "../commands/client.ts";
 import type { Dialer } from "../commands/dialer.ts";
 import type { Epoch } from "../commands/epoch.ts";
+import { KeptRound } from "../commands/kept-round.ts";
 import { parseNotice } from "../commands/notices.ts";
 import { ReplyTimer, type TimerOptions } from "../commands/reply-timer.ts";
 import type { StoreTime } from "../commands/store-time.ts";
@@ -92,6 +93,15 @@ type Hello = [
   skips: Uint8Array,
 ];
 
+function hasCommitted(reply: RedisReply): boolean {
+  const result = (reply as Envelope)[4];
+  return Array.isArray(result) && result[5] === 1;
+}
+
+function lacksBase(error: unknown): boolean {
+  return codeOf(error) === "NOBASE";
+}
+
 /** Rejects with the reason why a new client could not use the store. Changes nothing. */
 export async function checkStore(socket: RedisConnection, prefix: string): Promise<void> {
   const keys = KEY_NAMES.map((name) => prefix + name);
@@ -108,6 +118,7 @@ export class Connection {
   hasEndedLease = false;
   hashes: Hashes | undefined;
   readonly timer: ReplyTimer;
+  readonly keptRound: KeptRound;
   readonly #headers: typeof HEADERS;
   readonly #options: ConnectionOptions;
   readonly #keys: readonly string[];
@@ -122,6 +133,7 @@ export class Connection {
     this.#options = options;
     this.hashes = options.hashes;
     this.timer = new ReplyTimer(options.clock, options);
+    this.keptRound = new KeptRound(options.clock, this.client);
     this.#keys = KEY_NAMES.map((name) => options.prefix + name);
     // An uncached `hello` script indicates a new server. The prefix gives each store its own
     // script. Otherwise only the first store on that server would notice the change.
@@ -203,7 +215,7 @@ export class Connection {
     const { time, epoch, onReply, usesNotices } = this.#options;
     const { variant = "usual", text = "", limitMs } = options;
     const [isLimit, limits] = [request.op === "take", { limitMs, isRead: request.op === "read" }];
-    const argsWith = (isUncached?: true): (string | number | Uint8Array)[] => {
+    const jsonWith = (isUncached?: true): string => {
       const { client, store } = this;
       const all = {
         client,
@@ -216,10 +228,15 @@ export class Connection {
         ...request,
       };
       // Redis decodes JSON byte by byte, so a byte string needs no other encoding.
-      const json = JSON.stringify(all) as Bytes;
-      // The driver writes a command faster if all its arguments are text.
-      return [this.#keys.length, ...this.#keys, isAscii(json) ? json : toArray(json), text];
+      return JSON.stringify(all);
     };
+    // The driver writes a command faster if all its arguments are text.
+    const argsOf = (json: string): RedisArgument[] => [
+      this.#keys.length,
+      ...this.#keys,
+      isAscii(json as Bytes) ? json : toArray(json as Bytes),
+      text,
+    ];
     const [noteTime, checkEpoch] = [time.measure(), epoch.expectReply()];
     const hash = this.hashes?.[variant]?.[Number(isLimit)] as string;
     const load = async (error: unknown): Promise<RedisReply> => {
@@ -228,9 +245,13 @@ export class Connection {
       if (variant === "hello") await this.#askHashes(socket);
       // EVAL loads and runs in one step, so another SCRIPT FLUSH cannot come between.
       const script = this.#headers[variant] + (isLimit ? LIMITS_BODY : BODY);
-      return await this.#ask(socket, "EVAL", [script, ...argsWith(true)], limits);
+      return await this.#ask(socket, "EVAL", [script, ...argsOf(jsonWith(true))], limits);
     };
-    const reply = await this.#ask(socket, "EVALSHA", [hash, ...argsWith()], limits).catch(load);
+    const send = (json: string): Promise<RedisReply> =>
+      this.#ask(socket, "EVALSHA", [hash, ...argsOf(json)], limits).catch(load);
+    const reply = await (request.op === "round"
+      ? this.keptRound.send(jsonWith(), { send, hasCommitted, lacksBase })
+      : send(jsonWith()));
     const [revision, now, nextExpiry, notice, result] = reply as Envelope;
     noteTime(now);
     const hasLost = variant === "hello" && this.#meet(result as Hello);

@@ -58,6 +58,7 @@ local function forgetCallers()
   local gone = before(CALLERS, now - ${RETENTION_MS})
   callWith('HDEL', REPLIES, gone)
   callWith('ZREM', CALLERS, gone)
+  deletePosts(gone)
   deletePosts(before(URGENCY, now))
 end
 
@@ -102,6 +103,22 @@ function operations.post()
   call('ZADD', URGENCY, request['until'], caller)
   pcall(redis.set_repl, redis.REPL_ALL)
   return current
+end
+
+-- Keeps the request of a round that has not committed. Like a post, it may be lost.
+local function keepRound(hasCommitted)
+  local name = caller .. 'k'
+  if hasCommitted or request.isFull then return deletePosts({name}) end
+  call('ZADD', CALLERS, now, name)
+  pcall(redis.set_repl, redis.REPL_NONE)
+  call('HSET', POSTS, name, digits(request.keeps), name .. '+', requestText)
+  pcall(redis.set_repl, redis.REPL_ALL)
+end
+
+local function dropKeptRounds()
+  for _, name in ipairs(call('HKEYS', POSTS)) do
+    if sub(name, -1) == 'k' then deletePosts({name}) end
+  end
 end
 
 local function isWaiting(of, sequence) return tonumber(call('HGET', POSTS, of)) == sequence end

@@ -446,6 +446,44 @@ end $$;
 
 
 --
+-- Name: commit_round(json); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.commit_round(sent json) RETURNS text
+    LANGUAGE plpgsql
+    SET search_path TO 'quorate', 'pg_temp'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET jit TO 'off'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET enable_hashjoin TO 'off'
+    SET enable_mergejoin TO 'off'
+    SET max_parallel_workers_per_gather TO '0'
+    AS $$
+declare
+  request jsonb := sent::jsonb;
+  sender bigint := request->>'caller';
+  base bytea; reply text;
+begin
+  if request ? 'patch' then
+    select convert_to(results::text, 'UTF8') into base from replies
+      where caller = sender and sequence = -(request->'base')::bigint;
+    if not found then raise sqlstate 'P0002' using message = 'the kept round is gone'; end if;
+    select string_agg(case when jsonb_typeof(piece) = 'string' then piece#>>'{}'
+      else convert_from(substr(base, (piece->0)::integer + 1, (piece->1)::integer), 'UTF8') end, '' order by n)::json
+      into sent from jsonb_array_elements(request->'patch') with ordinality given (piece, n);
+    request := sent::jsonb;
+  end if;
+  reply := commit_round(request);
+  delete from replies where caller = sender and sequence < 0;
+  if request ? 'keeps' and reply::json->>'isCommitted' is distinct from 'true' then
+    insert into replies values (sender, -(request->'keeps')::bigint, now_ms(), sent);
+  end if;
+  return reply;
+end $$;
+
+
+--
 -- Name: commit_round(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
@@ -2049,13 +2087,13 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798884480164	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798884480194	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798884480194	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383838343438303138302c227061796c6f6164223a2273746f726564227d",3,3,1,0)
-3	3	1798884480194	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798884480194	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3120313030303030302031203020302030203020302030",3,3,1,0)
-3	5	1798884480194	\\x712f656d61696c732f743030303030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030303030306c666c732f","\\\\x31",3,3,1,0)
-3	6	1798884480194	\\x712f656d61696c732f486370	\N	("\\\\x712f656d61696c732f486370","\\\\x32393938313430382031203020302030203020302030203009",3,3,1,0)
+2	1	1799216961960	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1799216961982	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739393231363936313937357d",3,3,1,0)
+3	2	1799216961982	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	3	1799216961982	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1799216961982	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3120313030303030302031203020302030203020302030",3,3,1,0)
+3	5	1799216961982	\\x712f656d61696c732f743030303030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030303030306c666c732f","\\\\x31",3,3,1,0)
+3	6	1799216961982	\\x712f656d61696c732f486370	\N	("\\\\x712f656d61696c732f486370","\\\\x32393938363934392031203020302030203020302030203009",3,3,1,0)
 \.
 
 
@@ -2066,12 +2104,12 @@ COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739393231363936313937357d	3	3	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383838343438303138302c227061796c6f6164223a2273746f726564227d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f67	\\x3120313030303030302031203020302030203020302030	3	3	1	0
 \\x712f656d61696c732f743030303030303030306c666c732f	\\x31	3	3	1	0
-\\x712f656d61696c732f486370	\\x32393938313430382031203020302030203020302030203009	3	3	1	0
+\\x712f656d61696c732f486370	\\x32393938363934392031203020302030203020302030203009	3	3	1	0
 \.
 
 
@@ -2088,7 +2126,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	d4502479-12aa-4f27-a3d3-795f1718c399	1798884480118287	1	2027-01-02 10:07:58.101266+00	16800/00000001/7726094080614908184	[]	0	0	0	none		
+1	1	c96fa83f-6149-4f62-affa-47aa953a491c	1799216961913449	1	2027-01-06 06:29:18.72283+00	16802/00000001/7727566158872892451	[]	0	0	0	none		
 \.
 
 
@@ -2097,7 +2135,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1paqaqdi1e5hk17dqlxzxbex41","salt":"2d4fc3067caec478ef764927adf5fff0","attempt":1,"until":1798884480224,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1aimyitm49kme173311fo233w","salt":"807aad83dc684135166c1fc543540f50","attempt":1,"until":1799216962016,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -2114,9 +2152,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-6589532969751085401	1	1798884480145	[]
-6589532969751085401	2	1798884480164	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-2081127770542812374	1	1798884480194	"2"
+7760097353537184716	1	1799216961942	[]
+7760097353537184716	2	1799216961960	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+3220522003991169102	1	1799216961982	"2"
 \.
 
 
@@ -2125,8 +2163,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent, lane, id_mark, key_mark) FROM stdin;
-1	1798884480226	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1paqaqdi1e5hk17dqlxzxbex41","state":{"print":"","claim":"1paqaqdi1e5hk17dqlxzxbex41","salt":"2d4fc3067caec478ef764927adf5fff0","attempt":1,"until":1798884480224,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f	\N	\N	\N
-3	1798884480233	assignment/queue/steps@5	{"procedure":"assignment/queue/steps@5","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"16px6mo8btdc12cykr16jhwsu"},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f	\N	\N	\N
+1	1799216962018	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1aimyitm49kme173311fo233w","state":{"print":"","claim":"1aimyitm49kme173311fo233w","salt":"807aad83dc684135166c1fc543540f50","attempt":1,"until":1799216962016,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f	\N	\N	\N
+3	1799216962024	assignment/queue/steps@5	{"procedure":"assignment/queue/steps@5","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"1rvibbtmzo8kwcyezr36n6rsk"},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f	\N	\N	\N
 \.
 
 
