@@ -31,14 +31,17 @@ async function slowLink(backendUrl: string, direction: Direction, rate: number) 
   const url = new URL(backendUrl);
   const [port, sockets] = [Number(url.port), new Set<Socket>()];
   let [free, movedBytes, fastBytes, toIgnore] = [Promise.resolve(), 0, 0, 0];
+  let onChunk = (_bytes: Buffer): void => {};
   const forward = async (from: Socket, to: Socket): Promise<void> => {
-    for await (const bytes of from as AsyncIterable<Buffer>)
+    for await (const bytes of from as AsyncIterable<Buffer>) {
+      onChunk(bytes);
       for (let at = 0; at < bytes.length && !from.destroyed && !to.destroyed; at += PACKET_BYTES) {
         const packet = bytes.subarray(at, at + PACKET_BYTES);
         await (free = free.then(() => sleep(packet.length / rate)));
         to.write(packet);
         movedBytes += packet.length;
       }
+    }
   };
   const proxy = createServer({ noDelay: true }, (client) => {
     if (toIgnore-- > 0) return void sockets.add(client.on("error", () => {}));
@@ -61,6 +64,8 @@ async function slowLink(backendUrl: string, direction: Direction, rate: number) 
       ),
     /** The bytes that have passed in the fast direction. */
     fastBytes: () => fastBytes,
+    /** Lets `change` edit the bytes that go in the slow direction. */
+    edit: (change: typeof onChunk) => void (onChunk = change),
     /** Refuses new connections. */
     refuse: () => void proxy.close(),
     /** Accepts the next `count` connections, and never answers them. */
@@ -383,6 +388,67 @@ const STOPS: Record<string, (url: string) => Promise<void>> = {
   "a download that follows a large job": (url) => checkBusyStop(url, false),
 };
 
+/** A near client adds and runs jobs of the same queue all the time. */
+async function checkBusyQueue(url: string): Promise<void> {
+  await using link = await connectBoth(url, "up", RATE.slowest);
+  const [near, far] = [link.near.queue<string>("busy", KEPT), link.far.queue("busy", KEPT)];
+  const [stop, result] = [new AbortController(), '"é\\ 漢'.repeat(2_000) + RESULT.slice(0, 80_000)];
+  const { id } = await near.add("far");
+  // The first patch names a round that the backend has not kept.
+  let patches = 0;
+  link.edit((bytes) => {
+    const at = bytes.indexOf(',"patch":[');
+    if (at > 0 && ++patches === 1) bytes[at - 1] = bytes[at - 1] === 0x39 ? 0x38 : 0x39;
+  });
+  let runs = 0;
+  const { done } = far.work(
+    async () => {
+      runs++;
+      near.work(({ payload }) => void (runs += Number(payload === "far")));
+      stop.abort();
+      await sleep(500);
+      return result;
+    },
+    { signal: stop.signal, drainMs: WAIT },
+  );
+  await until(
+    () => runs > 0,
+    () => "the job has not started",
+  );
+  const end = await whileBusy(() => near.add("near"), near.result(id, { waitMs: 40_000 }));
+  assert.deepEqual([end.ok && end.value === result, runs], [true, 1]);
+  assert.ok(url.startsWith("etcd") || patches > 1, `${patches} patches`);
+  await done;
+}
+
+async function checkBusySaga(url: string): Promise<void> {
+  await using link = await connectBoth(url, "up", RATE.slowest);
+  const [Busy, stop] = [define.saga<number, { make: string }>("busy"), new AbortController()];
+  const run = await link.near.saga(Busy).start(80_000);
+  let runs = 0;
+  const make = async ({ input }: { readonly input: number }): Promise<string> => {
+    if (input > 0 && ++runs === 1) link.near.saga(Busy).work(list);
+    stop.abort();
+    await sleep(Math.min(input, 500));
+    return RESULT.slice(0, input);
+  };
+  const list = steps(Busy).step("make", { run: make });
+  const { done } = link.far.saga(Busy).work(list, { signal: stop.signal, drainMs: WAIT });
+  await until(
+    () => runs > 0,
+    () => "the step has not started",
+  );
+  const end = await whileBusy(() => link.near.saga(Busy).start(0), run.result({ waitMs: 40_000 }));
+  assert.deepEqual([end.ok && end.results.make.length, runs], [80_000, 1]);
+  await done;
+}
+
+async function whileBusy<R>(write: () => Promise<unknown>, waiting: Promise<R>): Promise<R> {
+  const ended = waiting.then(() => true);
+  while (!(await Promise.race([ended, sleep(300, false)]))) await write();
+  return await waiting;
+}
+
 const BACKENDS = [
   ["PostgreSQL", postgresMissing, startPostgres],
   ["Redis", redisMissing, startRedis],
@@ -406,6 +472,8 @@ const CHECKS = {
   "a worker does not download a whole backlog for each job": checkBacklog,
   "a stop with kept jobs does not download their neighbours again and again": checkKeptAtStop,
   "the outcomes of large payloads pass a transfer": checkPayloadsAtStop,
+  "a result is stored, although a near client keeps writing to its queue": checkBusyQueue,
+  "a step's result is stored, although a near client keeps starting runs": checkBusySaga,
 };
 
 describe("slow transfers", { concurrency: true, timeout: 600_000 }, () => {

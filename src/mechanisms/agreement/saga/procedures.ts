@@ -7,7 +7,13 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { ExpireArgs, FoundJob, QueueArgs } from "../../assignment/queue/jobs.ts";
 import { afterInstant, instantOf, ranges } from "../../assignment/queue/layout.ts";
 import type { PolicyInfo } from "../../assignment/queue/policy-calls.ts";
-import { inspect, ripen, settle } from "../../assignment/queue/procedures.ts";
+import {
+  inspect,
+  ripen,
+  settle,
+  type SideCalls,
+  sideCalls,
+} from "../../assignment/queue/procedures.ts";
 import { LARGEST_AMONG } from "../../assignment/queue/tenants.ts";
 import {
   claimsOf,
@@ -161,6 +167,8 @@ export const expire: Procedure<ExpireArgs, void> = deadlineProcedure(
     }),
   byPrefix,
 );
+
+export const sagaSideCalls: SideCalls = sideCalls("agreement/saga", expire);
 
 const PURGE_PAGE = 32;
 const ITEM_KEYS_PAGE = 60;

@@ -19,7 +19,7 @@ import type * as kit from "../../kit/work-source.ts";
 import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
 import { type Action, Actions, type WorkerSteps } from "./actions.ts";
 import { actionText, type PlannedStep } from "./layout.ts";
-import { sagaTurns } from "./procedures.ts";
+import { sagaSideCalls, sagaTurns } from "./procedures.ts";
 import type { Assignment } from "./runs.ts";
 import type { StepContext } from "./step-types.ts";
 
@@ -48,6 +48,7 @@ export function startSagaWorker(
 }
 
 class SagaSource extends JobSource<Call> {
+  protected readonly sideCalls = sagaSideCalls;
   readonly #on: PrimitiveObject;
   readonly #plan: readonly PlannedStep[];
   readonly #actions: Actions;

@@ -68,7 +68,7 @@ import {
 import { keepsResult } from "./claiming.ts";
 import type { QueueDefinition } from "./definition.ts";
 import { CALLER_SIGN, formatJobNumber, holderOf, keys, LOG_LINES_MAX } from "./layout.ts";
-import { heartbeats, queueSteps, queueTurns } from "./procedures.ts";
+import { queueSideCalls, queueSteps, queueTurns } from "./procedures.ts";
 import { factsOf, progressOf } from "./running-job.ts";
 import { CLAIM_MS_MIN, policyOf } from "./policy.ts";
 import { type Define, PolicyCalls } from "./policy-calls.ts";
@@ -198,7 +198,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
 
   #lengthen({ job, token }: ClaimRef, length: Length, call: CallOptions): Promise<number> {
     const step = { prefix: this.#on.prefix, worker: holderOf(job), token, ...length };
-    return this.#on.urgent.step(heartbeats, step, call);
+    return this.#on.urgent.step(queueSideCalls.heartbeats, step, call);
   }
 
   #extensionsOf(claimId: string): Promise<unknown> | undefined {
@@ -409,7 +409,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
       dueAt = layer.clock.monotonicMs() + everyMs;
       const step = { prefix, worker: holderOf(job), token, claimMs };
       // The call itself meets the same error or loss, and reports it.
-      await urgent.step(heartbeats, step, { timeoutMs: everyMs }).catch(() => {});
+      await urgent.step(queueSideCalls.heartbeats, step, { timeoutMs: everyMs }).catch(() => {});
       return true;
     };
   }

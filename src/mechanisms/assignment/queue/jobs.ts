@@ -157,6 +157,8 @@ export interface ExpireArgs extends QueueArgs {
   readonly definition?: string | undefined;
   /** The worker's process. Set after the first page of claims, when its record is gone. */
   readonly by?: string | undefined;
+  /** If set, the deadline applies the outcome of this job instead. See `hand-over.ts`. */
+  readonly handedOver?: string | undefined;
 }
 
 /**

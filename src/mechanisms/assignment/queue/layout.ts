@@ -15,6 +15,7 @@
  * Other keys:
  * - `J<job>`: a large payload. It is kept apart, so that changes to the record do not upload it again.
  * - `N<job>`: how many notices share the payload of a deleted job, if there are several.
+ * - `C<worker>/<job>`: an outcome that waits for another client to apply it. See `hand-over.ts`.
  * - `n`: the last job number assigned.
  * - `nr`: the number of claimed jobs. It exists only once `concurrency` needs it, and while it is not 0.
  * - `nd`: the highest job number that a deletion of the queue has reached.
@@ -141,6 +142,7 @@ export const keys = {
   parkedForId: (job: string): string => ranges.parked("") + job,
   blocked: (job: string): string => STATE_LETTERS.blocked + job,
   claim: (worker: string, job: string): string => ranges.claims(worker) + job,
+  handedOver: (worker: string, job: string): string => `C${worker}/${job}`,
   lastNumber: "n",
   running: "nr",
   waiting: "nw",

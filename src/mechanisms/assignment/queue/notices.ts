@@ -191,6 +191,12 @@ export function deleteNotice(jobs: Jobs, rest: string): void {
   else jobs.deletePayload(name, notice);
 }
 
+/** Deletes the notice that would outlast a failed job, and keep the room of its payload. */
+export function dropLatestNotice(jobs: Jobs, name: string, job: Job): void {
+  if (job.end?.is === "failed" && (job.keep[1] ?? 0) < KEEP_MS_MIN)
+    confirmNotices(jobs, [noticeOf(name, job, job.end.until)]);
+}
+
 export function confirmNotices(jobs: Jobs, told: readonly string[]): void {
   for (const rest of told) {
     deleteNotice(jobs, rest);

@@ -43,9 +43,11 @@ import {
   partSchema,
   type FlowPart,
 } from "./flows.ts";
+import { handOver, type HandOver, handOverSchema } from "./hand-over.ts";
 import {
   type End,
   Jobs,
+  type Deadlines,
   type ExpireArgs,
   type FoundJob,
   type JobToAdd,
@@ -84,7 +86,7 @@ import * as is from "../../kit/schema.ts";
 import { readJson } from "../../kit/record.ts";
 import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { deleteNotice, keepNotice, keepNoticesThroughRetry } from "./notices.ts";
+import { deleteNotice, dropLatestNotice, keepNotice, keepNoticesThroughRetry } from "./notices.ts";
 import { ACTIONS, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
 import { expireArgs, expireWorker, type Heartbeat, heartbeatSchema } from "./worker-records.ts";
@@ -424,13 +426,31 @@ export const queueTurns: typeof queueSteps = {
   renewalOf: (step) => (step.do === "renew" ? "manual" : step.do === "turn" ? "turn" : undefined),
 };
 
-/** Renews the claims of a worker. It touches no shared key, so other workers cause no conflict. */
-export const heartbeats: BatchProcedure<Heartbeat, number> = batchProcedure(
-  "assignment/queue/heartbeats@1",
-  heartbeatSchema,
-  (tx, step) => applyHeartbeat(jobsOf(tx, step.prefix), step),
-  { renewalOf: () => "automatic" },
-);
+/** A worker's calls beside its turns. They touch no shared key, so other workers cause no conflict. */
+export interface SideCalls {
+  /** Renews the claims of a worker. */
+  readonly heartbeats: BatchProcedure<Heartbeat, number>;
+  readonly handOvers: BatchProcedure<HandOver, void>;
+}
+
+/** Both calls set deadlines, so each primitive that runs jobs needs its own pair. */
+export function sideCalls(primitive: string, ownExpire: Deadlines["expire"]): SideCalls {
+  const open = (tx: Tx, { prefix }: QueueArgs): Jobs =>
+    new Jobs(tx, prefix, { ripen, settle, expire: ownExpire });
+  return {
+    heartbeats: batchProcedure(
+      `${primitive}/heartbeats@1`,
+      heartbeatSchema,
+      (tx, step) => applyHeartbeat(open(tx, step), step),
+      { renewalOf: () => "automatic" },
+    ),
+    handOvers: batchProcedure(`${primitive}/hand-overs@1`, handOverSchema, (tx, step) =>
+      handOver(open(tx, step), step),
+    ),
+  };
+}
+
+export const queueSideCalls: SideCalls = sideCalls("assignment/queue", expire);
 
 function isNewerThanListed(jobs: Jobs, { name, listedAt }: NamedJob): boolean {
   if (listedAt === undefined) return false;
@@ -593,6 +613,8 @@ function deleteEnded(jobs: Jobs, name: string, state: Ended | undefined): QueueR
     return { is: "none", exists: found !== undefined };
   if (phaseOf(jobs, found) === "setAside") return cancel(jobs, name, "it had failed");
   jobs.removeEntry(found);
+  // Only `cancelAll` gives a state. It is the remedy for a full store, so it must free all payloads.
+  if (state !== undefined) dropLatestNotice(jobs, name, found.job);
   jobs.forget(name, found.job, failureOf(found.job, found.tries));
   return { is: "ok" };
 }

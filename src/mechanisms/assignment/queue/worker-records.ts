@@ -2,6 +2,7 @@
 import { OUTAGE_MS, outageGraceMs } from "../../kit/attempt-history.ts";
 import * as is from "../../kit/schema.ts";
 import { keys, ranges, triesOf, workerId, workerOf, type WorkerRecord } from "./layout.ts";
+import { applyHandedOver } from "./hand-over.ts";
 import type { ExpireArgs, Jobs } from "./jobs.ts";
 import { wakeForNotices } from "./notices.ts";
 import { loseClaim } from "./reports.ts";
@@ -12,6 +13,7 @@ export const expireArgs: is.Schema<ExpireArgs> = is.struct({
   worker: workerId,
   by: is.optional(is.shortText),
   definition: is.optional(is.shortText),
+  handedOver: is.optional(is.key),
 });
 
 /**
@@ -121,7 +123,8 @@ export function dropWorker(
 /** Ends one page of the claims of a worker that has stopped reporting. */
 export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_PAGE): void {
   const { tx, prefix } = jobs;
-  const { worker } = args;
+  const { worker, handedOver } = args;
+  if (handedOver !== undefined) return applyHandedOver(jobs, worker, handedOver);
   const kv = jobs.get(keys.worker(worker));
   const record = workerOf(kv);
   if (record !== undefined) {

@@ -11,10 +11,17 @@
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
+import { sleep } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { epochOf } from "../../../contract/epoch.ts";
-import { type CallOptions, HEARTBEAT, type Keyspace, SPARE } from "../../../contract/keyspace.ts";
-import { bulkOf } from "../../../contract/send-window.ts";
+import {
+  type CallOptions,
+  HEARTBEAT,
+  type Keyspace,
+  SPARE,
+  TIMEOUT_MS,
+} from "../../../contract/keyspace.ts";
+import { bulkOf, uploadMs } from "../../../contract/send-window.ts";
 import { exactBulk } from "../../../contract/spare.ts";
 import { hasLostTooMany, processName } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
@@ -26,11 +33,11 @@ import { ClaimRoom } from "./claim-room.ts";
 import type { ClaimedJob } from "./claiming.ts";
 import type { QueueDefinition, QueueOptions } from "./definition.ts";
 import { formatJobId, keys, maxAttemptsOf, partText, ranges } from "./layout.ts";
-import { heartbeats, queueTurns } from "./procedures.ts";
+import { queueSideCalls, queueTurns, type SideCalls } from "./procedures.ts";
 import { type JobData, type JobTask, prepareRun, type RunningJob } from "./running-job.ts";
 import { Replacements } from "./replacements.ts";
 import type { Report } from "./reports.ts";
-import { IDLE_TURN_MS, type TurnResult, type WorkerStep } from "./turn.ts";
+import { IDLE_TURN_MS, type Turn, type TurnResult, type WorkerStep } from "./turn.ts";
 import { applyDefaults, type DefinedPolicy, policyOf, type QueuePolicy } from "./policy.ts";
 import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 
@@ -38,6 +45,8 @@ type Request = kit.TurnRequest<JobTask, JobData>;
 
 /** How long a worker takes no jobs after a full store has refused its turn. */
 const FULL_PAUSE_MS = 1_000;
+/** A turn that has kept losing for this long hands over its outcomes of this size. */
+const HAND_OVER = { afterMs: 1_000, bytes: 2 << 10, waitMs: 500 };
 const NOTHING: kit.Traffic = { up: 0, down: 0 };
 const SMALL: kit.Moves = { failedForGood: NOTHING, other: NOTHING };
 const SMALL_KEPT: kit.Moves = { ...SMALL, done: NOTHING };
@@ -46,6 +55,7 @@ const SMALL_KEPT: kit.Moves = { ...SMALL, done: NOTHING };
 export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData> {
   /** The policy that was in force at the latest turn, without the override. */
   protected policy: QueuePolicy;
+  protected abstract readonly sideCalls: SideCalls;
   readonly #ownPolicy: DefinedPolicy | undefined;
   readonly idleKey: Bytes;
   readonly watches: readonly ((signal: AbortSignal) => Promise<void>)[] = [
@@ -56,6 +66,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   readonly #room: ClaimRoom;
   /** Cancellation reasons by job name, including the jobs of other workers. */
   readonly #cancelled = new Map<string, string>();
+  readonly #handedOver = new WeakSet<JobTask>();
   /** All names of this worker start with its id, so that one watch covers them. */
   readonly #id: string;
   #names = 0;
@@ -192,7 +203,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       longMs === undefined ? { claimMs: this.claimMs } : { claimMs: longMs, isLong: true };
     const step = { prefix: this.#on.prefix, worker: this.#name, ...claim };
     const options = { timeoutMs, [SPARE]: via };
-    return (await this.#on.unordered.urgent.step(heartbeats, step, options)) > 0;
+    return (await this.#on.unordered.urgent.step(this.sideCalls.heartbeats, step, options)) > 0;
   }
 
   async #send(request: Request, isFull: boolean, payloadMax?: number): Promise<TurnResult> {
@@ -219,8 +230,14 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const [turn, reports] = [++this.#turn, [...progress, ...outcomes]];
     const order = { turn, mayPassFirst: turn > 1 && !this.#isRegistered ? true : undefined };
     const whole = { do: "turn", ...step, ...notices, ...order, reports, payloadMax } as const;
-    const { signal, spare, heartbeat: send } = request;
+    const [{ signal, spare, heartbeat }, sentAt] = [request, on.layer.clock.monotonicMs()];
     const call = { signal, timeoutMs, [SPARE]: spare };
+    const send = async (mayHaveCommitted: boolean): Promise<boolean> => {
+      const hasRenewed = await heartbeat(mayHaveCommitted);
+      if (mayHaveCommitted || on.layer.clock.monotonicMs() < sentAt + HAND_OVER.afterMs)
+        return hasRenewed;
+      return (await this.#handOver(request, whole, spare)) || hasRenewed;
+    };
     const options = { ...call, [HEARTBEAT]: { send, mayPause: true } };
     const reply = await this.call(whole, options).catch((error: unknown) => {
       // A stopped worker has no time to look for claims that its turn cannot have made.
@@ -243,6 +260,36 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const claims = await this.call({ do: "claims", ...known }, call);
     const { failures, paused, hasRate, mustDrain } = reply;
     return claims.is === "claimed" ? { ...claims, failures, paused, hasRate, mustDrain } : claims;
+  }
+
+  /** Returns true if it has handed over any outcome. Never rejects. See `hand-over.ts`. */
+  async #handOver(request: Request, { worker, reports }: Turn, via?: Keyspace): Promise<boolean> {
+    const [on, { prefix, layer }] = [this.#on.unordered.urgent, this.#on];
+    const bulkOfEnd = ({ task, outcome }: Request["reports"][number]): number =>
+      outcome.is === "done" || outcome.is === "failed"
+        ? bulkOf(outcome) + (task.moves?.done?.up ?? 0)
+        : 0;
+    const large = request.reports.filter(
+      (each) =>
+        each.task.worker === worker &&
+        !this.#handedOver.has(each.task) &&
+        bulkOfEnd(each) >= HAND_OVER.bytes,
+    );
+    if (large.length === 0) return false;
+    const timeoutMs = TIMEOUT_MS + uploadMs(large.reduce((sum, each) => sum + bulkOfEnd(each), 0));
+    const options = { timeoutMs, [SPARE]: via };
+    const calls = large.map(({ task }) => {
+      this.#handedOver.add(task);
+      const { name: job } = task.job;
+      const step = { prefix, worker, job, reports: reports.filter((each) => each.job === job) };
+      return on
+        .step(this.sideCalls.handOvers, step, options)
+        .catch(() => this.#handedOver.delete(task));
+    });
+    await Promise.all(calls);
+    // Without a pause, the turn would upload the outcomes again before another client has seen them.
+    await sleep(layer.clock, HAND_OVER.waitMs);
+    return true;
   }
 
   #rename(): void {
@@ -270,6 +317,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
 }
 
 export class QueueSource<T> extends JobSource<RunningJob<T>> {
+  protected readonly sideCalls: SideCalls = queueSideCalls;
   readonly #on: PrimitiveObject;
   readonly #definition: QueueDefinition<unknown, T>;
   readonly #replacements: Replacements | undefined;

@@ -2,7 +2,10 @@
 import assert from "node:assert/strict";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { keys, workerOf } from "../../../../src/mechanisms/assignment/queue/layout.ts";
-import { heartbeats, queueTurns } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
+import {
+  queueSideCalls,
+  queueTurns,
+} from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 import { batcherFor } from "../../../../src/mechanisms/kit/batch.ts";
 import type { Test } from "../../fixture.ts";
 
@@ -15,7 +18,7 @@ export function heartbeatCases(test: Test): void {
     const until = async () =>
       workerOf((await layer.keyspace.call({ kind: "range", key })).kvs[0])?.until;
     const beat = (claimMs: number) =>
-      batcherFor(layer, heartbeats).call({ ...worker, claimMs }, {});
+      batcherFor(layer, queueSideCalls.heartbeats).call({ ...worker, claimMs }, {});
     const turn = { ...worker, do: "turn", by: "ann", want: 0, reports: [] } as const;
     await batcherFor(layer, queueTurns).call({ ...turn, turn: 1 }, {});
     const first = await until();

@@ -297,3 +297,14 @@ test("[QUE-128] a job with a damaged payload is set aside until that is repaired
   assert.deepEqual(seen, ["next", LARGE]);
   await checkQueue(world.q, "q");
 });
+
+test("[QUE-128] the deletion of all failed jobs frees the payloads that their unreported failures share", async () => {
+  await using world = await virtual({ strict: true });
+  const jobs = world.q.queue<string>("q", { keepFailedMs: HOUR_MS });
+  await jobs.add(LARGE);
+  const [claim] = (await jobs.claim()).jobs;
+  await jobs.fail(claim?.claimId ?? "", "no", { final: true });
+  assert.equal(await jobs.cancelAll("failed"), 1);
+  assert.deepEqual(await copies(world), []);
+  await checkQueue(world.q, "q");
+});

@@ -1,0 +1,96 @@
+/** Tests in virtual time what a worker sends beside its turns. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { DEADLINE_END, DEADLINE_PREFIX } from "../../src/contract/deadline.ts";
+import { HEARTBEAT } from "../../src/contract/keyspace.ts";
+import { saga } from "../../src/mechanisms/agreement/saga/saga.ts";
+import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
+import { define, steps } from "../../src/sdk/index.ts";
+import { type Virtual, virtual } from "../../src/testing/index.ts";
+import { blockable } from "../support/blockable.ts";
+import { wrapped } from "../support/wrapped.ts";
+import { checkQueue } from "./assignment/queue/invariants.ts";
+import { startRuns, successesIn } from "./stopped-runs.ts";
+
+const RESULT = "r".repeat(20_000);
+
+/** Like etcd, it sends heartbeats while the turns with an outcome lose, which they do until `winsAtMs`. */
+function losing({ q, clock }: Virtual, winsAtMs: number) {
+  return wrapped(q, (inner) => ({
+    batchesCalls: true,
+    run: async (procedure, args, options) => {
+      const loses = procedure.name.includes("/turns@") && successesIn(args) > 0;
+      while (clock.elapsedMs < (loses ? winsAtMs : 0)) {
+        await clock.sleep(700);
+        await options?.[HEARTBEAT]?.send(false);
+      }
+      return await inner.run(procedure, args, options);
+    },
+  }));
+}
+
+test("[WRK-22] the outcome of a turn that keeps losing counts once, with its log and its next job", async () => {
+  await using world = await virtual({ strict: true });
+  const [{ clock, q }, stop] = [world, new AbortController()];
+  const policy = { keepResultMs: 600_000, concurrency: 1 };
+  const Next = define.queue<number>("next");
+  const [jobs, next] = [q.queue("q", policy), q.queue(Next)];
+  const { id } = await jobs.add(0);
+  const { done } = queue(losing(world, 8_000), "q", policy).work(
+    async (job) => {
+      job.log("last words");
+      await job.onSuccess.add(Next, 1);
+      return RESULT;
+    },
+    { signal: stop.signal },
+  );
+  await clock.advance(4_000);
+  const found = await jobs.get(id);
+  assert.deepEqual([found?.state, found?.result, found?.logs], ["done", RESULT, ["last words"]]);
+  await checkQueue(q, "q");
+  stop.abort();
+  await clock.runUntil(done);
+  assert.equal((await next.explain()).ready, 1);
+  assert.equal((await jobs.explain()).workers, 0);
+  await checkQueue(q, "q");
+});
+
+test("[WRK-22] a saga goes on after a step whose turn keeps losing", async () => {
+  await using world = await virtual({ strict: true });
+  const [{ clock, q }, stop] = [world, new AbortController()];
+  const Import = define.saga<string, { first: number; second: number }>("import");
+  const ran: string[] = [];
+  const list = steps(Import)
+    .step("first", { run: () => ran.push("first") })
+    .step("second", { run: () => ran.push("second") });
+  const run = await q.saga(Import).start(RESULT);
+  const { done } = saga(losing(world, 8_000), Import).work(list, { signal: stop.signal });
+  await clock.advance(100);
+  stop.abort();
+  q.saga(Import).work(list);
+  await clock.advance(4_000);
+  const end = await run.result({ waitMs: 0 });
+  assert.deepEqual(end.ok && end.results, { first: 1, second: 2 });
+  await clock.runUntil(done);
+  assert.deepEqual(ran, ["first", "second"]);
+});
+
+test("[PROC-SPARE] after a long renewal, the claims of a saga's worker still expire as those of a saga", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
+  const { work } = await startRuns(world, 6, 40_000);
+  const options = { signal: stop.signal, concurrency: 3 };
+  const done = Promise.all([1, 2].map(() => work(on, () => clock.sleep(1_500), options).done));
+  await clock.advance(1_000);
+  Object.assign(link, { spareDelayMs: 1_000 }).block(60_000);
+  stop.abort();
+  await clock.advance(3_000);
+  assert.ok(link.passed.some((args) => args.includes('"isLong":true')));
+  const range = { kind: "range", key: DEADLINE_PREFIX, end: DEADLINE_END } as const;
+  const names = (await q.commitment.keyspace.call(range)).kvs.flatMap(
+    ({ value }) => /\w+\/expire/.exec(value) ?? [],
+  );
+  assert.deepEqual([...new Set(names)], ["saga/expire"]);
+  await clock.runUntil(done);
+  await clock.advance(120_000);
+});
