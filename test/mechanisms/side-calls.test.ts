@@ -10,7 +10,7 @@ import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { blockable } from "../support/blockable.ts";
 import { wrapped } from "../support/wrapped.ts";
 import { checkQueue } from "./assignment/queue/invariants.ts";
-import { startRuns, successesIn } from "./stopped-runs.ts";
+import { startRuns } from "./stopped-runs.ts";
 
 const RESULT = "r".repeat(20_000);
 
@@ -19,7 +19,8 @@ function losing({ q, clock }: Virtual, winsAtMs: number) {
   return wrapped(q, (inner) => ({
     batchesCalls: true,
     run: async (procedure, args, options) => {
-      const loses = procedure.name.includes("/turns@") && successesIn(args) > 0;
+      const loses =
+        procedure.name.includes("/turns@") && /"is":"(done|failed)"/.test(JSON.stringify(args));
       while (clock.elapsedMs < (loses ? winsAtMs : 0)) {
         await clock.sleep(700);
         await options?.[HEARTBEAT]?.send(false);
@@ -52,6 +53,30 @@ test("[WRK-22] the outcome of a turn that keeps losing counts once, with its log
   await clock.runUntil(done);
   assert.equal((await next.explain()).ready, 1);
   assert.equal((await jobs.explain()).workers, 0);
+  await checkQueue(q, "q");
+});
+
+test("[WRK-22] small outcomes that keep losing are handed over later", async () => {
+  await using world = await virtual({ strict: true });
+  const [{ clock, q }, stop] = [world, new AbortController()];
+  const [jobs, told] = [q.queue("q", { retry: { attempts: 1 } }), [] as unknown[]];
+  await jobs.addMany([{ payload: "good" }, { payload: "bad" }]);
+  const { done } = queue(losing(world, 9_000), "q").work(
+    ({ payload }) => (payload === "bad" ? Promise.reject(new Error("no")) : Promise.resolve()),
+    {
+      signal: stop.signal,
+      concurrency: 2,
+      onError: (_, { payload }, { isFinal }) => void (isFinal && told.push(payload)),
+    },
+  );
+  for (const running of [2, 0]) {
+    await clock.advance(3_000);
+    assert.equal((await jobs.explain()).running, running);
+  }
+  await clock.advance(10_000);
+  assert.deepEqual(told, ["bad"]);
+  stop.abort();
+  await clock.runUntil(done);
   await checkQueue(q, "q");
 });
 

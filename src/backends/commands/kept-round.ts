@@ -22,6 +22,7 @@ const KEPT_BYTES_MIN = 4 << 10;
 const SLOW_MS = 200;
 const RETRY_MS = 5_000;
 const BLOCK = 32;
+const BASE_TIMES_MAX = 16;
 /** A patch is given up once its new text exceeds this share of the request. */
 const NEW_SHARE = 1 / 2;
 
@@ -58,7 +59,10 @@ export class KeptRound {
     const [kept, sentAt] = [this.#kept, this.#clock.monotonicMs()];
     const number = ++this.#count;
     const text = `{"keeps":${number},${json.slice(1)}`;
-    const patch = kept && patchFor(kept.text, text);
+    // The search takes time in proportion to the base.
+    const isAlike = kept !== undefined && kept.text.length < BASE_TIMES_MAX * text.length;
+    const patch = isAlike ? patchFor(kept.text, text) : undefined;
+    if (!this.exists) this.#kept = undefined;
     const sendWhole = (whole: string): Promise<R> =>
       transport.send(whole).finally(() => {
         const isQuick = this.#clock.monotonicMs() - sentAt < SLOW_MS;

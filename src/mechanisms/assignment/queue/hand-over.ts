@@ -1,6 +1,6 @@
 /**
- * Lets other clients store a large outcome. On etcd, a commit conflicts with whatever they write
- * during its upload. So a worker whose turn keeps losing stores the job's reports under a key of their
+ * Lets other clients store an outcome. On etcd, a commit conflicts with whatever they write
+ * while it is on its way. So a worker whose turn keeps losing stores the job's reports under a key of their
  * own, which cannot conflict. A deadline then applies them, and any client can fire it.
  *
  * Invariant: the worker goes on with its turn, and keeps its claim. Only the first of the two finds

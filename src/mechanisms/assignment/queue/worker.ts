@@ -45,8 +45,8 @@ type Request = kit.TurnRequest<JobTask, JobData>;
 
 /** How long a worker takes no jobs after a full store has refused its turn. */
 const FULL_PAUSE_MS = 1_000;
-/** A turn that has kept losing for this long hands over its outcomes of this size. */
-const HAND_OVER = { afterMs: 1_000, bytes: 2 << 10, waitMs: 500 };
+/** Outcomes are handed over after they have lost for this long. Small ones may still win in a pause. */
+const HAND_OVER = { largeBytes: 8 << 10, largeMs: 1_000, smallMs: 4_000, waitMs: 500 };
 const NOTHING: kit.Traffic = { up: 0, down: 0 };
 const SMALL: kit.Moves = { failedForGood: NOTHING, other: NOTHING };
 const SMALL_KEPT: kit.Moves = { ...SMALL, done: NOTHING };
@@ -66,6 +66,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   readonly #room: ClaimRoom;
   /** Cancellation reasons by job name, including the jobs of other workers. */
   readonly #cancelled = new Map<string, string>();
+  /** When each outcome was first sent in a turn that lost, by the monotonic clock. */
+  readonly #reportedAt = new WeakMap<JobTask, number>();
   readonly #handedOver = new WeakSet<JobTask>();
   /** All names of this worker start with its id, so that one watch covers them. */
   readonly #id: string;
@@ -233,10 +235,10 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const [{ signal, spare, heartbeat }, sentAt] = [request, on.layer.clock.monotonicMs()];
     const call = { signal, timeoutMs, [SPARE]: spare };
     const send = async (mayHaveCommitted: boolean): Promise<boolean> => {
+      for (const { task } of request.reports)
+        if (!this.#reportedAt.has(task)) this.#reportedAt.set(task, sentAt);
       const hasRenewed = await heartbeat(mayHaveCommitted);
-      if (mayHaveCommitted || on.layer.clock.monotonicMs() < sentAt + HAND_OVER.afterMs)
-        return hasRenewed;
-      return (await this.#handOver(request, whole, spare)) || hasRenewed;
+      return (!mayHaveCommitted && (await this.#handOver(request, whole, spare))) || hasRenewed;
     };
     const options = { ...call, [HEARTBEAT]: { send, mayPause: true } };
     const reply = await this.call(whole, options).catch((error: unknown) => {
@@ -265,20 +267,20 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   /** Returns true if it has handed over any outcome. Never rejects. See `hand-over.ts`. */
   async #handOver(request: Request, { worker, reports }: Turn, via?: Keyspace): Promise<boolean> {
     const [on, { prefix, layer }] = [this.#on.unordered.urgent, this.#on];
-    const bulkOfEnd = ({ task, outcome }: Request["reports"][number]): number =>
-      outcome.is === "done" || outcome.is === "failed"
-        ? bulkOf(outcome) + (task.moves?.done?.up ?? 0)
-        : 0;
-    const large = request.reports.filter(
-      (each) =>
-        each.task.worker === worker &&
-        !this.#handedOver.has(each.task) &&
-        bulkOfEnd(each) >= HAND_OVER.bytes,
+    const ends = request.reports.filter(
+      ({ task, outcome: { is } }) =>
+        (is === "done" || is === "failed") && task.worker === worker && !this.#handedOver.has(task),
     );
-    if (large.length === 0) return false;
-    const timeoutMs = TIMEOUT_MS + uploadMs(large.reduce((sum, each) => sum + bulkOfEnd(each), 0));
+    let [bulk, since] = [0, Infinity];
+    for (const { task, outcome } of ends) {
+      bulk += bulkOf(outcome) + (task.moves?.done?.up ?? 0);
+      since = Math.min(since, this.#reportedAt.get(task) ?? Infinity);
+    }
+    const afterMs = bulk >= HAND_OVER.largeBytes ? HAND_OVER.largeMs : HAND_OVER.smallMs;
+    if (layer.clock.monotonicMs() < since + afterMs) return false;
+    const timeoutMs = TIMEOUT_MS + uploadMs(bulk);
     const options = { timeoutMs, [SPARE]: via };
-    const calls = large.map(({ task }) => {
+    const calls = ends.map(({ task }) => {
       this.#handedOver.add(task);
       const { name: job } = task.job;
       const step = { prefix, worker, job, reports: reports.filter((each) => each.job === job) };
