@@ -210,18 +210,23 @@ for (const [claimMs, roundTripMs] of [
     assert.ok(count > 1);
   });
 
-for (const [title, workMs, expected] of [
-  ["keeps the claim of a running job", 60_000, 0],
-  ["lets another one take a job whose result it cannot store", 1_000, 1],
+for (const [title, workMs, handsOver, expected] of [
+  ["keeps the claim of a running job", 60_000, true, 0],
+  ["lets another client store its result", 1_000, true, 0],
+  ["lets another one take a job whose result it cannot store", 1_000, false, 1],
 ] as const)
   test(`[OPT-27] a worker whose turns always conflict ${title}`, async () => {
     await using world = await virtual();
     let [isLosing, repeats] = [false, 0];
-    // Only a heartbeat has a single condition.
-    const send = (request: Request): Request =>
-      isLosing && request.kind === "txn" && request.compare.length > 1
-        ? (HOPELESS.send?.(request) ?? request)
-        : request;
+    const commits: string[] = [];
+    const isHandOver = (each: Request): boolean => each.kind === "put" && each.key.includes("/q/C");
+    // Only a heartbeat and a hand-over have at most one condition.
+    const send = (request: Request): Request => {
+      if (!isLosing || request.kind !== "txn") return request;
+      commits.push(request.compare.map(({ key }) => key).join(" "));
+      const loses = request.compare.length > 1 || (!handsOver && request.success.some(isHandOver));
+      return loses ? (HOPELESS.send?.(request) ?? request) : request;
+    };
     const [near, far] = [world.q, connectAt(world, { roundTripMs: 60, send })];
     await queue(near, "q", { claimMs: 3_000 }).add(1);
     queue(far, "q", { claimMs: 3_000 }).work(() => {
@@ -233,6 +238,9 @@ for (const [title, workMs, expected] of [
     assert.deepEqual([isLosing, repeats], [true, 0]);
     await world.clock.advance(10_000);
     assert.equal(repeats, expected);
+    // The record of a job that has ended may hold a large result, so the turn must not read it.
+    const turn = commits.findLast((keys) => keys.includes("/q/c"));
+    if (workMs < 20_000 && handsOver) assert.doesNotMatch(turn ?? "/q/j", /\/q\/j/);
     isLosing = false;
   });
 

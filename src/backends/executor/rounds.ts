@@ -21,7 +21,6 @@
 import { asFailure } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import type { Reply } from "../../contract/requests.ts";
-import { BLOCKED_MS, LARGE_BYTES } from "../../contract/spare.ts";
 import type { Bypass } from "./bypass.ts";
 import { decodeCalls, encodeAnswer, type Call, type OwnCall } from "./calls.ts";
 import { Evaluation, type Outcome, type Read } from "./evaluation.ts";
@@ -65,6 +64,8 @@ const FETCHES_MAX = 8;
  * other clients could consider the executor unresponsive and take over its role.
  */
 const EVALUATION_MS = 80;
+/** On the slowest link, such an upload takes about as long as the commit lock lasts. */
+const SLOW_UPLOAD = { bytes: 16 << 10, ms: 500 };
 /** Bounds the life of a round whose calls have no timeout. */
 const ROUND_MS_MAX = 60_000;
 
@@ -118,11 +119,12 @@ export class Rounds {
   #roundMs = 0;
   /** True while the attempt bypasses the executor. It then takes neither the role nor the lock. */
   #isBypassing = false;
-  /** True if the last large round was slow, although it did not wait for the lock. */
-  #uploadsSlowly = false;
+  /** True if the last large round was slow, although it did not wait for the lock. A spare client begins so. */
+  #uploadsSlowly: boolean;
 
   constructor(options: RunnerOptions, role: Role, messages: Messages, bypass: Bypass) {
     this.#bypass = bypass;
+    this.#uploadsSlowly = options.isSpare === true;
     this.#goneRows = new GoneRows(options.clock);
     this.#paced = new PacedReads(options.clock);
     this.#options = options;
@@ -293,7 +295,7 @@ export class Rounds {
     let reply: Snapshot & { readonly verdict: Verdict };
     const { hasKeptRound } = this.#options.backend;
     const noteUpload = (hasWaited: boolean): void => {
-      const isSlow = this.#options.clock.monotonicMs() - sentAt >= BLOCKED_MS;
+      const isSlow = this.#options.clock.monotonicMs() - sentAt >= SLOW_UPLOAD.ms;
       if (writesMuch(plan) && (isSlow || !hasKeptRound)) this.#uploadsSlowly = isSlow && !hasWaited;
     };
     try {
@@ -424,7 +426,7 @@ function isComplete({ needsCommit, evaluation }: Plan): boolean {
 }
 
 function writesMuch({ evaluation: { writes } }: Plan): boolean {
-  return writes.reduce((sum, { kv }) => sum + (kv?.value.length ?? 0), 0) > LARGE_BYTES;
+  return writes.reduce((sum, { kv }) => sum + (kv?.value.length ?? 0), 0) > SLOW_UPLOAD.bytes;
 }
 
 function hitsOf(reads: readonly Read[]): readonly Read[] {

@@ -123,7 +123,7 @@ onPostgres(
       const definitions = (url: string): string =>
         psql(
           url,
-          `select proname, prosrc, proconfig from pg_proc where pronamespace = 'quorate'::regnamespace order by 1;
+          `select proname, prosrc, proconfig from pg_proc where pronamespace = 'quorate'::regnamespace order by 1, 2;
           select table_name, column_name, udt_name from information_schema.columns where table_schema = 'quorate' order by 1, 2;
           select indexdef from pg_indexes where schemaname = 'quorate' order by 1;`,
         );

@@ -173,8 +173,10 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   jobs.reporter = { worker, failures, claims };
   for (const report of step.reports) {
     const claim = RULES.claimOf(jobs, report.worker ?? worker, report);
-    if (claim === undefined) applyLateReport(jobs, report);
-    else if (applyReport(jobs, report, claim, by) && report.worker === undefined) claims--;
+    const isOwn = report.worker === undefined;
+    // A claim expires only with its worker. So the report of a missing own claim has already counted.
+    if (claim === undefined && !isOwn) applyLateReport(jobs, report);
+    if (claim !== undefined && applyReport(jobs, report, claim, by) && isOwn) claims--;
   }
   jobs.owner?.beforeClaims();
   const result = claimForWorker(

@@ -46,7 +46,13 @@ type Request = kit.TurnRequest<JobTask, JobData>;
 /** How long a worker takes no jobs after a full store has refused its turn. */
 const FULL_PAUSE_MS = 1_000;
 /** Outcomes are handed over after they have lost for this long. Small ones may still win in a pause. */
-const HAND_OVER = { largeBytes: 8 << 10, largeMs: 1_000, smallMs: 4_000, waitMs: 500 };
+const HAND_OVER = {
+  largeBytes: 8 << 10,
+  largeMs: 1_000,
+  smallMs: 4_000,
+  waitMs: 500,
+  renewsEveryMs: 200,
+};
 const NOTHING: kit.Traffic = { up: 0, down: 0 };
 const SMALL: kit.Moves = { failedForGood: NOTHING, other: NOTHING };
 const SMALL_KEPT: kit.Moves = { ...SMALL, done: NOTHING };
@@ -288,9 +294,15 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
         .step(this.sideCalls.handOvers, step, options)
         .catch(() => this.#handedOver.delete(task));
     });
-    await Promise.all(calls);
     // Without a pause, the turn would upload the outcomes again before another client has seen them.
-    await sleep(layer.clock, HAND_OVER.waitMs);
+    const ended = new AbortController();
+    void Promise.all(calls)
+      .then(() => sleep(layer.clock, HAND_OVER.waitMs))
+      .then(() => ended.abort());
+    while (!ended.signal.aborted) {
+      await sleep(layer.clock, HAND_OVER.renewsEveryMs, ended.signal);
+      await request.heartbeat(false);
+    }
     return true;
   }
 
