@@ -69,6 +69,9 @@ test("[WRK-22] small outcomes that keep losing are handed over later", async () 
       onError: (_, { payload }, { isFinal }) => void (isFinal && told.push(payload)),
     },
   );
+  await clock.advance(100);
+  // The failure must go to the worker that has its error.
+  jobs.work(() => {}, { onError: () => void told.push("another worker") });
   for (const running of [2, 0]) {
     await clock.advance(3_000);
     assert.equal((await jobs.explain()).running, running);

@@ -34,6 +34,8 @@ export function applyHandedOver(jobs: Jobs, worker: string, job: string): void {
   const reports = claim && jobs.getJson(key, reportsSchema);
   jobs.delete(key);
   if (claim === undefined || record === undefined) return;
+  // The worker's turn then gets the notice of a final failure, and can report the original error.
+  jobs.reporter = { worker, failures: [], claims: record.claims };
   for (const report of reports ?? []) {
     if (report.job !== job || report.claim !== claim.modRevision) return;
     if (!applyReport(jobs, report, claim, record.by)) continue;
