@@ -24,7 +24,7 @@ import {
 import type { Row } from "../tools/figures/rows.ts";
 import { BENCHMARKS } from "./catalog.ts";
 import type { Flags } from "./options.ts";
-import { requireNode22, requirePostgres, requirePrograms } from "./programs.ts";
+import { requirePostgres, requirePrograms } from "./programs.ts";
 import { BENCH_DIRECTORY } from "./servers.ts";
 import { busyShare, detectSetup } from "./setup.ts";
 
@@ -35,7 +35,6 @@ const OWN_NETWORK = ["-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"];
 
 /** Runs the named benchmarks, or all. Returns whether the results are complete. */
 export async function runAll(names: readonly string[], flags: Flags): Promise<boolean> {
-  requireNode22("pg-boss");
   requirePrograms(["etcd", "h2load", "redis-server", "serf"]);
   requirePostgres();
   // A wrong file should fail now, and not after ten minutes.

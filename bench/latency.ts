@@ -12,7 +12,7 @@ import { type BenchOptions, chosenRows } from "./options.ts";
 import { type Cell, PEER_NAMES, type ProductName } from "./postgres/plan.ts";
 import { type LoadProcess, startLoadProcesses } from "./postgres/processes.ts";
 import * as postgres from "./postgres/server.ts";
-import { requireNode22, requirePostgres } from "./programs.ts";
+import { requirePostgres } from "./programs.ts";
 import * as redis from "./redis/server.ts";
 import { alternate, beside, pick, type Report } from "./rounds.ts";
 import { startQuorate } from "./servers.ts";
@@ -38,7 +38,6 @@ export async function latencyBench(options: BenchOptions, report: Report): Promi
   const calls = chosenOf(options, CALLS);
   if (options.processes < 2) exitWithError("latency needs at least 2 processes");
   if (backends.includes("postgres")) requirePostgres();
-  if (backends.includes("postgres") && calls.includes("queue")) requireNode22("pg-boss");
   const processes = await startLoadProcesses(options.processes);
   // A frozen process would not notice the end of this one.
   const stop = (): void => processes.forEach((each) => each.stop());

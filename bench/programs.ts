@@ -27,9 +27,3 @@ export function requirePrograms(programs: readonly (keyof typeof PACKAGES)[]): v
 export function requirePostgres(): void {
   if (postgresMissing !== false) exitWithError(`${postgresMissing}: apt-get install postgresql`);
 }
-
-export function requireNode22(peer: string): void {
-  if (Number.parseInt(process.versions.node, 10) >= 22) return;
-  const command = `npm run bench -- ${process.argv.slice(2).join(" ")}`;
-  exitWithError(`${peer} needs Node 22 or later. Run: npx -y -p node@24 ${command}`);
-}

@@ -32,7 +32,7 @@ export async function buildConsole(root: string): Promise<Metafile> {
     bundle: true,
     minify: true,
     format: "esm",
-    target: "es2022",
+    target: "es2025",
     define: { "process.env.NODE_ENV": '"production"' },
     write: false,
     metafile: true,

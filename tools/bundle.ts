@@ -76,7 +76,7 @@ const common = {
   splitting: true,
   format: "esm",
   platform: "node",
-  target: "node20",
+  target: "node26",
   external: LIBRARIES,
   metafile: true,
   // Keep side-effect imports, which `sharedCorePlugin` relies on.
@@ -202,7 +202,7 @@ async function writeCommonJs(files: readonly string[]): Promise<void> {
     outdir: folder,
     format: "cjs",
     platform: "node",
-    target: "node20",
+    target: "node26",
     supported: { "dynamic-import": false },
     logLevel: "warning",
   });
@@ -232,7 +232,7 @@ async function writeEdge(): Promise<void> {
     format: "esm",
     // On this platform, an import from `node:` fails the build.
     platform: "browser",
-    target: "es2022",
+    target: "es2025",
     external: ["croner"],
     plugins: [replacing],
     metafile: true,

@@ -45,10 +45,10 @@ export async function writeDeclarations({
     code.replaceAll(RELATIVE, "$1.js").replaceAll("NodeJS.Signals", "`SIG${string}`");
   const bundle = await rolldown({
     input: Object.fromEntries(declared),
-    external: /^(node:|@hocuspocus\/server$|yjs$)/,
+    external: /^(node:|@hocuspocus\/server$|hono$|yjs$|zod$)/,
     plugins: [
       { name: "portable", transform: { order: "pre", handler: portable } },
-      dts({ dtsInput: true, tsconfig: false }),
+      dts({ dtsOnly: true, generator: "oxc", tsconfig: false }),
       { name: "comments", renderChunk: (code) => code.replaceAll("; /**", ";\n  /**") },
     ],
     checks: { pluginTimings: false },

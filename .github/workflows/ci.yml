@@ -28,7 +28,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
         with:
-          node-version: 20
+          node-version: 26
           cache: npm
       # The tests start their own servers. An etcd that apt starts would take the port 2379.
       - name: Keep apt from starting services

@@ -23,7 +23,7 @@ export interface Tally {
 /** `atMs` is on the machine's monotonic clock, which all processes share. */
 export type Hold = readonly [lock: number, token: number, atMs: number];
 
-/** The products are imported on demand, because pg-boss does not load on Node 20. */
+/** The products are imported on demand, so that a process loads only the one that it measures. */
 const PRODUCTS: Record<ProductName, () => Promise<{ open(context: LoadContext): Promise<Load> }>> =
   {
     quorate: () => import("../postgres/quorate.ts"),

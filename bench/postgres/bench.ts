@@ -5,7 +5,7 @@
  */
 import type { Row } from "../../tools/figures/rows.ts";
 import { type BenchOptions, chosenRows } from "../options.ts";
-import { requireNode22, requirePostgres } from "../programs.ts";
+import { requirePostgres } from "../programs.ts";
 import * as redis from "../redis/server.ts";
 import { alternate, beside, type Report } from "../rounds.ts";
 import { measure } from "./measure.ts";
@@ -25,9 +25,7 @@ import { printHeader, printResult } from "./table.ts";
 const SPARE_CONNECTIONS = 6;
 
 export async function postgresBench(options: BenchOptions, report: Report): Promise<void> {
-  const rows = chosenRows(options, rowsOn("postgres"));
   requirePostgres();
-  if (rows.some((row) => productsOf("postgres", row).includes("pg-boss"))) requireNode22("pg-boss");
   const connections =
     options.processes * (callersPerProcess(options.processes) + SPARE_CONNECTIONS);
   const server = await startServer(Math.max(300, connections));

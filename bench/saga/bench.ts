@@ -5,7 +5,7 @@
  */
 import { type BenchOptions, chosenRows } from "../options.ts";
 import { startServer } from "../postgres/server.ts";
-import { requireNode22, requirePostgres } from "../programs.ts";
+import { requirePostgres } from "../programs.ts";
 import { alternate, beside, pick, type Report } from "../rounds.ts";
 import { startQuorate, startRestate } from "../servers.ts";
 import { measure, withProcesses } from "./processes.ts";
@@ -18,7 +18,6 @@ const CONNECTIONS_EACH = 32;
 export async function sagaBench(options: BenchOptions, report: Report): Promise<void> {
   const rows = chosenRows(options, ["postgres", "server", "sleeping"]);
   if (rows.includes("postgres")) requirePostgres();
-  if (rows.includes("server")) requireNode22("Restate");
   if (rows.includes("postgres")) await besideDbos(options, report);
   if (rows.includes("server")) await besideRestate({ ...options, processes: 1 }, report);
   if (rows.includes("sleeping"))

@@ -17,7 +17,9 @@ export function createApp(q: Quorate, transact: Transact, secrets: Secrets, sign
   const app = new Hono().use(bodyLimit({ maxSize: 65_536 }));
 
   app.post("/webhooks/payments", signedWith(secrets.WEBHOOK_SECRET), async (c) => {
-    const { data: payment, error } = Payment.safeParse(await c.req.json().catch(() => null));
+    const { data: payment, error } = Payment.safeParse(
+      await c.req.json<object>().catch(() => null),
+    );
     if (error) return c.json({ why: error.issues }, 400);
 
     const result = await transact((db, tx) => {
@@ -36,7 +38,7 @@ export function createApp(q: Quorate, transact: Transact, secrets: Secrets, sign
   const limit = rateLimit(requests, { key: (c) => c.get("tenant") });
 
   app.post("/orders", login, limit, async (c) => {
-    const body = await c.req.json().catch(() => null);
+    const body = await c.req.json<object>().catch(() => null);
     const { data: order, error } = Order.safeParse({ ...body, tenant: c.get("tenant") });
     if (error) return c.json({ why: error.issues }, 400);
 

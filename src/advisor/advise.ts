@@ -160,7 +160,7 @@ export function advise(given: Answers): Advice {
 
 const INTENT = { layer: "intent", bridge: undefined } as const;
 
-/** Pins Hocuspocus 4. Without the version, npm on Node 20 installs an older one. */
+/** The extension works only with Hocuspocus 4. */
 const HOCUSPOCUS = "@hocuspocus/server@4 yjs y-protocols";
 
 function setupOf(code: string, { url, driver }: Backend): readonly string[] {

@@ -7,8 +7,8 @@ import { fromArray, isBytes, printable, text, toArray, utf8 } from "./bytes.ts";
 
 const arrays = fc.uint8Array({ maxLength: 80 });
 
-test("[BYTES-1] any byte array round-trips through fromArray and toArray", () => {
-  fc.assert(
+test("[BYTES-1] any byte array round-trips through fromArray and toArray", async () => {
+  await fc.assert(
     fc.property(arrays, (array) => {
       const bytes = fromArray(array);
       assert.ok(isBytes(bytes));
@@ -17,8 +17,8 @@ test("[BYTES-1] any byte array round-trips through fromArray and toArray", () =>
   );
 });
 
-test("[BYTES-2] byte strings compare in byte order", () => {
-  fc.assert(
+test("[BYTES-2] byte strings compare in byte order", async () => {
+  await fc.assert(
     fc.property(arrays, arrays, (a, b) => {
       const [left, right] = [fromArray(a), fromArray(b)];
       assert.equal(Math.sign(Buffer.compare(a, b)), left < right ? -1 : left > right ? 1 : 0);
@@ -26,8 +26,8 @@ test("[BYTES-2] byte strings compare in byte order", () => {
   );
 });
 
-test("[BYTES-3] utf8() encodes like Buffer, including lone surrogates", () => {
-  fc.assert(
+test("[BYTES-3] utf8() encodes like Buffer, including lone surrogates", async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: "binary" }), (given) => {
       assert.equal(utf8(given), Buffer.from(given, "utf8").toString("latin1"));
     }),
@@ -35,13 +35,13 @@ test("[BYTES-3] utf8() encodes like Buffer, including lone surrogates", () => {
   assert.equal(utf8("a\ud800b"), Buffer.from("a\ud800b", "utf8").toString("latin1"));
 });
 
-test("[BYTES-4] text() reverses utf8() and never throws on invalid UTF-8", () => {
-  fc.assert(
+test("[BYTES-4] text() reverses utf8() and never throws on invalid UTF-8", async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: "grapheme" }), (given) => {
       assert.equal(text(utf8(given)), given);
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(arrays, (array) => {
       const read = text(fromArray(array));
       const exact = Buffer.from(array);

@@ -73,7 +73,7 @@ export function writeBytes(bytes: Bytes, target: Uint8Array, offset: number): nu
 }
 
 /** Copies `bytes` into a new array. */
-export function toArray(bytes: Bytes): Uint8Array {
+export function toArray(bytes: Bytes): Uint8Array<ArrayBuffer> {
   const array = new Uint8Array(bytes.length);
   writeBytes(bytes, array, 0);
   return array;

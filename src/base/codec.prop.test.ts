@@ -79,7 +79,7 @@ const samples: fc.Arbitrary<Sample> = fc.record(
     name: fc.string({ unit: "grapheme" }),
     flag: fc.boolean(),
     kinds: fc.array(fc.constantFrom("a" as const, "b" as const)),
-    data: fc.jsonValue({ noUnicodeString: false }),
+    data: fc.jsonValue({ stringUnit: "binary" }),
     tree: trees,
   },
   {
@@ -94,8 +94,8 @@ function encode(value: Sample): Uint8Array {
   return writer.take();
 }
 
-test("[CODEC-1] every value round-trips through its codec", () => {
-  fc.assert(
+test("[CODEC-1] every value round-trips through its codec", async () => {
+  await fc.assert(
     fc.property(samples, (value) => {
       const reader = new ByteReader(encode(value));
       // JSON has no -0. Everything else must be unchanged.
@@ -108,14 +108,14 @@ test("[CODEC-1] every value round-trips through its codec", () => {
   );
 });
 
-test("[CODEC-1] an integer that overflows 64 bits wraps and does not affect later reads", () => {
+test("[CODEC-1] an integer that overflows 64 bits wraps and does not affect later reads", async () => {
   const beyond = fc.bigInt({ min: -(2n ** 66n), max: 2n ** 66n });
   const roundTrip = (value: bigint): bigint => {
     const writer = new ByteWriter();
     int64Codec.encode(writer, value);
     return int64Codec.decode(new ByteReader(writer.view()));
   };
-  fc.assert(
+  await fc.assert(
     fc.property(beyond, (value) => {
       const kept = BigInt.asIntN(64, value);
       assert.equal(roundTrip(value), kept);
@@ -124,8 +124,8 @@ test("[CODEC-1] an integer that overflows 64 bits wraps and does not affect late
   );
 });
 
-test("[CODEC-2] decoding truncated input throws Malformed", () => {
-  fc.assert(
+test("[CODEC-2] decoding truncated input throws Malformed", async () => {
+  await fc.assert(
     fc.property(samples, fc.nat(), (value, cut) => {
       const array = encode(value);
       const reader = new ByteReader(array, 0, cut % array.length);
@@ -134,7 +134,7 @@ test("[CODEC-2] decoding truncated input throws Malformed", () => {
   );
 });
 
-test("[CODEC-3] decoding corrupt or random bytes throws no error other than Malformed", () => {
+test("[CODEC-3] decoding corrupt or random bytes throws no error other than Malformed", async () => {
   const attempt = (array: Uint8Array): void => {
     try {
       sample.decode(new ByteReader(array));
@@ -142,7 +142,7 @@ test("[CODEC-3] decoding corrupt or random bytes throws no error other than Malf
       assert.ok(error instanceof Malformed, String(error));
     }
   };
-  fc.assert(
+  await fc.assert(
     fc.property(samples, fc.nat(), fc.integer({ min: 1, max: 255 }), (value, at, flip) => {
       const array = encode(value);
       array[at % array.length] = (array[at % array.length] as number) ^ flip;
@@ -150,7 +150,7 @@ test("[CODEC-3] decoding corrupt or random bytes throws no error other than Malf
     }),
     { numRuns: 500 },
   );
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 64 }), attempt), { numRuns: 2_000 });
+  await fc.assert(fc.property(fc.uint8Array({ maxLength: 64 }), attempt), { numRuns: 2_000 });
 });
 
 test("[CODEC-4] excessive nesting throws Malformed and leaves the codec usable", () => {

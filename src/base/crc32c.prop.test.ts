@@ -20,8 +20,8 @@ test("[CRC-1] checksums match the standard check value and the test vectors of R
   assert.equal(crc32cOf(new Uint8Array(32).fill(0xff), 0, 32), 0x62a8_ab43);
 });
 
-test("[CRC-2] crc32c and crc32cOf match a bitwise implementation, with or without an initial checksum", () => {
-  fc.assert(
+test("[CRC-2] crc32c and crc32cOf match a bitwise implementation, with or without an initial checksum", async () => {
+  await fc.assert(
     fc.property(
       fc.uint8Array({ maxLength: 200, size: "max" }),
       fc.nat(200),

@@ -35,8 +35,8 @@ function check(random: ReturnType<typeof prng>, keyOf: (number: number) => strin
   assert.equal(index.size, 0);
 }
 
-test("[IDX-1] add, get and delete behave like a Map while tables grow and shrink", () => {
-  fc.assert(
+test("[IDX-1] add, get and delete behave like a Map while tables grow and shrink", async () => {
+  await fc.assert(
     fc.property(fc.integer(), (seed) => check(prng(seed), (number) => `key/${number}`)),
     { numRuns: 20 },
   );
@@ -55,9 +55,9 @@ function collidingKeys(): readonly string[] {
   return found;
 }
 
-test("[IDX-2] keys with the same hash remain distinct", () => {
+test("[IDX-2] keys with the same hash remain distinct", async () => {
   const keys = collidingKeys();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer(), (seed) =>
       check(prng(seed), (number) => keys[number % keys.length] ?? ""),
     ),

@@ -59,8 +59,8 @@ function check(
   assert.deepEqual(map.first(from), expected(model, from, undefined)[0]);
 }
 
-test("[MAP-1] insert, replace, delete, scan and cursor behave like a sorted array", () => {
-  fc.assert(
+test("[MAP-1] insert, replace, delete, scan and cursor behave like a sorted array", async () => {
+  await fc.assert(
     fc.property(
       fc.integer(),
       fc.integer({ min: 1, max: 2_000 }),

@@ -6,8 +6,8 @@ import { prng } from "./prng.ts";
 import { SlidingWindow } from "./sliding-window.ts";
 import { Slots } from "./slots.ts";
 
-test("[WIN-1] SlidingWindow behaves like a Map, even with out-of-order inserts", () => {
-  fc.assert(
+test("[WIN-1] SlidingWindow behaves like a Map, even with out-of-order inserts", async () => {
+  await fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
       const made = new SlidingWindow<number>();
@@ -36,8 +36,8 @@ test("[WIN-1] SlidingWindow behaves like a Map, even with out-of-order inserts",
   );
 });
 
-test("[SLOT-1] a slot holds its value from add() to take(), and is then reused", () => {
-  fc.assert(
+test("[SLOT-1] a slot holds its value from add() to take(), and is then reused", async () => {
+  await fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
       const slots = new Slots<number>();

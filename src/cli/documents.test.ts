@@ -63,9 +63,9 @@ test("[CLI-6] docs/reference/cli.md lists every exit code", () => {
   for (const code of Object.values(EXIT)) assert.match(page, new RegExp(`^\\| ${code} \\|`, "m"));
 });
 
-test("[CLI-2] suggest finds a word despite one missing or extra letter", () => {
+test("[CLI-2] suggest finds a word despite one missing or extra letter", async () => {
   const words = ["listen", "dataDir", "quotaBytes", "historyKeep"];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom(...words), fc.nat(), (word, at) => {
       const cut = at % word.length;
       assert.equal(suggest(word, words), word);

@@ -7,21 +7,21 @@ import { argumentBytes, jsonBytes, escapeBytes } from "./output.ts";
 
 const bytes = fc.uint8Array({ maxLength: 40 }).map((array) => fromArray(array));
 
-test("[CLI-4] printed text parses back to the same bytes with --escapes", () => {
-  fc.assert(
+test("[CLI-4] printed text parses back to the same bytes with --escapes", async () => {
+  await fc.assert(
     fc.property(bytes, (value) => {
       assert.equal(argumentBytes(escapeBytes(value), true), value);
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit: "grapheme" }), (value) => {
       assert.equal(argumentBytes(escapeBytes(utf8(value)), true), utf8(value));
     }),
   );
 });
 
-test("[CLI-4] printed text contains no control characters", () => {
-  fc.assert(
+test("[CLI-4] printed text contains no control characters", async () => {
+  await fc.assert(
     fc.property(fc.oneof(bytes, fc.string({ unit: "binary" }).map(utf8)), (value) => {
       // oxlint-disable-next-line no-control-regex -- the test looks for control characters
       assert.doesNotMatch(escapeBytes(value), /[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]/);
@@ -29,10 +29,10 @@ test("[CLI-4] printed text contains no control characters", () => {
   );
 });
 
-test("[CLI-4] JSON output encodes UTF-8 as a string and other bytes as base64", () => {
+test("[CLI-4] JSON output encodes UTF-8 as a string and other bytes as base64", async () => {
   assert.equal(jsonBytes(utf8("grüß dich")), "grüß dich");
   assert.deepEqual(jsonBytes("\xff\x00" as Bytes), { base64: "/wA=" });
-  fc.assert(
+  await fc.assert(
     fc.property(bytes, (value) => {
       const carried: unknown = JSON.parse(JSON.stringify(jsonBytes(value)));
       const back =

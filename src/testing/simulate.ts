@@ -186,9 +186,11 @@ export function runOptions(options: SimulateOptions, scenario: Scenario): RunOpt
     throw invalid(`disk ${formatValue(disk)}`, '"honest" or "lies"');
   if (!(typeof calmMs === "number" && calmMs >= 0))
     throw invalid(`calmMs ${formatValue(calmMs)}`, "0 or more milliseconds");
-  if (
-    !(Number.isInteger(commitBytesMax) && commitBytesMax >= 0 && commitBytesMax <= WRITE_BYTES_MAX)
-  )
+  if (!(
+    Number.isInteger(commitBytesMax) &&
+    commitBytesMax >= 0 &&
+    commitBytesMax <= WRITE_BYTES_MAX
+  ))
     throw invalid(`commitBytesMax ${formatValue(commitBytesMax)}`, "bytes, up to 4 MiB");
   return { scenario, calmMs, disk, commitBytesMax, history };
 }

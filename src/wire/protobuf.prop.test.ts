@@ -50,7 +50,7 @@ describe("protobuf", () => {
     assert.ok(process.cpuUsage(began).user < 10e6);
   });
 
-  test("[PB-1] random messages round-trip", () => {
+  test("[PB-1] random messages round-trip", async () => {
     const fields = {
       header: fc.option(
         fc.record({ clusterId: big, memberId: big, revision: safe, raftTerm: safe }, plain),
@@ -61,7 +61,7 @@ describe("protobuf", () => {
       count: safe,
     };
     const response = fc.record(fields, plain);
-    fc.assert(
+    await fc.assert(
       fc.property(response, (value) => {
         assert.deepEqual(RangeResponse.decode(RangeResponse.encode(value)), value);
       }),
@@ -87,8 +87,8 @@ describe("protobuf", () => {
     assert.equal(TxnRequest.decode(nested).success[0]?.put?.key.length, 200);
   });
 
-  test("[PB-2] unknown fields are skipped", () => {
-    fc.assert(
+  test("[PB-2] unknown fields are skipped", async () => {
+    await fc.assert(
       fc.property(keyValue, (value) => {
         assert.deepEqual(Reduced.decode(KeyValue.encode(value)), { key: value.key });
       }),

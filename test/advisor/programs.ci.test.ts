@@ -14,9 +14,9 @@ const read = (path: string): string => readFileSync(join(root, path), "utf8");
 const recipes = Object.entries(RECIPES);
 
 const compilerOptions = {
-  target: "ES2022",
+  target: "ES2025",
   module: "NodeNext",
-  lib: ["ES2023", "ESNext.Disposable"],
+  lib: ["ES2025", "ESNext.Disposable"],
   types: ["node"],
   strict: true,
   noUnusedLocals: true,

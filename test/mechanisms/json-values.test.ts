@@ -73,9 +73,9 @@ test("[JSON-2] what JSON would lose is refused with its path, before anything ha
   assert.deepEqual((await q.kv.range({ prefix: "" })).entries, []);
 });
 
-test("[JSON-1] JSON data is copied as JSON.stringify and JSON.parse would", () => {
+test("[JSON-1] JSON data is copied as JSON.stringify and JSON.parse would", async () => {
   const copiesAlike = (value: unknown): void =>
     assert.equal(JSON.stringify(toJsonData(value, "value")), JSON.stringify({ value }));
   copiesAlike(JSON.parse('{"__proto__":{"a":1}}'));
-  fc.assert(fc.property(fc.jsonValue(), copiesAlike));
+  await fc.assert(fc.property(fc.jsonValue(), copiesAlike));
 });

@@ -4,13 +4,13 @@ import { test } from "node:test";
 import { parseNumbers } from "../../src/mechanisms/kit/numbers.ts";
 import { fc } from "../support/properties.ts";
 
-test("[INPUT-4] stored numbers are read exactly, and a value with anything else is refused", () => {
+test("[INPUT-4] stored numbers are read exactly, and a value with anything else is refused", async () => {
   const word = fc.oneof(
     fc.double().map(String),
     fc.bigInt(0n, 10n ** 20n).map(String),
     fc.constantFrom("", "x", "1x", "/", ":", "007"),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(word, { minLength: 1, maxLength: 4 }), fc.nat(4), (words, countMax) => {
       const numbers = words.slice(0, countMax).map((each) => (each === "" ? NaN : Number(each)));
       const expected = numbers.every(Number.isFinite) ? numbers : undefined;

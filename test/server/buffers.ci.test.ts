@@ -206,7 +206,7 @@ test("[FWD-7] the leader encodes replies as fast as the follower reads them, and
     for (const name of names)
       writer.add({ kind: "request", id: 1, request: { kind: "status" }, identity: user(name) });
     served.received(writer.take());
-    return new Promise(setImmediate);
+    return new Promise((resolve) => setImmediate(resolve));
   };
   await send(...Array<string>(10).fill("ann"));
   await send("ann", "bob");

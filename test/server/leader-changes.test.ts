@@ -406,7 +406,8 @@ test("[REM-13] the client abandons its handshake with a paused leader when a new
       const put = keyspace.call(PUT).then(() => (isDone = true));
       // Stop time at 500 ms, before the handshake timeout can fire.
       while (!isDone) {
-        const isLate = !time.step(500) && pair.dialled.includes(1) && pair.behaviour[1] === "leads";
+        const isLate: boolean =
+          !time.step(500) && pair.dialled.includes(1) && pair.behaviour[1] === "leads";
         if (pair.dialled.includes(1)) {
           pair.behaviour[1] = "leads";
           pair.leaderUrls = "http://here:2";

@@ -158,7 +158,7 @@ test("[NAT-13] a protocol version mismatch fails with an error that names both v
   let isOther = false;
   const proxy = createServer((client) => {
     const there = connectSocket(port, "127.0.0.1");
-    client.on("data", (bytes) => {
+    client.on("data", (bytes: Buffer) => {
       if (isOther && bytes[0] === 0 && bytes[1] === MAGIC.charCodeAt(1)) bytes[PROTOCOL_AT] = 0x39;
       there.write(bytes);
     });

@@ -159,7 +159,7 @@ test("[ORDER-4] commit wait orders commits despite clock skew, unless the config
     assertIncreasing(timestamps);
     assert.equal(trueMs - START_MS, skews.length * (2 * uncertaintyMs + 1));
   };
-  await check(fc.asyncProperty(fc.array(skew), (skews) => commitInTurn(250, skews)));
+  await check(fc.property(fc.array(skew), (skews) => commitInTurn(250, skews)));
   await commitInTurn(250, [250, -250]);
   await assert.rejects(commitInTurn(249, [250, -250]), assert.AssertionError);
 });

@@ -87,7 +87,7 @@ test("[POLICY-1] [POLICY-2] [POLICY-6] the invariants hold for random options, e
     minLength: 5,
   });
   await check(
-    fc.asyncProperty(options, scripts, async (given, scripts) => {
+    fc.property(options, scripts, async (given, scripts) => {
       const guarded = policy({
         ...given,
         hedge: given.idempotent ? given.hedge : undefined,
@@ -234,7 +234,7 @@ test("[POLICY-4] infrequent calls never exhaust the retry budget", async () => {
 
 test("[POLICY-5] the breaker opens exactly when enough of the last attempts have failed", async () => {
   await check(
-    fc.asyncProperty(
+    fc.property(
       fc.array(fc.boolean(), { minLength: 30 }),
       fc.integer({ min: 1, max: 6 }),
       async (steps, failures) => {

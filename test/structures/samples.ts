@@ -5,9 +5,9 @@ import { seeds } from "../support/effort.ts";
 import { fc } from "../support/properties.ts";
 
 /** Checks a property for about `ms`. A slow machine runs fewer cases, but at least one batch. */
-export async function check<T>(property: fc.IRawProperty<T>, ms = 80): Promise<void> {
+export async function check<T>(property: fc.Property<T>, ms = 80): Promise<void> {
   for (const seed of seeds({ count: 300, ms }))
-    await fc.assert(property, { seed, numRuns: 10, interruptAfterTimeLimit: 600_000 });
+    await fc.assert(property, { seed, numRuns: 10, noGlobalPlugins: true });
 }
 
 export function names(prefix: string, length: number): string[] {

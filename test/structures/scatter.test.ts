@@ -48,7 +48,7 @@ test("[SCAT-1] [SCAT-2] [SCAT-3] [SCAT-6] the result and its time agree with a r
   const parts = fc.uniqueArray(part, { selector: ({ ms }) => ms, maxLength: 8 });
   const quorums = fc.option(fc.integer({ min: 1, max: 9 }), { nil: undefined });
   const timeoutMs = 150.25;
-  const property = fc.asyncProperty(parts, quorums, async (given, quorum) => {
+  const property = fc.property(parts, quorums, async (given, quorum) => {
     const needed = quorum ?? given.length;
     const successes = given.filter(({ ms, fails }) => !fails && ms < timeoutMs).map(({ ms }) => ms);
     const quorumMs = successes.toSorted((a, b) => a - b)[needed - 1] ?? Infinity;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { virtual, type Virtual } from "../../testing/index.ts";
 import { KeptRound, type Patch, patchFor } from "./kept-round.ts";
 
@@ -9,14 +9,14 @@ const apply = (base: string, patch: Patch): string =>
     .map((each) => (typeof each === "string" ? each : base.slice(each[0]).slice(0, each[1])))
     .join("");
 
-test("[EXE-35] a patch gives exactly its text, and is short after a few edits", () => {
+test("[EXE-35] a patch gives exactly its text, and is short after a few edits", async () => {
   const text = fc.string({
     unit: fc.constantFrom("a", "b", '"', "\xff"),
     minLength: 2_000,
     maxLength: 4_000,
   });
   const edits = fc.array(fc.tuple(fc.nat(2_000), fc.nat(50), fc.string()), { maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(text, edits, (base, all) => {
       const edited = all.reduce(
         (s, [at, cut, added]) => s.slice(0, at) + added + s.slice(at + cut),

@@ -45,11 +45,11 @@ function checkNotice(writes: readonly Write[]): boolean {
   return true;
 }
 
-test("[EXE-17] a notice lists each write or has it within a range, and fits into a notification", () => {
+test("[EXE-17] a notice lists each write or has it within a range, and fits into a notification", async () => {
   const writes = fc
     .array(fc.tuple(key, fc.boolean()), { maxLength: 60, size: "max" })
     .map((all) => all.map(([name, isDeleted], at) => writeOf(name, SINCE + 1 + at, isDeleted)));
-  fc.assert(
+  await fc.assert(
     fc.property(writes, (each) => void checkNotice(each)),
     { numRuns: 50 },
   );

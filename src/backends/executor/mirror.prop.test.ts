@@ -26,8 +26,8 @@ const snapshots = fc.array(
 
 const boundsIn = ({ from, to }: Range): Bytes[] => BOUNDS.filter((key) => key >= from && key < to);
 
-test("[EXE-16] the mirror knows exactly the ranges that it has loaded, and equals the store in them", () => {
-  fc.assert(
+test("[EXE-16] the mirror knows exactly the ranges that it has loaded, and equals the store in them", async () => {
+  await fc.assert(
     fc.property(snapshots, (steps) => {
       const [mirror, store] = [new Mirror(), new Map<Bytes, KeyValue | undefined>()];
       /** A bound stands for the keys from it up to the next bound. */

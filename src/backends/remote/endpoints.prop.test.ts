@@ -10,8 +10,8 @@ const addressOf = (port: number): Address => ({ kind: "tcp", host: "h", port });
 const urlOf = (port: number): string => `http://h:${port}`;
 const portOf = (address: Address): number => (address.kind === "tcp" ? address.port : 0);
 
-test("[REM-10] configured and advertised endpoints are all tried in turn, and configured ones are never dropped", () => {
-  fc.assert(
+test("[REM-10] configured and advertised endpoints are all tried in turn, and configured ones are never dropped", async () => {
+  await fc.assert(
     fc.property(addresses, fc.array(addresses), fc.nat(20), (configured, advertised, tries) => {
       const endpoints = new Endpoints(configured.map(addressOf));
       assert.equal(
@@ -30,8 +30,8 @@ test("[REM-10] configured and advertised endpoints are all tried in turn, and co
   );
 });
 
-test("[REM-11] a reported leader gets the next connection attempt, unless the client is already connected to it", () => {
-  fc.assert(
+test("[REM-11] a reported leader gets the next connection attempt, unless the client is already connected to it", async () => {
+  await fc.assert(
     fc.property(addresses, fc.integer({ min: 1, max: 9 }), (configured, leader) => {
       const endpoints = new Endpoints(configured.map(addressOf));
       const current = endpoints.next();

@@ -77,12 +77,13 @@ export async function openShop(url: string): Promise<AsyncDisposable> {
   }
   for (const order of [997, 998, 999])
     await billing.sequence("invoices").next(`order-${order}`, { data: { cents: 4_200 } });
-  const running = Promise.allSettled([
+  const loops = [
     takeOrders(web, signal),
     ...[orders, warehouse, web].map((q) => countStock(q, signal)),
     ...[billing, warehouse].map((q) => lead(q, signal)),
     ...(await deadlock(billing, warehouse, signal)),
-  ]);
+  ];
+  const running = Promise.allSettled(loops);
   return {
     [Symbol.asyncDispose]: async () => {
       stop.abort();

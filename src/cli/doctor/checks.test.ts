@@ -12,11 +12,10 @@ import { checkNodeVersion } from "./process-checks.ts";
 import { filesystemProblem, checkFlushLatency, nearestExisting } from "./storage-checks.ts";
 
 test("[CLI-7] the Node check fails for an old version and names the minimum version", () => {
-  for (const old of ["v18.20.0", "v20.18.9"])
+  for (const old of ["v20.19.0", "v25.9.0"])
     assert.equal(checkNodeVersion(old).verdict, "fail", old);
-  for (const fit of ["v20.19.0", "v22.0.0", "v24.1.0"])
-    assert.equal(checkNodeVersion(fit).verdict, "ok", fit);
-  assert.match(checkNodeVersion("v18.0.0").remedy, /20\.19/);
+  for (const fit of ["v26.0.0", "v27.1.0"]) assert.equal(checkNodeVersion(fit).verdict, "ok", fit);
+  assert.match(checkNodeVersion("v18.0.0").remedy, /Node 26/);
 });
 
 test("[CLI-7] the filesystem check fails for tmpfs, and warns for NFS or a full disk", () => {

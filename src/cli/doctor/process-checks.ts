@@ -13,12 +13,10 @@ const SAMPLE_MS = 300;
 const MIB = 2 ** 20;
 const DEFAULT_QUOTA_MIB = 1024;
 
-/** Checks for Node 20.19, the oldest version that can `require` the package. */
+/** Checks for the version that `engines` in package.json names. */
 export function checkNodeVersion(version: string): Check {
-  const [major = 0, minor = 0] = version.replace(/^v/, "").split(".").map(Number);
-  const enough = major > 20 || (major === 20 && minor >= 19);
-  if (enough) return pass("node", version);
-  return { name: "node", verdict: "fail", found: version, remedy: "Install Node 20.19 or newer." };
+  if (Number.parseInt(version.replace(/^v/, ""), 10) >= 26) return pass("node", version);
+  return { name: "node", verdict: "fail", found: version, remedy: "Install Node 26 or newer." };
 }
 
 /**

@@ -94,13 +94,13 @@ test("[ETCD-F3] flag values are parsed with Go's syntax", () => {
     );
 });
 
-test("[ETCD-F3] a Go duration such as 1h30m parses to the sum of its parts", () => {
+test("[ETCD-F3] a Go duration such as 1h30m parses to the sum of its parts", async () => {
   const units = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 } as const;
   const part = fc.tuple(
     fc.nat(999),
     fc.constantFrom(...(Object.keys(units) as (keyof typeof units)[])),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(part, { minLength: 1, maxLength: 4 }), (parts) => {
       const written = parts.map(([count, unit]) => `${count}${unit}`).join("");
       const sum = parts.reduce((total, [count, unit]) => total + count * units[unit], 0);

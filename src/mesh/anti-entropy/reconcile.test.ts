@@ -42,7 +42,7 @@ function linkTo(set: Reconcilable, alter = (bytes: Uint8Array) => bytes): Pick<P
 const keys = (count: number, length = 1, prefix = "k") =>
   Array.from({ length: count }, (_, at): [string, number] => [`${prefix}${at}`, length]);
 
-test("[ANTI-1] a tree that grew and shrank equals one that was built from its keys", () => {
+test("[ANTI-1] a tree that grew and shrank equals one that was built from its keys", async () => {
   const run = fc.tuple(fc.nat(1_500), fc.nat(1_500), fc.option(fc.nat(3), { freq: 2 }));
   const property = fc.property(fc.array(run, { maxLength: 6 }), (runs) => {
     const [tree, model] = [new MerkleTree(), new Map<string, number>()];
@@ -61,7 +61,7 @@ test("[ANTI-1] a tree that grew and shrank equals one that was built from its ke
       assert.equal(tree.summary(path).count, built.list(path).length);
     }
   });
-  fc.assert(property, { numRuns: 15 });
+  await fc.assert(property, { numRuns: 15 });
 });
 
 test("[ANTI-2] one run gives both sides the merge of both sets", async () => {
@@ -74,7 +74,7 @@ test("[ANTI-2] one run gives both sides the merge of both sets", async () => {
   const side = fc
     .tuple(fc.constantFrom(0, 20, 700), own)
     .map(([count, more]) => [...keys(count), ...more]);
-  const property = fc.asyncProperty(side, side, async (left, right) => {
+  const property = fc.property(side, side, async (left, right) => {
     const [a, b] = [setOf(left), setOf(right)];
     const merged = new Map([...a.lengths, ...b.lengths].toSorted((x, y) => x[1] - y[1]));
     await reconcile(linkTo(b), "b", "s", a);

@@ -197,6 +197,7 @@ class ResponseRecorder {
       write: (part: unknown, ...args: unknown[]) => this.#write(part, args),
       end: (...args: unknown[]) => this.#end(args),
       destroy: (...args: unknown[]) => {
+        if (this.#isPipelinedDisconnect(args[0])) return res;
         this.#onInterrupted();
         return this.#call("destroy", args);
       },
@@ -326,7 +327,14 @@ class ResponseRecorder {
     this.#override(request, "aborted", (real) => real === true && !socket.destroyed);
   }
 
-  /** A pipelined response waits for its socket. Until then, Node tells it of no disconnect. */
+  /** At a disconnect, Node destroys the responses that wait for the socket. `#watchPipelined` closes them. */
+  #isPipelinedDisconnect(error: unknown): boolean {
+    const isReset = (error as { readonly code?: unknown } | undefined)?.code === "ECONNRESET";
+    const isWaiting = Reflect.get(this.#res, "socket") === null && !this.#isDisconnected;
+    return isReset && isWaiting && this.#socket?.destroyed === true;
+  }
+
+  /** A pipelined response waits for its socket. Until then, it gets no "close" from that socket. */
   #watchPipelined(socket: Socket): void {
     const res = this.#res;
     const close = (): void => {

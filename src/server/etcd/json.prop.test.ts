@@ -64,9 +64,9 @@ describe("JSON mapping", () => {
     AlarmRequest,
     Members: CLUSTER.list.response,
   })) {
-    test(`[GW-1] a random ${name} survives a JSON round trip`, () => {
+    test(`[GW-1] a random ${name} survives a JSON round trip`, async () => {
       const shape = message as unknown as Message<object>;
-      fc.assert(
+      await fc.assert(
         fc.property(anyOf(shape), (value) => {
           const text = JSON.stringify(toJson(shape, value));
           assert.deepEqual(parseJson(shape, text), value);
@@ -153,8 +153,8 @@ describe("JSON mapping", () => {
     assert.deepEqual(Object.keys(parseJson(PutRequest, `{"__proto__":{"key":"YQ=="}}`)).length, 6);
   });
 
-  test("[GW-1] base64 encoding matches Node's and survives a round trip", () => {
-    fc.assert(
+  test("[GW-1] base64 encoding matches Node's and survives a round trip", async () => {
+    await fc.assert(
       fc.property(bytes, (value) => {
         const text = toBase64(value);
         assert.equal(text, Buffer.from(value, "latin1").toString("base64"));
@@ -163,13 +163,13 @@ describe("JSON mapping", () => {
     );
   });
 
-  test("[GW-4] a stream yields the same JSON values for any chunk size", () => {
+  test("[GW-4] a stream yields the same JSON values for any chunk size", async () => {
     const values = fc.array(
       fc.dictionary(fc.string({ unit: "binary" }), fc.oneof(fc.string(), fc.array(fc.string())), {
         noNullPrototype: true,
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         values,
         fc.constantFrom("", " ", "\n"),

@@ -36,8 +36,8 @@ describe("chunked encoding", () => {
     maxLength: 12,
   });
 
-  test("[GRPC-11] chunks have a bounded size and together decode to the original message", () => {
-    fc.assert(
+  test("[GRPC-11] chunks have a bounded size and together decode to the original message", async () => {
+    await fc.assert(
       fc.property(sizes, (each) => {
         const value = rangeResponse(each);
         const parts = [...encodeChunks(MESSAGE, value, KVS)];

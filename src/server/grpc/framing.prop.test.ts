@@ -14,10 +14,10 @@ interface Blob {
 const Blob: Message<Blob> = pb.message<Blob>({ body: pb.bytes(1) });
 
 describe("gRPC framing", () => {
-  test("[GRPC-9] a stream yields the same messages wherever it is split", () => {
+  test("[GRPC-9] a stream yields the same messages wherever it is split", async () => {
     const bodies = fc.array(fc.uint8Array({ maxLength: 400 }), { maxLength: 8 });
     const cuts = fc.array(fc.integer({ min: 1, max: 90 }), { minLength: 1, maxLength: 20 });
-    fc.assert(
+    await fc.assert(
       fc.property(bodies, cuts, (given, sizes) => {
         const stream = Buffer.concat(given.map((body) => frame(Blob, { body: fromArray(body) })));
         const reader = new MessageReader(1_000);

@@ -239,7 +239,7 @@ function openSession(socket: Http2Socket): ServerHttp2Session {
   // Node closes the socket after each error.
   session.on("error", () => {});
   // Node calls `close` when the client sends GOAWAY. A closed session refuses each new stream while
-  // it is still parsing, and on Node 20 that can corrupt the heap. So no session enters that state.
+  // it is still parsing, and that has corrupted the heap of Node. So no session enters that state.
   session.close = () => {};
   session.setLocalWindowSize(CONNECTION_WINDOW);
   return session;

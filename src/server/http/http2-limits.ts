@@ -51,8 +51,7 @@ export const SESSION_OPTIONS: ServerOptions & Record<`streamReset${"Burst" | "Ra
   // The limits on held and unsent bytes replace this one. Node keeps counting the unsent data of a
   // cancelled stream, so any lower value would in time refuse every call of a healthy connection.
   maxSessionMemory: 0xffff_ffff,
-  // These stay above the limits of `FloodGuard`, which tells the client the reason. Node 20 ignores
-  // them, and allows 1,000 resets in a burst, then 33 per second.
+  // These stay above the limits of `FloodGuard`, which tells the client the reason.
   streamResetBurst: 2 * RESET_BURST,
   streamResetRate: 2 * RESETS_PER_SECOND,
 };

@@ -137,8 +137,8 @@ function encode(value: Entry): Uint8Array {
   return writer.take();
 }
 
-test("[ENTRY-1] an entry round-trips, including its exact time", () => {
-  fc.assert(
+test("[ENTRY-1] an entry round-trips, including its exact time", async () => {
+  await fc.assert(
     fc.property(entry, (value) => {
       const { time, transactions } = value;
       assert.deepEqual(decodeEntry(encode(value)), { time, transactions });
@@ -147,8 +147,8 @@ test("[ENTRY-1] an entry round-trips, including its exact time", () => {
   );
 });
 
-test("[ENTRY-2] a truncated entry and an entry with trailing bytes are malformed", () => {
-  fc.assert(
+test("[ENTRY-2] a truncated entry and an entry with trailing bytes are malformed", async () => {
+  await fc.assert(
     fc.property(entry, fc.nat(), (value, cut) => {
       const array = encode(value);
       assert.throws(() => decodeEntry(array, 0, cut % array.length), Malformed);
@@ -157,8 +157,8 @@ test("[ENTRY-2] a truncated entry and an entry with trailing bytes are malformed
   );
 });
 
-test("[ENTRY-3] decoding corrupt bytes throws no error other than Malformed", () => {
-  fc.assert(
+test("[ENTRY-3] decoding corrupt bytes throws no error other than Malformed", async () => {
+  await fc.assert(
     fc.property(
       entry,
       fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 }),
@@ -176,8 +176,8 @@ test("[ENTRY-3] decoding corrupt bytes throws no error other than Malformed", ()
   );
 });
 
-test("[ENTRY-4] loggedTime preserves order and never rounds up", () => {
-  fc.assert(
+test("[ENTRY-4] loggedTime preserves order and never rounds up", async () => {
+  await fc.assert(
     fc.property(
       fc.double({ min: 0, max: 2e12, noNaN: true }),
       fc.double({ min: 0, max: 10, noNaN: true }),

@@ -51,8 +51,8 @@ test("[LEASE-1] a key is attached only to the lease of its newest version", () =
   });
 });
 
-test("[LEASE-2] expired() lists each expired lease once, across renewals, revocations and reused ids", () => {
-  fc.assert(
+test("[LEASE-2] expired() lists each expired lease once, across renewals, revocations and reused ids", async () => {
+  await fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
       const leases = new Leases();

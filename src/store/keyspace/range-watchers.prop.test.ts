@@ -8,8 +8,8 @@ import type { Bytes } from "../../base/bytes.ts";
 import { prng } from "../../base/prng.ts";
 import { RangeWatchers, type Ranged } from "./range-watchers.ts";
 
-test("[WATCH-9] a lookup finds exactly the ranges that contain the key, after additions and removals", () => {
-  fc.assert(
+test("[WATCH-9] a lookup finds exactly the ranges that contain the key, after additions and removals", async () => {
+  await fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
       const key = (): Bytes =>

@@ -134,8 +134,8 @@ function computeHash(base: Base, revision?: number): HashResponse {
   return runToCompletion(work);
 }
 
-test("[BASE-1] [BASE-2] ranges at every readable revision match the reference model across compactions", () => {
-  fc.assert(
+test("[BASE-1] [BASE-2] ranges at every readable revision match the reference model across compactions", async () => {
+  await fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
       const base = new Base();
@@ -163,8 +163,8 @@ test("[BASE-1] [BASE-2] ranges at every readable revision match the reference mo
   );
 });
 
-test("[BASE-3] a full compaction leaves exactly one version per live key", () => {
-  fc.assert(
+test("[BASE-3] a full compaction leaves exactly one version per live key", async () => {
+  await fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
       const base = new Base();
@@ -254,8 +254,8 @@ test("[BASE-5] a long range query sees a single revision despite concurrent writ
   assert.equal(base.versions.historyBytes, 0, "the range releases its pin");
 });
 
-test("[BASE-6] the hash of a revision depends only on the state at that revision", () => {
-  fc.assert(
+test("[BASE-6] the hash of a revision depends only on the state at that revision", async () => {
+  await fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
       const [kept, compacted] = [new Base(), new Base()];

@@ -193,8 +193,8 @@ function plainOf({ key, value, createRevision, modRevision, version, lease }: Ke
   return { key, value, createRevision, modRevision, version, lease };
 }
 
-test("[WATCH-1] [WATCH-2] [WATCH-5] [WATCH-13] a watch gets each change once and in order, or ends and reports where to resume", () => {
-  fc.assert(
+test("[WATCH-1] [WATCH-2] [WATCH-5] [WATCH-13] a watch gets each change once and in order, or ends and reports where to resume", async () => {
+  await fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
       let base = new Base();

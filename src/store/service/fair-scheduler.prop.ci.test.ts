@@ -99,8 +99,8 @@ function randomWork(random: Prng): readonly number[] {
 const totalWorkMs = (tasks: readonly Client[]): number =>
   tasks.reduce((sum, { workedMs }) => sum + workedMs, 0);
 
-test("[TRN-1] with any number of busy tasks, event-loop turns stay short and no task starves", () => {
-  fc.assert(
+test("[TRN-1] with any number of busy tasks, event-loop turns stay short and no task starves", async () => {
+  await fc.assert(
     fc.property(fc.integer(), fc.integer({ min: 1, max: 40 }), (seed, count) => {
       const random = prng(seed);
       const loop = new Loop();
@@ -130,8 +130,8 @@ test("[TRN-1] with any number of busy tasks, event-loop turns stay short and no 
   );
 });
 
-test("[TRN-2] a task with little work runs within a few event-loop turns, however many busy tasks there are", () => {
-  fc.assert(
+test("[TRN-2] a task with little work runs within a few event-loop turns, however many busy tasks there are", async () => {
+  await fc.assert(
     fc.property(fc.integer(), fc.integer({ min: 1, max: 40 }), (seed, count) => {
       const random = prng(seed);
       const loop = new Loop();
@@ -181,8 +181,8 @@ test("[TRN-3] busy tasks that are queued run in every second event-loop turn", (
   );
 });
 
-test("[TRN-5] tasks that cause later work, such as GC, are slowed down while other tasks keep running", () => {
-  fc.assert(
+test("[TRN-5] tasks that cause later work, such as GC, are slowed down while other tasks keep running", async () => {
+  await fc.assert(
     fc.property(
       fc.integer(),
       fc.integer({ min: 1, max: 10 }),
@@ -223,9 +223,9 @@ test("[TRN-5] tasks that cause later work, such as GC, are slowed down while oth
   );
 });
 
-test("[TRN-5] a task that causes later work, such as GC, is delayed by less than a second, even among 100 tasks", () => {
+test("[TRN-5] a task that causes later work, such as GC, is delayed by less than a second, even among 100 tasks", async () => {
   const CLIENT_TIMEOUT_MS = 1_000;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer(), fc.integer({ min: 1, max: 100 }), (seed, count) => {
       const random = prng(seed);
       const loop = new Loop();

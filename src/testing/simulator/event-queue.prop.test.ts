@@ -17,13 +17,13 @@ function runUntil(queue: EventQueue, untilMs: number): void {
   queue.advanceTo(untilMs);
 }
 
-test("[SIM-TIME-1] events are ordered by time, then by insertion, and cancelled events are skipped", () => {
+test("[SIM-TIME-1] events are ordered by time, then by insertion, and cancelled events are skipped", async () => {
   const step = fc.oneof(
     fc.record({ kind: fc.constant("add" as const), delayMs: fc.nat(20) }),
     fc.record({ kind: fc.constant("cancel" as const), which: fc.nat() }),
     fc.record({ kind: fc.constant("take" as const), count: fc.nat(5) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const queue = new EventQueue();
       const machine = new Machine("m", 0, queue, prng(1));
@@ -52,13 +52,13 @@ test("[SIM-TIME-1] events are ordered by time, then by insertion, and cancelled 
   );
 });
 
-test("[SIM-TIME-2] each timer fires once and never early, despite clock drift, pauses and jumps", () => {
+test("[SIM-TIME-2] each timer fires once and never early, despite clock drift, pauses and jumps", async () => {
   const event = fc.record({
     afterMs: fc.nat(50),
     kind: fc.constantFrom("timer", "drift", "pause", "jump"),
     size: fc.nat(100),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(event, { minLength: 1, maxLength: 40 }), (events) => {
       const queue = new EventQueue();
       const machine = new Machine("m", 0, queue, prng(1));

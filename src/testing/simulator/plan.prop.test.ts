@@ -16,8 +16,8 @@ const SPACE: PlanSpace = {
 };
 const seeds = fc.integer({ min: 0, max: 0xffff_ffff });
 
-test("[SIM-SEED-2] a minimised fault plan can be restored from its seed string", () => {
-  fc.assert(
+test("[SIM-SEED-2] a minimised fault plan can be restored from its seed string", async () => {
+  await fc.assert(
     fc.property(
       seeds,
       fc.array(fc.boolean()),

@@ -137,19 +137,19 @@ function assertSameEncoding<T>(
     assert.throws(() => handWritten.decode(new ByteReader(found, 0, end)), Malformed);
 }
 
-test("[NAT-12] hand-written codecs use the same encoding as the generic struct codec", () => {
-  const any = <T>(values: fc.Arbitrary<T>, check: (value: T) => void): void =>
+test("[NAT-12] hand-written codecs use the same encoding as the generic struct codec", async () => {
+  const any = <T>(values: fc.Arbitrary<T>, check: (value: T) => void): Promise<void> =>
     fc.assert(fc.property(values, check));
-  any(puts, (put) =>
+  await any(puts, (put) =>
     assertSameEncoding(putOfFields, put, requestCodec as Codec<never>, "put", PUT),
   );
-  any(stamps, (stamp) =>
+  await any(stamps, (stamp) =>
     assertSameEncoding(stampOfFields, stamp, callerStampCodec as Codec<never>),
   );
-  any(responses, (response) =>
+  await any(responses, (response) =>
     assertSameEncoding(responseOfFields, response, responseCodecs.put as Codec<never>),
   );
-  any(frames, (frame) =>
+  await any(frames, (frame) =>
     assertSameEncoding(frameOfFields, frame, clientCodec as Codec<never>, "request", REQUEST),
   );
 });

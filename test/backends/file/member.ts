@@ -108,4 +108,4 @@ await command();
 await watching;
 report({ kind: "ended", sent, seen, lost: own.signal.aborted });
 await q.close();
-process.disconnect();
+process.disconnect?.();

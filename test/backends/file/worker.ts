@@ -55,4 +55,4 @@ async function lead(): Promise<void> {
 }
 
 await (cluster.isPrimary ? lead() : count());
-if (cluster.isWorker) process.disconnect();
+if (cluster.isWorker) process.disconnect?.();

@@ -9,7 +9,7 @@ import { Recipe } from "../guide/recipe.ts";
 import { allBlocks, root } from "../programs/blocks.ts";
 
 const compilerOptions = {
-  ...{ target: "ES2022", module: "NodeNext", types: ["node"] },
+  ...{ target: "ES2025", module: "NodeNext", types: ["node"] },
   ...{ strict: true, noUncheckedIndexedAccess: true, exactOptionalPropertyTypes: true },
   ...{ verbatimModuleSyntax: true, noEmit: true, skipLibCheck: true },
   // The `exports` of redlock omit its declarations.

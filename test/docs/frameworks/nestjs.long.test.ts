@@ -17,7 +17,7 @@ const MAILER = `import { once } from "node:events";
   }`;
 
 const compilerOptions = {
-  ...{ module: "nodenext", target: "ES2023", strict: true, skipLibCheck: true, types: ["node"] },
+  ...{ module: "nodenext", target: "ES2025", strict: true, skipLibCheck: true, types: ["node"] },
   ...{ experimentalDecorators: true, emitDecoratorMetadata: true, isolatedModules: true },
 };
 

@@ -53,7 +53,7 @@ export class Recipe implements Disposable {
     mkdirSync(dirname(join(this.folder, name)), { recursive: true });
     writeFileSync(join(this.folder, name), text);
     if (!name.endsWith(".ts") || !this.#compiles) return;
-    this.write(compiledName(name), transformSync(text, { loader: "ts", target: "node20" }).code);
+    this.write(compiledName(name), transformSync(text, { loader: "ts", target: "node26" }).code);
   }
 
   run(program: string, env: Readonly<Record<string, string>>): RunningProgram {

@@ -16,8 +16,8 @@ import { allBlocks, blocksOf, root, type Block } from "./blocks.ts";
 const DECLARATIONS = readFileSync(join(root, "test/docs/programs/left-to-the-reader.d.ts"), "utf8");
 
 const compilerOptions = {
-  ...{ target: "ES2022", module: "NodeNext", moduleDetection: "legacy", jsx: "react-jsx" },
-  ...{ lib: ["ES2024", "ESNext.Disposable", "DOM"], types: ["node"] },
+  ...{ target: "ES2025", module: "NodeNext", moduleDetection: "legacy", jsx: "react-jsx" },
+  ...{ lib: ["ES2025", "ESNext.Disposable", "DOM"], types: ["node"] },
   ...{ strict: true, noUncheckedIndexedAccess: true, exactOptionalPropertyTypes: true },
   ...{ verbatimModuleSyntax: true, noEmit: true, skipLibCheck: true },
 };

@@ -51,7 +51,7 @@ async function run(program: Block, env: Readonly<Record<string, string>>): Promi
     const outfile = join(folder, "built.mjs");
     buildSync({
       ...{ entryPoints: [pathOf(program)], outfile, bundle: true, packages: "external" },
-      ...{ format: "esm", platform: "node", target: "node20", tsconfigRaw: "{}" },
+      ...{ format: "esm", platform: "node", target: "node26", tsconfigRaw: "{}" },
     });
     const options = { cwd: folder, env: { ...process.env, ...env }, timeout: 60_000 };
     return (await promisify(execFile)(process.execPath, [outfile], options)).stdout;

@@ -41,7 +41,7 @@ test("[SWIM-12] a burst of 200 broadcasts reaches 10 members almost completely a
   assert.equal(new Set(delivered).size, delivered.length);
 });
 
-test("[SWIM-12] a broadcast is delivered if and only if it is new and among the last 1,024 of its origin", () => {
+test("[SWIM-12] a broadcast is delivered if and only if it is new and among the last 1,024 of its origin", async () => {
   const arrival = fc.record({
     startId: fc.constantFrom("a", "b"),
     sequence: fc.oneof(fc.nat(8), fc.integer({ min: 1_020, max: 1_032 }), fc.nat(3_000)),
@@ -59,7 +59,7 @@ test("[SWIM-12] a broadcast is delivered if and only if it is new and among the 
       assert.equal(swim.ready().broadcasts.length, isNew ? 1 : 0);
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test("[SWIM-13] a packet is decoded only if it is whole and within the limits", () => {

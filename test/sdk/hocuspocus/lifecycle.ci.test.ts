@@ -4,7 +4,7 @@ import { once } from "node:events";
 import type { Socket } from "node:net";
 import { test } from "node:test";
 import { OutgoingMessage } from "@hocuspocus/server";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { WebSocket } from "ws";
 import * as Y from "yjs";
 import { otServer } from "../../../src/sdk/index.ts";
@@ -188,7 +188,7 @@ test("[HOC-5] hostile input closes only its own connection, and is not stored", 
   }
 
   // Each random message has a session of its own, so that the first error does not drop the rest.
-  const bodies = fc.sample(fc.uint8Array({ minLength: 3, maxLength: 40 }), {
+  const bodies = await fc.sample(fc.uint8Array({ minLength: 3, maxLength: 40 }), {
     numRuns: 1_000,
     seed: 1,
   });

@@ -67,9 +67,9 @@ const EMPTY = Y.encodeStateAsUpdate(new Y.Doc());
 const merged = (...updates: readonly Uint8Array[]): Uint8Array =>
   mergeLog("document", { snapshot: undefined, updates }, assert.ifError);
 
-test("[HOC-12] any version can be restored, in any order and repeatedly", () => {
+test("[HOC-12] any version can be restored, in any order and repeatedly", async () => {
   const order = fc.array(fc.nat(2), { minLength: 1, maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(edits, edits, edits, order, (a, b, c, restores) => {
       const first = edited(EMPTY, a, 2);
       const second = merged(first, edited(first, b, 3));
@@ -85,8 +85,8 @@ test("[HOC-12] any version can be restored, in any order and repeatedly", () => 
   );
 });
 
-test("[HOC-4] an update has news exactly if applying it changes the document", () => {
-  fc.assert(
+test("[HOC-4] an update has news exactly if applying it changes the document", async () => {
+  await fc.assert(
     fc.property(edits, edits, fc.boolean(), (a, b, isKnown) => {
       const first = edited(EMPTY, a, 1);
       const second = edited(first, b.slice(0, 2), 2);
@@ -104,9 +104,9 @@ test("[HOC-4] an update has news exactly if applying it changes the document", (
   );
 });
 
-test("[HOC-5] a damaged update is refused, or leaves a log that loads and compacts", () => {
+test("[HOC-5] a damaged update is refused, or leaves a log that loads and compacts", async () => {
   const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 2 });
-  fc.assert(
+  await fc.assert(
     fc.property(edits, edits, damage, (a, b, bytes) => {
       const first = edited(EMPTY, a, 1);
       const known = Y.encodeStateVectorFromUpdate(first);

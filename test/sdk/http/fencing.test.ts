@@ -91,7 +91,7 @@ function objectStore(versions: string[], honoursConditions = true) {
 }
 
 function tokensNeverDecrease(honoursConditions: boolean) {
-  return fc.asyncProperty(fc.scheduler(), async (scheduler) => {
+  return fc.property(fc.scheduler(), async (scheduler) => {
     const versions: string[] = [];
     const store = objectStore(versions, honoursConditions);
     const fetch: typeof store = (url, init) =>
@@ -110,8 +110,9 @@ function tokensNeverDecrease(honoursConditions: boolean) {
 
 test("[RES-4] an object's token never decreases, in any interleaving of requests", async () => {
   await assertAsync(tokensNeverDecrease(true), 40);
-  assert.ok(
-    (await fc.check(tokensNeverDecrease(false))).failed,
+  await assert.rejects(
+    fc.assert(tokensNeverDecrease(false), { noGlobalPlugins: true, endOnFailure: true }),
+    /Counterexample/,
     "the token can decrease without conditional writes",
   );
 });

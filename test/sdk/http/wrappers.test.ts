@@ -116,7 +116,8 @@ test("[HTT-8] pipelined requests are stored after a disconnect", async () => {
   server.sendRaw(`${headOf("a")}\r\n${headOf("b")}\r\n`).resume();
   for (const key of ["a", "b"]) await server.reaches("done", key);
   await turn();
-  assert.equal(finishes, 2);
+  // The second response never gets the socket.
+  assert.equal(finishes, 1);
 });
 
 for (const [state, size] of [

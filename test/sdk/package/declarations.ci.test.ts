@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { SignatureKind, type Symbol as Named, type Type } from "typescript/unstable/sync";
+import { SignatureKind, type Symbol as Named, type Type } from "typescript/sync";
 import { entryPoints, root, specifierOf } from "./installed.ts";
 import { known, PublicTypes } from "./public-types.ts";
 
@@ -48,7 +48,7 @@ async function programFor(entry: string): Promise<string> {
 }
 
 function compile(folder: string, files: readonly string[], options: object): void {
-  const compilerOptions = { strict: true, module: "NodeNext", lib: ["ES2023"], ...options };
+  const compilerOptions = { strict: true, module: "NodeNext", lib: ["ES2025"], ...options };
   writeFileSync(join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, files }));
   const compiler = join(root, "node_modules", "typescript", "bin", "tsc");
   const { status, stdout } = spawnSync(process.execPath, [compiler, "-p", folder], {

@@ -58,9 +58,9 @@ console.log(worlds.runs, given, token > 0, QuorateError.is(refused), typeof guar
 const TSCONFIG = {
   compilerOptions: {
     ...{
-      target: "ES2022",
+      target: "ES2025",
       module: "NodeNext",
-      lib: ["ES2023", "ESNext.Disposable"],
+      lib: ["ES2025", "ESNext.Disposable"],
       types: ["node"],
     },
     ...{

@@ -5,7 +5,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import * as ast from "typescript/unstable/ast";
+import * as ast from "typescript/ast";
 import {
   API,
   SymbolFlags,
@@ -13,7 +13,7 @@ import {
   type Project,
   type Symbol as Named,
   type Type,
-} from "typescript/unstable/sync";
+} from "typescript/sync";
 import { must } from "../../../src/base/assert.ts";
 import { entryPoints, root } from "./installed.ts";
 
@@ -62,9 +62,11 @@ export class PublicTypes implements Disposable {
 
   constructor() {
     const config = join(this.#folder, "tsconfig.json");
-    const compilerOptions = { strict: true, module: "NodeNext", lib: ["ES2023"], types: [] };
+    const compilerOptions = { strict: true, module: "NodeNext", lib: ["ES2025"], types: [] };
     writeFileSync(config, JSON.stringify({ compilerOptions, files: entryPoints().map(fileOf) }));
-    this.#project = known(this.#api.updateSnapshot({ openProjects: [config] }).getProject(config));
+    this.#project = known(
+      this.#api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config),
+    );
     this.checker = this.#project.checker;
   }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { isIdentifier, type Node, SyntaxKind } from "typescript/unstable/ast";
+import { isIdentifier, type Node, SyntaxKind } from "typescript/ast";
 import { COMMANDS } from "../../../src/cli/catalogue/commands.ts";
 import { GLOBAL_FLAGS } from "../../../src/cli/global-flags.ts";
 import { entryPoints, root, specifierOf } from "./installed.ts";

@@ -49,9 +49,9 @@ const WRONG: readonly (readonly [name: string, program: string, message: RegExp]
 
 const TSCONFIG = {
   compilerOptions: {
-    target: "ES2022",
+    target: "ES2025",
     module: "NodeNext",
-    lib: ["ES2023", "ESNext.Disposable"],
+    lib: ["ES2025", "ESNext.Disposable"],
     types: ["node"],
     strict: true,
     skipLibCheck: false,

@@ -24,9 +24,9 @@ import {
 } from "./three-packages.ts";
 
 const compilerOptions = {
-  target: "ES2022",
+  target: "ES2025",
   module: "NodeNext",
-  lib: ["ES2023", "ESNext.Disposable", "WebWorker"],
+  lib: ["ES2025", "ESNext.Disposable", "WebWorker"],
   types: [],
   strict: true,
   declaration: true,

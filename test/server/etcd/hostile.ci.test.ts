@@ -185,10 +185,8 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
     if (!socket.destroyed) await new Promise((resolve) => socket.once("close", resolve));
     const last = by.framesOf(Buffer.concat(parts)).at(-1);
     assert.equal(last?.type, 7);
-    if (!by.HAS_FIXED_RESET_LIMIT) {
-      assert.equal(last?.payload.readUInt32BE(4), 11);
-      assert.equal(String(last?.payload.subarray(8)), "too many stream resets");
-    }
+    assert.equal(last?.payload.readUInt32BE(4), 11);
+    assert.equal(String(last?.payload.subarray(8)), "too many stream resets");
     while (server.driver.status().watchers > 0) await assertServing("watches are gone");
   });
 

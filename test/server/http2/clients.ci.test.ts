@@ -167,9 +167,8 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
       while (received.length < HEALTHY.length) await once(stream, "data");
       assert.deepEqual(received, HEALTHY);
     }
-    const cancelled = by.HAS_FIXED_RESET_LIMIT ? streams.slice(0, 1_000) : streams;
-    const closed = Promise.all(cancelled.map((stream) => once(stream, "close")));
-    for (const stream of cancelled) stream.close(8);
+    const closed = Promise.all(streams.map((stream) => once(stream, "close")));
+    for (const stream of streams) stream.close(8);
     await closed;
     const { body: answer } = await many.request(HEALTH.check.path, {}, Buffer.alloc(5));
     assert.deepEqual(answer, HEALTHY);

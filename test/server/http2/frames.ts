@@ -1,9 +1,6 @@
 /** Builds and parses HTTP/2 frames, for tests that no real client would run. */
 import { FLAG, FRAME } from "../../../src/server/http/http2-frames.ts";
 
-/** Node 20 has a lower limit on resets than the server, and no option to raise it. */
-export const HAS_FIXED_RESET_LIMIT: boolean = process.versions.node.startsWith("20.");
-
 type HeaderField = readonly [name: string, value: string];
 type Octets = Uint8Array | readonly number[];
 

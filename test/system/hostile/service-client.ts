@@ -104,7 +104,7 @@ export class ServiceClient {
     const socket = connect({ host, port: Number(port), noDelay: true });
     const reader = new FrameReader(serverCodec, Infinity);
     socket.on("error", () => {});
-    socket.on("data", (chunk) => {
+    socket.on("data", (chunk: Buffer) => {
       reader.push(chunk);
       reader.take((message) => {
         if (message.kind !== "reply") return true;

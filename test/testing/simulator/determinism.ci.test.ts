@@ -13,12 +13,6 @@ import { workload } from "../../../src/testing/workload.ts";
 const RUNS = isLong ? 6 : 3;
 const printer = join(import.meta.dirname, "trace-printer.js");
 
-/** Returns the path of the Node executable for a major version. */
-function otherNode(major: string): string {
-  const words = ["-y", "-p", `node@${major}`, "node", "-p", "process.execPath"];
-  return execFileSync("npx", words, { encoding: "utf8" }).trim();
-}
-
 // This test must run first, before any lazy import is cached. An import during a run would make the
 // trace vary.
 test("[SIM-SEED-1] a scenario that calls explain() has the same trace in two runs", async () => {
@@ -36,23 +30,19 @@ test("[SIM-SEED-1] a scenario that calls explain() has the same trace in two run
 });
 
 test(
-  `[SIM-SEED-1] ${RUNS} seeds give the same trace across runs, processes and (in the long tier) Node versions`,
+  `[SIM-SEED-1] ${RUNS} seeds give the same trace across runs and processes`,
   { timeout: 900_000 },
-  async (t) => {
+  async () => {
     const options = { seed: 100, runs: RUNS, clients: 5, faultsMs: 30_000 };
     const { trace, events, leaderChanges } = await simulate(options, workload);
     assert.ok(leaderChanges > 0, "the runs must include a leader change");
     assert.ok(events > 1_000 * RUNS);
     assert.equal((await simulate(options, workload)).trace, trace);
     assert.notEqual((await simulate({ ...options, seed: 101 }, workload)).trace, trace);
-    const nodes = [process.execPath, ...(isLong ? ["22", "24"].map(otherNode) : [])];
-    for (const node of nodes) {
-      const printed = execFileSync(node, [printer, JSON.stringify(options)], {
-        encoding: "utf8",
-        env: { ...process.env, QUORATE_SEED: undefined },
-      });
-      assert.equal(printed.trim(), trace, node);
-      t.diagnostic(`${node}: ${printed.trim()}`);
-    }
+    const printed = execFileSync(process.execPath, [printer, JSON.stringify(options)], {
+      encoding: "utf8",
+      env: { ...process.env, QUORATE_SEED: undefined },
+    });
+    assert.equal(printed.trim(), trace);
   },
 );

@@ -19,8 +19,8 @@ function owners(by: Rule, all: readonly Contender[]): readonly Contender[] {
   return all.filter((_, at) => findBlocker(by, all, at) === undefined);
 }
 
-test("[SEL-10] [RWL-1] [SEM-1] holders never conflict", () => {
-  fc.assert(
+test("[SEL-10] [RWL-1] [SEM-1] holders never conflict", async () => {
+  await fc.assert(
     fc.property(rule, queue, (by, all) => {
       const own = owners(by, all);
       if (by.kind === "first") assert.ok(own.length <= 1);
@@ -32,15 +32,15 @@ test("[SEL-10] [RWL-1] [SEM-1] holders never conflict", () => {
   );
 });
 
-test("[SEL-22] a queue that is not empty has a holder", () => {
-  fc.assert(
+test("[SEL-22] a queue that is not empty has a holder", async () => {
+  await fc.assert(
     fc.property(rule, queue, (by, all) => assert.equal(owners(by, all).length > 0, all.length > 0)),
     { numRuns: 2_000 },
   );
 });
 
-test("[SEL-23] a holder keeps the lock when other contenders join or leave", () => {
-  fc.assert(
+test("[SEL-23] a holder keeps the lock when other contenders join or leave", async () => {
+  await fc.assert(
     fc.property(rule, queue, fc.nat(), fc.boolean(), (by, all, which, arrives) => {
       const before = new Set(owners(by, all).map(({ key }) => key));
       const gone = all[which % Math.max(1, all.length)];
@@ -55,8 +55,8 @@ test("[SEL-23] a holder keeps the lock when other contenders join or leave", () 
   );
 });
 
-test("[SEL-21] a waiter always waits for an older contender, so waits form no cycle", () => {
-  fc.assert(
+test("[SEL-21] a waiter always waits for an older contender, so waits form no cycle", async () => {
+  await fc.assert(
     fc.property(rule, queue, (by, all) => {
       for (const [at] of all.entries()) {
         const behind = findBlocker(by, all, at);
@@ -67,19 +67,19 @@ test("[SEL-21] a waiter always waits for an older contender, so waits form no cy
   );
 });
 
-test("[SEM-4] resizing a semaphore keeps its holders, and admits waiters once their weights fit", () => {
+test("[SEM-4] resizing a semaphore keeps its holders, and admits waiters once their weights fit", async () => {
   const step = fc.oneof(
     fc.record({ arrive: fc.integer({ min: 1, max: 4 }) }),
     fc.record({ leave: fc.nat() }),
     fc.record({ resize: fc.integer({ min: 1, max: 8 }) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
       let by: Rule & { readonly kind: "permits" } = { kind: "permits", permits: 4 };
       let all: readonly Contender[] = [];
       let created = 0;
       for (const each of steps) {
-        const before = owners(by, all).map(({ key }) => key);
+        const before: readonly string[] = owners(by, all).map(({ key }) => key);
         const gone = "leave" in each ? all[each.leave % Math.max(1, all.length)] : undefined;
         if ("arrive" in each) {
           created++;
@@ -92,7 +92,7 @@ test("[SEM-4] resizing a semaphore keeps its holders, and admits waiters once th
           assert.ok(key === gone?.key || now.some((one) => one.key === key), `${key} was demoted`);
         assert.deepEqual(now, all.slice(0, now.length), "the holders are the oldest contenders");
         const taken = now.reduce((sum, { weight }) => sum + weight, 0);
-        const fresh = now.filter(({ key }) => !before.includes(key));
+        const fresh: readonly Contender[] = now.filter(({ key }) => !before.includes(key));
         assert.ok(fresh.length === 0 || taken <= by.permits, "served beyond the permits");
         const next = all[now.length];
         assert.ok(

@@ -5,11 +5,11 @@ import { fc } from "../../../../test/support/properties.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { guard } from "./guard.ts";
 
-test("[GRD-3] accepted tokens never decrease in any sequence of attempts", () => {
+test("[GRD-3] accepted tokens never decrease in any sequence of attempts", async () => {
   const tries = fc.array(
     fc.record({ token: fc.integer({ min: 1, max: 9 }), holder: fc.constantFrom("a", "b") }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(tries, (all) => {
       const resource = guard("file report");
       let highest = 0;

@@ -31,9 +31,9 @@ const range: fc.Arbitrary<KeyRange> = fc.oneof(
   fc.record({ key: edge, end: fc.oneof({ weight: 5, arbitrary: edge }, fc.constant(OPEN_END)) }),
 );
 
-test("[AUTH-1] a range is covered if each of its keys is covered by some permission", () => {
+test("[AUTH-1] a range is covered if each of its keys is covered by some permission", async () => {
   let covered = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(range, { maxLength: 6 }), range, (granted, requested) => {
       const keys = KEYS.filter((key) => contains(requested, key));
       const each = keys.every((key) => granted.some((one) => contains(one, key)));

@@ -158,8 +158,8 @@ function importRecords(records: readonly Uint8Array[]): Base {
   return importer.take();
 }
 
-test("[SNAP-1] [SNAP-2] [SNAP-3] a snapshot holds the state as it was when the export began, despite later writes and compactions", () => {
-  fc.assert(
+test("[SNAP-1] [SNAP-2] [SNAP-3] a snapshot holds the state as it was when the export began, despite later writes and compactions", async () => {
+  await fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
       const base = new Base();

@@ -53,8 +53,8 @@ function reasonOf(
   return "reason" in found ? found.reason : undefined;
 }
 
-test("[PEER-3] a member of the same cluster is accepted if its data directory id matches or is not yet recorded", () => {
-  fc.assert(
+test("[PEER-3] a member of the same cluster is accepted if its data directory id matches or is not yet recorded", async () => {
+  await fc.assert(
     fc.property(pairs, (pair) => {
       const known = knownPeers(pair.knownDialler);
       assert.deepEqual(checkHello(hello(pair), pair.self, known), {
@@ -65,8 +65,8 @@ test("[PEER-3] a member of the same cluster is accepted if its data directory id
   );
 });
 
-test("[PEER-4] a rejected peer is told the reason: wrong cluster, wrong target, duplicate id or removed member", () => {
-  fc.assert(
+test("[PEER-4] a rejected peer is told the reason: wrong cluster, wrong target, duplicate id or removed member", async () => {
+  await fc.assert(
     fc.property(pairs, identities, ids, (pair, cluster, id) => {
       fc.pre(cluster !== pair.self.cluster && id !== pair.self.id);
       assert.equal(reasonOf(pair, { cluster }), "cluster");
@@ -77,8 +77,8 @@ test("[PEER-4] a rejected peer is told the reason: wrong cluster, wrong target, 
   );
 });
 
-test("[PEER-5] both sides reject a member whose data directory was replaced", () => {
-  fc.assert(
+test("[PEER-5] both sides reject a member whose data directory was replaced", async () => {
+  await fc.assert(
     fc.property(pairs, identities, (pair, identity) => {
       fc.pre(identity !== pair.dialler.identity && identity !== pair.self.identity);
       const isKnownHere = pair.knownDialler !== "";
@@ -91,9 +91,9 @@ test("[PEER-5] both sides reject a member whose data directory was replaced", ()
   );
 });
 
-test("[PEER-6] peers use the newest common version, and the handshake fails if there is none", () => {
+test("[PEER-6] peers use the newest common version, and the handshake fails if there is none", async () => {
   const versions = fc.tuple(fc.nat(9), fc.nat(9)).map(([a, b]) => [Math.min(a, b), Math.max(a, b)]);
-  fc.assert(
+  await fc.assert(
     fc.property(pairs, versions, (pair, [oldest = 0, newest = 0]) => {
       const difference = { oldest, newest };
       const known = knownPeers(pair.knownDialler);
@@ -108,8 +108,8 @@ test("[PEER-6] peers use the newest common version, and the handshake fails if t
   );
 });
 
-test("[FMT-2] a peer that cannot read the cluster's data format is rejected", () => {
-  fc.assert(
+test("[FMT-2] a peer that cannot read the cluster's data format is rejected", async () => {
+  await fc.assert(
     fc.property(pairs, fc.nat(9), fc.nat(9), (pair, written, newest) => {
       const known = knownPeers(pair.knownDialler, [], written);
       const wide = { ...pair.self, formats: { oldest: 1, newest: 99 } };

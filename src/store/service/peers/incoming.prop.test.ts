@@ -98,8 +98,8 @@ function pieces(bytes: Uint8Array, cuts: readonly number[]): readonly Uint8Array
   return [...at, bytes.length].map((end, index) => bytes.slice(at[index - 1] ?? 0, end));
 }
 
-test("[PEER-2] a handshake frame gets exactly one reply, however it is split into chunks", () => {
-  fc.assert(
+test("[PEER-2] a handshake frame gets exactly one reply, however it is split into chunks", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.nat(200), { maxLength: 8 }), (cuts) => {
       const welcome = feed(pieces(opening(hello), cuts));
       assert.deepEqual(welcome.answers, [{ kind: "welcome", version: VERSION, identity: "22" }]);
@@ -111,9 +111,9 @@ test("[PEER-2] a handshake frame gets exactly one reply, however it is split int
   );
 });
 
-test("[PEER-2] a corrupt handshake frame gets at most one reply, and the driver learns only of accepted peers", () => {
+test("[PEER-2] a corrupt handshake frame gets at most one reply, and the driver learns only of accepted peers", async () => {
   const damage = fc.array(fc.tuple(fc.nat(200), fc.nat(255)), { minLength: 1, maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(damage, fc.nat(200), fc.uint8Array({ maxLength: 40 }), (changes, cut, more) => {
       const bytes = opening(hello);
       for (const [at, byte] of changes) bytes[at % bytes.length] = byte;

@@ -73,14 +73,14 @@ function assertRoundTrip<T>(codec: Codec<T>, value: T): void {
   assert.ok(reader.done);
 }
 
-test("[PEER-1] handshake frames survive a round trip", () => {
-  fc.assert(fc.property(openings, (opening) => assertRoundTrip(openingCodec, opening)));
-  fc.assert(fc.property(replies, (reply) => assertRoundTrip(handshakeReplyCodec, reply)));
+test("[PEER-1] handshake frames survive a round trip", async () => {
+  await fc.assert(fc.property(openings, (opening) => assertRoundTrip(openingCodec, opening)));
+  await fc.assert(fc.property(replies, (reply) => assertRoundTrip(handshakeReplyCodec, reply)));
   assertRoundTrip(laneCodec(1, 2), undefined);
 });
 
-test("[PEER-2] a truncated or corrupt handshake frame either decodes or throws Malformed", () => {
-  const checkCorrupt = <T>(codec: Codec<T>, values: fc.Arbitrary<T>): void =>
+test("[PEER-2] a truncated or corrupt handshake frame either decodes or throws Malformed", async () => {
+  const checkCorrupt = <T>(codec: Codec<T>, values: fc.Arbitrary<T>): Promise<void> =>
     fc.assert(
       fc.property(values, uints, fc.nat(255), fc.boolean(), (value, at, byte, isCut) => {
         const array = bytesOf(codec, value);
@@ -94,6 +94,6 @@ test("[PEER-2] a truncated or corrupt handshake frame either decodes or throws M
       }),
       { numRuns: 3_000 },
     );
-  checkCorrupt(openingCodec, openings);
-  checkCorrupt(handshakeReplyCodec, replies);
+  await checkCorrupt(openingCodec, openings);
+  await checkCorrupt(handshakeReplyCodec, replies);
 });

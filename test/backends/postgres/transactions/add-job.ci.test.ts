@@ -83,28 +83,25 @@ describe("add_job", { skip: postgresMissing, timeout: 120_000 }, () => {
 
   test("[UTX-19] it stages the same call as the SDK, for random arguments", async () => {
     await using tx = await fixture.begin();
-    const isSame = fc.asyncProperty(
-      CALLS,
-      async ({ queue, namespace, payload, when, ...options }) => {
-        if (options.tenant === undefined) options.weight = undefined;
-        const [at, delayMs] = typeof when === "number" ? [undefined, when] : [when, undefined];
-        const q = namespace.reduce<Primitives>((outer, each) => outer.namespace(each), fixture.q);
-        await q.queue(queue).add(payload, { ...options, at, delayMs, tx });
-        const args = {
-          queue,
-          namespace,
-          payload: JSON.stringify(payload),
-          at,
-          delay: delayMs && `${delayMs} ms`,
-        };
-        assert.equal(await addJob(tx, { ...options, ...args }), options.id);
-        const { rows } = await tx.query(
-          "delete from quorate.staged returning object, procedure, call::json, is_open, is_urgent, lane, id_mark, key_mark",
-        );
-        assert.equal(rows.length, 2);
-        assert.deepEqual(rows[1], rows[0]);
-      },
-    );
+    const isSame = fc.property(CALLS, async ({ queue, namespace, payload, when, ...options }) => {
+      if (options.tenant === undefined) options.weight = undefined;
+      const [at, delayMs] = typeof when === "number" ? [undefined, when] : [when, undefined];
+      const q = namespace.reduce<Primitives>((outer, each) => outer.namespace(each), fixture.q);
+      await q.queue(queue).add(payload, { ...options, at, delayMs, tx });
+      const args = {
+        queue,
+        namespace,
+        payload: JSON.stringify(payload),
+        at,
+        delay: delayMs && `${delayMs} ms`,
+      };
+      assert.equal(await addJob(tx, { ...options, ...args }), options.id);
+      const { rows } = await tx.query(
+        "delete from quorate.staged returning object, procedure, call::json, is_open, is_urgent, lane, id_mark, key_mark",
+      );
+      assert.equal(rows.length, 2);
+      assert.deepEqual(rows[1], rows[0]);
+    });
     await assertAsync(isSame, 200);
   });
 

@@ -142,7 +142,7 @@ describe("the lanes of tenants", { skip: postgresMissing, timeout: 300_000 }, ()
     await using q = await connect(fixture.url);
     await using tx = await fixture.begin();
     let round = 0;
-    const keepsOrder = fc.asyncProperty(JOBS, JOBS, async (others, direct) => {
+    const keepsOrder = fc.property(JOBS, JOBS, async (others, direct) => {
       // These jobs are behind the backlog, so the other tenants get the chance to pass them.
       const last = [{ id: "1" }, { id: 'ü"\n' }, { key: "1" }, { key: "ü%" }];
       const acme = { tenant: "acme", id: undefined, key: undefined };

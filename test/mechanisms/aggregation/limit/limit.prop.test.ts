@@ -55,12 +55,12 @@ class Fixture {
   }
 }
 
-test("[LIM-1] [LIM-3] a call is admitted if and only if admitting it violates no policy", () => {
+test("[LIM-1] [LIM-3] a call is admitted if and only if admitting it violates no policy", async () => {
   const steps = fc.array(
     fc.record({ pauseMs: fc.constantFrom(0, 1, 10, 125, 250, 500, 1_000), user: fc.nat(2) }),
     { maxLength: 60 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(algorithms, rate, rate, rate, steps, (algorithm, count, burst, all, calls) => {
       const fixture = new Fixture();
       const own = policyOf(algorithm, count, burst);
@@ -90,7 +90,7 @@ test("[LIM-1] [LIM-3] a call is admitted if and only if admitting it violates no
   );
 });
 
-test("[PROC-FOLD] folded steps give the same replies and entries as the steps alone", () => {
+test("[PROC-FOLD] folded steps give the same replies and entries as the steps alone", async () => {
   const own = policyOf("token-bucket", 2, 3);
   const usual = { prefix: "l/x/", policies: [own, policyOf("sliding-log", 8, 8)], cost: 1 };
   const back = [{ taken: 1, left: [{ free: 0, resetMs: 0, mark: [1e13, 0] }] }];
@@ -103,7 +103,7 @@ test("[PROC-FOLD] folded steps give the same replies and entries as the steps al
     return { ...usual, keys, waitMs: 0, ...change };
   });
   let saved = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
       const [apart, together] = [new ProcedureStore(), new ProcedureStore()];
       const folded = take.folding?.fold(steps) ?? steps;
@@ -146,7 +146,7 @@ for (const algorithm of ALGORITHMS)
     assert.ok(fixture.take([policy], ["t"], {}).ok);
   });
 
-test("[LIM-3] a series of waiting calls leaves the same room as its calls one by one", () => {
+test("[LIM-3] a series of waiting calls leaves the same room as its calls one by one", async () => {
   const upTo = (max: number): fc.Arbitrary<number> => fc.integer({ min: 1, max });
   const run = fc.record({ gapMs: upTo(400), stepMs: upTo(400), cost: upTo(3), times: upTo(20) });
   const call = fc.record({ taken: upTo(12), from: upTo(1_500), cost: upTo(12) });
@@ -168,7 +168,7 @@ test("[LIM-3] a series of waiting calls leaves the same room as its calls one by
       assert.ok(Math.abs(found - expected) < 0.01, `${found}, and not ${expected}`);
     },
   );
-  fc.assert(property, { numRuns: 3_000 });
+  await fc.assert(property, { numRuns: 3_000 });
 });
 
 test("[LIM-5] turns that are only almost evenly spaced form no series", () => {

@@ -51,7 +51,7 @@ function modelOf(window: Window, delayMs: number, log: readonly (readonly ModelE
 }
 
 for (const [type, windows] of Object.entries(WINDOWS))
-  test(`[WND-1] [WND-2] ${type} windows on 4 partitions equal a batch model`, () => {
+  test(`[WND-1] [WND-2] ${type} windows on 4 partitions equal a batch model`, async () => {
     const limits = fc.integer({ min: 1, max: 9 });
     const property = fc.property(
       windows,
@@ -81,7 +81,7 @@ for (const [type, windows] of Object.entries(WINDOWS))
         assert.equal(job.pages.size, 0);
       },
     );
-    fc.assert(property, { numRuns: 60 });
+    await fc.assert(property, { numRuns: 60 });
   });
 
 for (const window of [
@@ -112,7 +112,7 @@ test("[WND-8] a sliding window costs a few merges, however many events it has", 
   assert.ok(merges < 6 * job.results.length, `${merges} merges`);
 });
 
-test("[WND-8] the changelog equals a map, takes bounded space, and writes little for a small change", () => {
+test("[WND-8] the changelog equals a map, takes bounded space, and writes little for a small change", async () => {
   const change = fc.tuple(fc.nat(60), fc.option(fc.constantFrom(1, 900, 70_000), { freq: 3 }));
   const commits = fc.array(fc.array(change, { maxLength: 6 }), { maxLength: 60, size: "max" });
   const property = fc.property(commits, (all) => {
@@ -136,5 +136,5 @@ test("[WND-8] the changelog equals a map, takes bounded space, and writes little
     for (const { length } of pages) writtenBytes += length;
     assert.ok(writtenBytes <= 3 * changedBytes, `${writtenBytes} for ${changedBytes}`);
   });
-  fc.assert(property, { numRuns: 15 });
+  await fc.assert(property, { numRuns: 15 });
 });

@@ -21,7 +21,7 @@ const step = fc.oneof(
 test("[CFG-1] [CFG-2] [CFG-3] [CFG-4] [CFG-5] [CFG-6] [CFG-7] a config behaves like its reference model", async () => {
   await using world = await virtual();
   let runs = 0;
-  const matchesModel = fc.asyncProperty(
+  const matchesModel = fc.property(
     fc.constantFrom(0, KEPT - 2),
     fc.array(step, { maxLength: 25, size: "max" }),
     async (filled, steps) => {

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { entryOf, type PlannedStep } from "../../../../src/mechanisms/agreement/saga/layout.ts";
 import { RULES } from "../../../../src/mechanisms/agreement/saga/machine.ts";
-import { fc } from "../../../support/properties.ts";
+import { assertAsync, fc } from "../../../support/properties.ts";
 import { checkInvariants } from "../../assignment/queue/invariants.ts";
 import { type Ending, Model, type ModelRun, type ModelStep } from "./model.ts";
 import { type Held, KEEP_MS, LONG_MS, type Outcome, PREFIX, SagaStore } from "./store.ts";
@@ -239,15 +239,12 @@ const agreesWithModel = fc.property(
   },
 );
 
-test("[SAG-24] the procedures agree with the reference model, and leave no keys behind", (t) => {
-  const details = fc.check(agreesWithModel, { numRuns: 1e6 });
-  if (details.failed && details.counterexample !== null)
-    assert.fail(`${fc.defaultReportMessage(details)}\n${String(details.errorInstance)}`);
-  t.diagnostic(`${details.numRuns} sequences`);
+test("[SAG-24] the procedures agree with the reference model, and leave no keys behind", async () => {
+  await assertAsync(agreesWithModel, 1e6);
 });
 
-test("[SAG-24] the comparison detects a failed step that is not compensated (injected bug)", (t) => {
+test("[SAG-24] the comparison detects a failed step that is not compensated (injected bug)", async (t) => {
   t.mock.method(RULES, "mayHaveRun", ({ state }: ModelStep) => state === "done");
-  const limits = { seed: 1, endOnFailure: true, interruptAfterTimeLimit: 60_000 };
-  assert.ok(fc.check(agreesWithModel, limits).failed);
+  const limits = { seed: 1, endOnFailure: true, noGlobalPlugins: true };
+  await assert.rejects(fc.assert(agreesWithModel, limits), /Counterexample/);
 });

@@ -108,9 +108,9 @@ const histories = fc
     });
   });
 
-test("[SERIAL-5] the checker accepts exactly the histories that have a serial order", (t) => {
+test("[SERIAL-5] the checker accepts exactly the histories that have a serial order", async (t) => {
   const verdicts = new Map<string, number>();
-  fc.assert(
+  await fc.assert(
     fc.property(histories, (history) => {
       const verdict = checkTransactions(history)?.rule ?? "valid";
       verdicts.set(verdict, (verdicts.get(verdict) ?? 0) + 1);

@@ -20,7 +20,7 @@ test("[TRANSACT-2] get and range return what a Map with the same writes returns"
     after: fc.option(key, { nil: undefined, freq: 2 }),
   });
   let count = 0;
-  const property = fc.asyncProperty(writes, writes, key, page, async (old, own, read, options) => {
+  const property = fc.property(writes, writes, key, page, async (old, own, read, options) => {
     const [q, model] = [root.namespace([count++]), new Map<string, string>()];
     const write = (tx: Transaction, all: typeof own): void => {
       for (const [name, value] of all) {

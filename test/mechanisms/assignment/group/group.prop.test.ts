@@ -48,9 +48,9 @@ function fewestMoves(places: readonly Place[], held: readonly number[], units: n
   );
 }
 
-test("[GRP-3] the target is balanced by weight and zone, and no balanced target moves fewer partitions", () => {
+test("[GRP-3] the target is balanced by weight and zone, and no balanced target moves fewer partitions", async () => {
   const holders = fc.array(fc.nat(6), { maxLength: 11 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(place, { minLength: 1, maxLength: 5 }), holders, (places, holderOf) => {
       const units = holderOf.map((_, unit) => String(unit));
       const members = places.map((each, at): Candidate => {
@@ -135,7 +135,7 @@ class Members {
   }
 }
 
-test("[GRP-1] [GRP-2] [GRP-3] [GRP-10] [GRP-15] steps in any order, also repeated ones, keep one owner and end at the balance with the fewest moves", () => {
+test("[GRP-1] [GRP-2] [GRP-3] [GRP-10] [GRP-15] steps in any order, also repeated ones, keep one owner and end at the balance with the fewest moves", async () => {
   const [id, mask] = [fc.constantFrom(...IDS), fc.nat(4_095)];
   const action = fc.record({
     is: fc.constantFrom("join", "join", "join", "stay", "stay", "drain", "leave", "die", "repeat"),
@@ -145,7 +145,7 @@ test("[GRP-1] [GRP-2] [GRP-3] [GRP-10] [GRP-15] steps in any order, also repeate
     partitions: fc.constantFrom(7, 7, 7, 7, 10),
   });
   const orders = fc.array(fc.tuple(id, mask));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(action, { size: "medium" }), orders, (actions, order) => {
       const members = new Members();
       for (const { is, id, mask, place, partitions } of actions) {

@@ -91,7 +91,7 @@ class Run {
   }
 }
 
-test("[QUE-51] exactly the first outcome of a job's latest claim counts, and keys keep their order", () => {
+test("[QUE-51] exactly the first outcome of a job's latest claim counts, and keys keep their order", async () => {
   const property = fc.property(fc.array(action, { maxLength: 60, size: "max" }), (actions) => {
     const run = new Run();
     for (const each of actions) run.do(each);
@@ -110,5 +110,5 @@ test("[QUE-51] exactly the first outcome of a job's latest claim counts, and key
       [],
     );
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

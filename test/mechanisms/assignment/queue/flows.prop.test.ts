@@ -225,10 +225,10 @@ function cancel(node: Node): void {
   node.children.forEach(cancel);
 }
 
-test("[QUE-45] random trees of parent and child jobs match the reference model and leave no keys behind", () => {
+test("[QUE-45] random trees of parent and child jobs match the reference model and leave no keys behind", async () => {
   const plans = fc.array(planned, { minLength: 2, maxLength: 10 });
   const actions = fc.array(action, { maxLength: 30, size: "max" });
-  fc.assert(
+  await fc.assert(
     fc.property(plans, actions, (plan, steps) => {
       const both = new Comparison(plan);
       for (const each of steps) both.do(each);

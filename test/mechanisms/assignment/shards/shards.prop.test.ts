@@ -148,7 +148,7 @@ const action = fc.record({
   back: fc.nat(3),
 });
 
-test("[SHA-1] [SHA-2] [SHA-3] shards cover the keys exactly, and each key has one owner at a time, with a growing token", () => {
+test("[SHA-1] [SHA-2] [SHA-3] shards cover the keys exactly, and each key has one owner at a time, with a growing token", async () => {
   const matchesModel = fc.property(fc.array(action, { maxLength: 60, size: "max" }), (actions) => {
     const model = new Model();
     const release = (address: string): void =>
@@ -175,5 +175,5 @@ test("[SHA-1] [SHA-2] [SHA-3] shards cover the keys exactly, and each key has on
       assert.deepEqual([state, isRevoked, shard], ["held", false, model.shardOf.get(key)]);
     }
   });
-  fc.assert(matchesModel, { numRuns: 300 });
+  await fc.assert(matchesModel, { numRuns: 300 });
 });

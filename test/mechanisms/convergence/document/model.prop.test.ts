@@ -104,7 +104,7 @@ async function compare(notes: DocumentHandle, model: Model): Promise<void> {
 test("[DCM-1] [DCM-3] [DCM-6] [DCM-8] [DCM-9] [DCM-10] a document behaves like an array of updates", async () => {
   await using world = await virtual({ strict: true });
   let count = 0;
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(stepOf(2), { size: "+1", maxLength: 15 }),
     async (steps) => {
       const [name, model] = [String(++count), new Model()];
@@ -114,11 +114,11 @@ test("[DCM-1] [DCM-3] [DCM-6] [DCM-8] [DCM-9] [DCM-10] a document behaves like a
   );
   // A time limit of fast-check would fail the test if it interrupted the first run.
   for (const _ of rounds({ count: 1e6, ms: 500 }))
-    await fc.assert(property, { numRuns: 3, interruptAfterTimeLimit: 300_000 });
+    await fc.assert(property, { numRuns: 3, noGlobalPlugins: true });
 });
 
-test("[DCM-12] any bytes are refused, or are unpacked into updates that lie within them", () => {
-  fc.assert(
+test("[DCM-12] any bytes are refused, or are unpacked into updates that lie within them", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array(), (bytes) => {
       const updates = unpackUpdates(bytes) ?? [];
       assert.ok(packUpdates(updates).length <= bytes.length);

@@ -33,8 +33,8 @@ function read({ kvs }: ProcedureStore): { epoch: number; members: Map<string, un
   return { members, epoch: (mark ? steps.markRecord.decode(mark).mark : 0) - members.size };
 }
 
-test("[REG-2] [REG-4] [REG-7] the members equal the model's, and the epoch grows exactly when one changes", () => {
-  fc.assert(
+test("[REG-2] [REG-4] [REG-7] the members equal the model's, and the epoch grows exactly when one changes", async () => {
+  await fc.assert(
     fc.property(fc.array(operation, { maxLength: 40 }), (operations) => {
       const [store, model] = [new ProcedureStore(), new Map<string, Modelled>()];
       const removeWhere = (ends: (each: Modelled) => boolean): boolean =>

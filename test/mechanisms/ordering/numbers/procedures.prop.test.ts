@@ -11,12 +11,12 @@ import { fc } from "../../../support/properties.ts";
 
 const prefix = "s/";
 
-test("[GAPLESS-1] [GAPLESS-2] [GAPLESS-5] a sequence behaves like an array of keys", () => {
+test("[GAPLESS-1] [GAPLESS-2] [GAPLESS-5] a sequence behaves like an array of keys", async () => {
   const operation = fc.oneof(
     fc.array(fc.constantFrom(..."a b c d e f g h".split(" ")), { maxLength: 4 }),
     fc.nat(12),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(operation, { maxLength: 20 }), (operations) => {
       const [store, model] = [new ProcedureStore(), [] as (string | undefined)[]];
       const kept = (): number => model.filter(Boolean).length;
@@ -42,12 +42,12 @@ test("[GAPLESS-1] [GAPLESS-2] [GAPLESS-5] a sequence behaves like an array of ke
   );
 });
 
-test("[BLOCK-1] [BLOCK-3] each block is the first one above all earlier blocks and its minimum", () => {
+test("[BLOCK-1] [BLOCK-3] each block is the first one above all earlier blocks and its minimum", async () => {
   const step = fc.record({
     count: fc.integer({ min: 1, max: 9 }),
     min: fc.integer({ min: 1, max: 40 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step), (steps) => {
       const [store, used] = [new ProcedureStore(), [0]];
       for (const { count, min } of steps) {
@@ -63,7 +63,7 @@ test("[BLOCK-1] [BLOCK-3] each block is the first one above all earlier blocks a
   assert.throws(() => unwrapStep(beyond), { code: "INVALID" });
 });
 
-test("[FLAKE-1] [FLAKE-2] [FLAKE-3] no id repeats, whatever the clocks do and whenever replies arrive", () => {
+test("[FLAKE-1] [FLAKE-2] [FLAKE-3] no id repeats, whatever the clocks do and whenever replies arrive", async () => {
   const operation = fc.record({
     kind: fc.constantFrom("request", "request", "reply", "reply", "take", "take", "time"),
     process: fc.nat(2),
@@ -71,7 +71,7 @@ test("[FLAKE-1] [FLAKE-2] [FLAKE-3] no id repeats, whatever the clocks do and wh
     backendMs: fc.nat(12),
     amount: fc.nat(3),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(operation, { minLength: 40, maxLength: 120 }),
       fc.integer({ min: 1, max: 2 }),

@@ -125,7 +125,7 @@ class Run {
   }
 }
 
-test("[TOP-9] [TOP-10] [TOP-11] [MON-12] the log keeps what its retention says, unchanged, and soon nothing else", () => {
+test("[TOP-9] [TOP-10] [TOP-11] [MON-12] the log keeps what its retention says, unchanged, and soon nothing else", async () => {
   const property = fc.property(
     retentions,
     fc.array(step, { maxLength: 12 }),
@@ -179,5 +179,5 @@ test("[TOP-9] [TOP-10] [TOP-11] [MON-12] the log keeps what its retention says, 
       assert.ok(events.every(({ timeMs }) => timeMs + (retention.ageMs ?? Infinity) > before));
     },
   );
-  fc.assert(property, { numRuns: 1_000_000 });
+  await fc.assert(property, { numRuns: 1_000_000 });
 });

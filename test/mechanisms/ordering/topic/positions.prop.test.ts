@@ -39,7 +39,7 @@ interface Row {
   failing?: { readonly position: number; readonly failures: number } | undefined;
 }
 
-test("[CON-2] [CON-3] [CON-4] [CON-10] [CON-11] positions, failures and effects equal the reference model's", () => {
+test("[CON-2] [CON-3] [CON-4] [CON-10] [CON-11] positions, failures and effects equal the reference model's", async () => {
   const property = fc.property(steps, (all) => {
     const store = new ProcedureStore();
     const own = (step: OwnerStep) => unwrapStep(store.run(procedures.consume, [step])[0]);
@@ -115,7 +115,7 @@ test("[CON-2] [CON-3] [CON-4] [CON-10] [CON-11] positions, failures and effects 
     assert.deepEqual(keys("effect"), [...effects]);
     assert.equal(keys(at.prefix + LETTERS).length, letters.size);
   });
-  fc.assert(property, { numRuns: 150 });
+  await fc.assert(property, { numRuns: 150 });
 });
 
 function storedRow(store: ProcedureStore, partition: number): unknown[] {

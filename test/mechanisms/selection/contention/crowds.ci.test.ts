@@ -78,7 +78,7 @@ for (const [name, { hold, wait, keysMax = 80 }] of Object.entries(CROWDS))
           ready: Promise.resolve(0),
           async *[Symbol.asyncIterator]() {
             for await (const batch of inner.watch(request, options))
-              yield (((work += batch.events.length), batch));
+              yield ((work += batch.events.length), batch);
           },
         }),
       }));

@@ -120,8 +120,8 @@ const action = fc.record({
   afterMs: fc.constantFrom(0, 0, 0, 0, 1, 249, 250),
 });
 
-test("[DIS-1] [DIS-2] [DIS-3] [DIS-8] [DIS-12] [DIS-13] every reply matches the reference model, even if deadlines fire late", () => {
-  fc.assert(
+test("[DIS-1] [DIS-2] [DIS-3] [DIS-8] [DIS-12] [DIS-13] every reply matches the reference model, even if deadlines fire late", async () => {
+  await fc.assert(
     fc.property(fc.array(action, { maxLength: 100, size: "max" }), (plan) => {
       const [store, model] = [new ProcedureStore(), new Model()];
       const common = { prefix: "d/", keepMs: KEEP_MS };

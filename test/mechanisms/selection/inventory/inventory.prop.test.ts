@@ -202,7 +202,7 @@ function compare(store: ProcedureStore, model: Model, isNamed: boolean): void {
   assert.equal(count("k"), model.in("sold", "confirming").length);
 }
 
-test("[INV-1] [INV-3] [INV-8] [INV-10] [INV-14] every reply matches the reference model, even if expired holds are cleaned up late", () => {
+test("[INV-1] [INV-3] [INV-8] [INV-10] [INV-14] every reply matches the reference model, even if expired holds are cleaned up late", async () => {
   const actions = fc.array(action, { maxLength: 60, size: "max" });
   const property = fc.property(fc.boolean(), actions, (isNamed, all) => {
     const [store, model] = [new ProcedureStore(), new Model()];
@@ -235,7 +235,7 @@ test("[INV-1] [INV-3] [INV-8] [INV-10] [INV-14] every reply matches the referenc
     model.tick(0);
     compare(store, model, isNamed);
   });
-  fc.assert(property, { numRuns: 10_000 });
+  await fc.assert(property, { numRuns: 10_000 });
 });
 
 const HOLD = { do: "hold", id: "h", customer: "ann", holdMs: 5, keepMs: 1e6 } as const;

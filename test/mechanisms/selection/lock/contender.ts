@@ -52,4 +52,4 @@ async function hold(): Promise<void> {
 if (mode === "hold") await hold();
 else await Promise.all(Array.from({ length: Number(contenders) }, (_, number) => contend(number)));
 await q.close();
-process.disconnect();
+process.disconnect?.();

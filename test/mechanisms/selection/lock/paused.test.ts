@@ -25,7 +25,7 @@ test(
       // The pause must outlast the lease.
       await sleep(1.2 * TTL_MS);
       child.kill("SIGCONT");
-      const [aborted]: unknown[] = (await messages.next()).value;
+      const [aborted]: unknown[] = (await messages.next()).value ?? [];
       child.kill("SIGKILL");
       // If SIGSTOP interrupts running code, an abort signal derived from the lock's signal aborts
       // one event-loop turn late. Retry in that case.

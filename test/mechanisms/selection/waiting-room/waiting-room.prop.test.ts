@@ -90,13 +90,13 @@ function step(
   return reply.is === "waiting" ? `waiting ${reply.position}` : reply.is;
 }
 
-test("[WAI-1] [WAI-2] [WAI-3] [WAI-6] [WAI-9] every reply matches the reference model, and no key is left behind", () => {
+test("[WAI-1] [WAI-2] [WAI-3] [WAI-6] [WAI-9] every reply matches the reference model, and no key is left behind", async () => {
   const action = fc.tuple(
     fc.constantFrom("enter", "enter", "leave", "wait"),
     fc.constantFrom(..."abcdefgh".split("")),
   );
   const actions = fc.array(action, { maxLength: 120, size: "max" });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 5 }), actions, (capacity, plan) => {
       const store = new ProcedureStore();
       const model = new Model(capacity, store.now);

@@ -4,7 +4,7 @@
  */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Node } from "typescript/unstable/ast";
+import type { Node } from "typescript/ast";
 import {
   API,
   NodeBuilderFlags,
@@ -16,7 +16,7 @@ import {
   type Symbol as Named,
   type Type,
   type TypeReference,
-} from "typescript/unstable/sync";
+} from "typescript/sync";
 import { must } from "../../../../src/base/assert.ts";
 
 export interface Field {
@@ -109,14 +109,16 @@ export class Declarations implements Disposable {
     // The folder is inside the package, so that imports of `quorate` resolve to the package itself.
     this.#folder = mkdtempSync(join(root, "dist", "reference-"));
     const [config, file] = [join(this.#folder, "tsconfig.json"), join(this.#folder, "entries.ts")];
-    const compilerOptions = { strict: true, module: "NodeNext", lib: ["ES2023"], types: [] };
+    const compilerOptions = { strict: true, module: "NodeNext", lib: ["ES2025"], types: [] };
     writeFileSync(config, JSON.stringify({ compilerOptions, files: [file] }));
     writeFileSync(
       file,
       entries.map((each) => `export * as ${each} from "quorate/${each}";`).join(""),
     );
     this.#api = new API({ cwd: this.#folder });
-    const project = known(this.#api.updateSnapshot({ openProjects: [config] }).getProject(config));
+    const project = known(
+      this.#api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config),
+    );
     this.#checker = project.checker;
     this.#entries = known(
       this.#checker.getSymbolAtLocation(known(project.program.getSourceFile(file))),

@@ -9,8 +9,8 @@ import { randomRound, ROUND_MS } from "./round.ts";
 const names = (count: number): readonly string[] =>
   Array.from({ length: count }, (_, at) => `m${at + 1}`);
 
-test("[CLS-21] rounds of faults are reproducible, and a round never pauses or partitions the member that it kills", () => {
-  fc.assert(
+test("[CLS-21] rounds of faults are reproducible, and a round never pauses or partitions the member that it kills", async () => {
+  await fc.assert(
     fc.property(fc.nat(), fc.integer({ min: 2, max: 7 }), (seed, count) => {
       const [random, again] = [prng(seed), prng(seed)];
       for (let at = 0; at < 20; at++) {
