@@ -2,13 +2,22 @@
  * Observes the sockets of one gRPC channel, to detect a frozen peer. grpc-js waits for a handshake
  * without a limit, and etcd allows too few keepalive pings to save a session.
  */
-import type { Socket } from "node:net";
+import { isIP, type Socket } from "node:net";
 import type { ChannelCredentials } from "@grpc/grpc-js";
 
 /** How long a new socket waits for its first byte. */
 const FIRST_BYTE_MS = 5_000;
 /** The headers and frames of one message take less than this. */
 const MESSAGE_OVERHEAD_BYTES = 256;
+
+/**
+ * grpc-js gives an IP address as the name of a TLS server, which Node refuses. Without a name, Node
+ * checks the certificate against the address.
+ */
+function omitAddressAsName(connector: object): void {
+  const { connectionOptions: tls } = connector as { connectionOptions?: { servername?: string } };
+  if (tls !== undefined && isIP(tls.servername ?? "") !== 0) delete tls.servername;
+}
 
 export class ChannelSockets {
   readonly #open = new Set<Socket>();
@@ -24,6 +33,7 @@ export class ChannelSockets {
     const createConnector = credentials._createSecureConnector.bind(credentials);
     credentials._createSecureConnector = (...args) => {
       const connector = createConnector(...args);
+      omitAddressAsName(connector);
       const connect = connector.connect.bind(connector);
       connector.connect = (socket) =>
         new Promise((resolve, reject) => {
