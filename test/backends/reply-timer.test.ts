@@ -161,3 +161,18 @@ for (const [sentBytes, blocks] of [
     for (const ms of [900, 200]) seen.push(await clock.advance(ms).then(() => timer.isBlocked));
     assert.deepEqual(seen, [blocks, false]);
   });
+
+for (const [what, bytesAt, isSlow] of [
+  ["arrives at 64 kB/s", (ms: number) => 64 * ms, true],
+  ["arrives at 10 MB/s", (ms: number) => 10_000 * ms, false],
+  ["begins early and ends late", (ms: number) => (ms < 500 ? 50 : 20_000), false],
+] as const)
+  test(`[EXE-36] a reply that ${what} ${isSlow ? "shows" : "does not show"} a slow link`, async () => {
+    await using world = await virtual();
+    const [{ clock }, { timer }] = [world, start(world)];
+    const socket = { bytesRead: () => bytesAt(clock.elapsedMs) };
+    await clock.runUntil(timer.wait(clock.sleep(900), { socket, sentBytes: 100, limitMs: 0 }));
+    assert.equal(timer.downloadsSlowly, isSlow);
+    await clock.advance(5_000);
+    assert.equal(timer.downloadsSlowly, false);
+  });

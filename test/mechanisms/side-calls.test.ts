@@ -83,6 +83,22 @@ test("[WRK-22] small outcomes that keep losing are handed over later", async () 
   await checkQueue(q, "q");
 });
 
+test("[WRK-22] the outcomes that wait for a later turn are handed over too", async () => {
+  await using world = await virtual({ strict: true });
+  const [{ clock, q }, stop, policy] = [world, new AbortController(), { keepResultMs: 600_000 }];
+  const jobs = q.queue<number>("q", policy);
+  await jobs.addMany([0, 100, 200].map((payload) => ({ payload })));
+  const { done } = queue<number>(losing(world, 8_000), "q", policy).work(
+    ({ payload }) => clock.sleep(payload).then(() => RESULT),
+    { signal: stop.signal, concurrency: 3 },
+  );
+  await clock.advance(4_000);
+  assert.equal((await jobs.explain()).running, 0);
+  stop.abort();
+  await clock.runUntil(done);
+  await checkQueue(q, "q");
+});
+
 test("[WRK-22] a saga goes on after a step whose turn keeps losing", async () => {
   await using world = await virtual({ strict: true });
   const [{ clock, q }, stop] = [world, new AbortController()];

@@ -17,6 +17,8 @@ import { BLOCKED_MS, LARGE_BYTES } from "../../contract/spare.ts";
 import { SILENCE_MS } from "./dialect.ts";
 
 const CHECK_MS = 1_000;
+/** A reply is slow if it grows in `streak` samples in a row, each time by less than `bytes`. */
+const SAMPLE = { ms: 80, bytes: 20 << 10, streak: 3, countsForMs: 5_000 };
 /** With the default TTL, this share is `SILENCE_MS`. So only a longer TTL gives extra time. */
 const TTL_SHARE = 0.3;
 /** A heartbeat waits behind an upload. After a longer wait, the session would expire. */
@@ -61,6 +63,7 @@ export class ReplyTimer {
   /** How long the previous request has waited. */
   #previousMs = 0;
   #cutAt = -Infinity;
+  #trickledAt = -Infinity;
   /** The size and the wait of a recent large request. A much smaller, quick one does not replace it. */
   #upload = { sentBytes: 0, ms: 0 };
 
@@ -83,6 +86,11 @@ export class ReplyTimer {
       if (sentAt <= sentBy && Math.max(sentBytes, readBytes) >= LARGE_BYTES) return true;
     }
     return false;
+  }
+
+  /** True if a reply has recently arrived bit by bit. A busy process or server does not cause that. */
+  get downloadsSlowly(): boolean {
+    return this.#clock.monotonicMs() < this.#trickledAt + SAMPLE.countsForMs;
   }
 
   /** Settles like `reply`, or rejects with a plain error when the time is up. */
@@ -130,10 +138,27 @@ export class ReplyTimer {
         clock.soon(() => check(now));
       };
       const checkIn = (ms: number) => clock.after(ms, checkSoon, { idle: true });
-      let cancel = checkIn(CHECK_MS);
+      // Most replies arrive before the first sample, so they need only one timer.
+      let cancel = clock.after(
+        SAMPLE.ms,
+        () => {
+          cancel = checkIn(Math.max(0, sentAt + CHECK_MS - clock.monotonicMs()));
+          this.#sample(transfer, bytesReadBefore, 0);
+        },
+        { idle: true },
+      );
       reply.then(end, end);
       reply.then(resolve, reject);
     });
+  }
+
+  #sample(transfer: Transfer, before: number, streak: number): void {
+    const bytesRead = transfer.socket.bytesRead?.();
+    if (bytesRead === undefined || !this.#flights.has(transfer)) return;
+    const [[oldest], more] = [this.#flights.keys(), bytesRead - before];
+    const count = oldest === transfer && more > 0 && more < SAMPLE.bytes ? streak + 1 : 0;
+    if (count >= SAMPLE.streak) this.#trickledAt = this.#clock.monotonicMs();
+    this.#clock.after(SAMPLE.ms, () => this.#sample(transfer, bytesRead, count), { idle: true });
   }
 
   /** Replies arrive in order, so the bytes belong to the oldest request. */

@@ -45,6 +45,8 @@ export interface ExecutorBackend {
   readonly announcesPosts?: boolean;
   /** True if the backend has kept a refused round, so that its next attempt uploads little. */
   readonly hasKeptRound?: boolean;
+  /** True if the link's bandwidth has recently delayed a reply. */
+  readonly downloadsSlowly?: boolean;
   /** Estimates the store's time, in ms since 1970. */
   now(): number;
   /** Throws a definite error if this client may only read. */
@@ -166,7 +168,7 @@ export interface Page extends Range {
 }
 
 export interface SyncRequest {
-  /** The revision of the client's mirror. */
+  /** The revision of the client's mirror. For one that it has not reached, a backend lists no changes. */
   readonly since: number;
   readonly scans: readonly Scan[];
   /** More scans, which the backend runs only if it returns no `changes`. */

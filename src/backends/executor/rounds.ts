@@ -11,6 +11,8 @@
  * - I4 A round that is sent has no call that has timed out or was aborted.
  * - I5 After a slow upload, contention makes no large round take the commit lock. All clients would
  *   wait for its upload. A round that the backend has kept needs no such upload.
+ * - I6 A client whose link is too slow for the changes of others is no executor, and fetches its reads
+ *   again instead. Those changes would pile up during each reply, and outlast the commit lock.
  *
  * Cost: one round trip if the mirror has the reads, or if its guesses are right. Otherwise one more
  * for each level of dependent reads. Under the commit lock, a round takes two.
@@ -66,6 +68,8 @@ const FETCHES_MAX = 8;
 const EVALUATION_MS = 80;
 /** On the slowest link, such an upload takes about as long as the commit lock lasts. */
 const SLOW_UPLOAD = { bytes: 16 << 10, ms: 500 };
+/** I6 applies for `forMs` after a slow reply has listed this many changes. */
+const SLOW_CHANGES = { count: 64, bytesEach: 128, forMs: 10_000 };
 /** Bounds the life of a round whose calls have no timeout. */
 const ROUND_MS_MAX = 60_000;
 
@@ -121,6 +125,8 @@ export class Rounds {
   #isBypassing = false;
   /** True if the last large round was slow, although it did not wait for the lock. A spare client begins so. */
   #uploadsSlowly: boolean;
+  /** The estimated size of the last slow list of changes (I6). */
+  #slowChanges = { bytes: 0, until: 0 };
 
   constructor(options: RunnerOptions, role: Role, messages: Messages, bypass: Bypass) {
     this.#bypass = bypass;
@@ -200,7 +206,9 @@ export class Rounds {
       const request =
         resets > 1 ? this.#request([...scans, ...hits], []) : this.#request(scans, hits);
       const sentAt = this.#options.clock.monotonicMs();
-      const snapshot = await this.#sync(link, request, takesLock);
+      const since =
+        !isFollowing && this.#hasCheapReads(plan) ? Number.MAX_SAFE_INTEGER : request.since;
+      const snapshot = await this.#sync(link, { ...request, since }, takesLock);
       if (forgetsAny(snapshot, reads)) resets++;
       if (takesLock && (snapshot.hasWaited || snapshot.revision !== request.since))
         this.#noteContention(snapshot, sentAt);
@@ -219,6 +227,13 @@ export class Rounds {
     // A slow download is cut off under the lock, so the next attempt must fetch without it.
     if (takesLock) snapshot.catch(() => (this.#lockedRounds = 0));
     return snapshot;
+  }
+
+  #hasCheapReads({ evaluation }: Plan): boolean {
+    const { bytes, until } = this.#slowChanges;
+    if (this.#options.clock.monotonicMs() >= until) return false;
+    const kvs = hitsOf(evaluation.reads).flatMap(({ range }) => this.#mirror.entries(range));
+    return kvs.reduce((sum, { value }) => sum + value.length, 0) < bytes;
   }
 
   /** Reports whether to end the attempt, so that the client can post its calls or take the role. */
@@ -387,6 +402,12 @@ export class Rounds {
   }
 
   #observe(snapshot: Snapshot & { readonly verdict?: Verdict }): void {
+    const [{ backend, clock }, count] = [this.#options, snapshot.changes?.length ?? 0];
+    if (count >= SLOW_CHANGES.count && backend.downloadsSlowly === true) {
+      const until = clock.monotonicMs() + SLOW_CHANGES.forMs;
+      this.#slowChanges = { bytes: count * SLOW_CHANGES.bytesEach, until };
+      this.#role.noteError();
+    }
     this.#mirror.advance(snapshot);
     this.#role.observe(snapshot.term);
     this.setPosts(snapshot.posts, true);

@@ -67,6 +67,8 @@ export interface TurnRequest<T, D> {
   readonly reports: readonly { readonly task: T; readonly outcome: Outcome<D> }[];
   /** What `onProgress` has received last for some tasks. It must be stored before `reports`. */
   readonly progress: readonly object[];
+  /** Returns the outcomes that wait for a later turn, except those with unsent progress. */
+  readonly later: () => TurnRequest<T, D>["reports"];
   /** Returns all tasks that the worker believes it holds, including those in `reports`. */
   readonly held: () => readonly T[];
   /** The ids of the stored failures that `onError` or the logger has handled. */

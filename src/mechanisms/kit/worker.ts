@@ -38,7 +38,7 @@ import { waitBounded } from "./retry-release.ts";
 import { runLoop } from "./run-loop.ts";
 import { isTransient } from "./transient.ts";
 import { WakeUps } from "./wake-ups.ts";
-import type { Task, TurnReply, WorkerEvents, WorkSource } from "./work-source.ts";
+import type { Task, TurnReply, TurnRequest, WorkerEvents, WorkSource } from "./work-source.ts";
 
 /** The options of every worker. `J` is the handler's argument. */
 export interface WorkOptions<J = unknown> {
@@ -461,6 +461,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const request = {
       reports,
       progress,
+      later: () => this.#outcomesBeside(sent),
       held,
       told,
       wantsFailures,
@@ -508,6 +509,12 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     this.#renewAt = Math.min(this.#renewAt, this.#renewalDueAt);
     if (this.#startBatchIfDue(reply, now))
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
+  }
+
+  #outcomesBeside(sent: readonly Attempt<T, J, D>[]): TurnRequest<T, D>["reports"] {
+    return [...new Set(this.#attempts.values()).difference(new Set(sent))].flatMap(
+      ({ task, outcome, progress }) => (outcome && !progress ? { task, outcome } : []),
+    );
   }
 
   #startBatchIfDue(reply: TurnReply<T> & { readonly is: "ok" }, now: number): boolean {

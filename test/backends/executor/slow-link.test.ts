@@ -89,3 +89,21 @@ test("[EXE-34] a job and an idempotent call keep their claims if each renewal wa
   await Promise.all([call, clock.advance(40_000)]);
   assert.deepEqual(lost, [false, false]);
 });
+
+for (const isSlow of [true, false])
+  test(`[EXE-36] after many changes, a client with ${isSlow ? "slow" : "quick"} downloads ${isSlow ? "gives up" : "keeps"} the role and the changes`, async () => {
+    const scene = new Scene({ changesMax: 512 });
+    const client = await scene.addExecutor();
+    client.downloadsSlowly = isSlow;
+    const readAfterChanges = async (value: string): Promise<number> => {
+      const before = client.syncedChanges;
+      for (let n = 0; n < 100; n++) scene.store.write(`b/${n}` as Bytes, value as Bytes);
+      const read = procedure("test/read@1", (tx) => tx.get("b/1" as Bytes)?.value, String);
+      assert.equal((await scene.finish(client.runner.run(read, null))).result, value);
+      await scene.run(200);
+      return client.syncedChanges - before;
+    };
+    assert.equal(await readAfterChanges("first"), 100);
+    assert.equal(await readAfterChanges("second"), isSlow ? 0 : 100);
+    assert.deepEqual(scene.store.holders, isSlow ? [] : [client.caller]);
+  });

@@ -28,6 +28,9 @@ export class Client implements port.ExecutorBackend, port.Link {
   /** The requests that this client has sent, in order. */
   readonly requests: (keyof port.Link)[] = [];
   isNotified: boolean;
+  downloadsSlowly = false;
+  /** The number of changes that the replies to `sync` have listed. */
+  syncedChanges = 0;
   readonly #hasNotifications: boolean;
   readonly #world: World;
   #connection: Connection;
@@ -80,10 +83,11 @@ export class Client implements port.ExecutorBackend, port.Link {
   sync(request: port.SyncRequest, takesLock: boolean): Promise<port.Snapshot> {
     this.requests.push("sync");
     this.#isInTransaction ||= takesLock;
-    return this.#send(takesLock ? "keeps" : "none", false, (hasWaited) => ({
-      ...this.#world.store.sync(this.caller, request),
-      hasWaited,
-    }));
+    return this.#send(takesLock ? "keeps" : "none", false, (hasWaited) => {
+      const snapshot = this.#world.store.sync(this.caller, request);
+      this.syncedChanges += snapshot.changes?.length ?? 0;
+      return { ...snapshot, hasWaited };
+    });
   }
 
   async commit(request: port.SyncRequest, round: port.Round): ReturnType<port.Link["commit"]> {

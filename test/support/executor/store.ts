@@ -110,7 +110,7 @@ export class Store {
     const listed = all.map((c) =>
       c.kv && omitsValue?.() ? ({ key: c.key, kv: "omitted" } as const) : c,
     );
-    const changes = all.length <= changesMax ? listed : undefined;
+    const changes = all.length <= changesMax && since <= this.revision ? listed : undefined;
     const pages = this.#pages(
       changes === undefined ? [...scans, ...rescans] : scans,
       Math.min(request.pacedBytes ?? 0, this.#options.pacedBytesMax ?? Infinity),

@@ -37,11 +37,12 @@ import { queueSideCalls, queueTurns, type SideCalls } from "./procedures.ts";
 import { type JobData, type JobTask, prepareRun, type RunningJob } from "./running-job.ts";
 import { Replacements } from "./replacements.ts";
 import type { Report } from "./reports.ts";
-import { IDLE_TURN_MS, type Turn, type TurnResult, type WorkerStep } from "./turn.ts";
+import { IDLE_TURN_MS, type TurnResult, type WorkerStep } from "./turn.ts";
 import { applyDefaults, type DefinedPolicy, policyOf, type QueuePolicy } from "./policy.ts";
 import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 
 type Request = kit.TurnRequest<JobTask, JobData>;
+type End = Request["reports"][number];
 
 /** How long a worker takes no jobs after a full store has refused its turn. */
 const FULL_PAUSE_MS = 1_000;
@@ -52,6 +53,8 @@ const HAND_OVER = {
   smallMs: 4_000,
   waitMs: 500,
   renewsEveryMs: 200,
+  laterMax: 64,
+  bytesMax: 256 << 10,
 };
 const NOTHING: kit.Traffic = { up: 0, down: 0 };
 const SMALL: kit.Moves = { failedForGood: NOTHING, other: NOTHING };
@@ -217,18 +220,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   async #send(request: Request, isFull: boolean, payloadMax?: number): Promise<TurnResult> {
     const [on, worker, { bulkMax, busyMs, leaves, timeoutMs }] = [this.#on, this.#name, request];
     const progress = isFull ? [] : (request.progress as readonly Report[]);
-    const outcomes = request.reports.map(({ task, outcome }): Report => {
-      const { name: job, claim } = task.job;
-      const old = task.worker === worker ? undefined : task.worker;
-      if (outcome.is === "done") {
-        const { value, changes } = outcome.data ?? {};
-        return { job, claim, worker: old, is: "done", value, changes };
-      }
-      const isFinal =
-        outcome.is === "failed" && (outcome.final === true || task.attempt >= task.lastAttempt);
-      if (isFull && !isFinal) return { job, claim, worker: old, is: "release" };
-      return { job, claim, worker: old, retry: task.retry, ...outcome };
-    });
+    const outcomes = request.reports.map((each) => reportOf(each, worker, isFull));
     // The unanswered turn may already have claimed as many jobs as the worker can run.
     const want = this.#isReplyLost || isFull ? 0 : request.want;
     const [by, policy, restMs] = [processName(on), this.#ownPolicy, this.#restMs];
@@ -244,7 +236,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       for (const { task } of request.reports)
         if (!this.#reportedAt.has(task)) this.#reportedAt.set(task, sentAt);
       const hasRenewed = await heartbeat(mayHaveCommitted);
-      return (!mayHaveCommitted && (await this.#handOver(request, whole, spare))) || hasRenewed;
+      return (!mayHaveCommitted && (await this.#handOver(request, worker))) || hasRenewed;
     };
     const options = { ...call, [HEARTBEAT]: { send, mayPause: true } };
     const reply = await this.call(whole, options).catch((error: unknown) => {
@@ -271,28 +263,35 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   }
 
   /** Returns true if it has handed over any outcome. Never rejects. See `hand-over.ts`. */
-  async #handOver(request: Request, { worker, reports }: Turn, via?: Keyspace): Promise<boolean> {
+  async #handOver(request: Request, worker: string): Promise<boolean> {
     const [on, { prefix, layer }] = [this.#on.unordered.urgent, this.#on];
-    const ends = request.reports.filter(
-      ({ task, outcome: { is } }) =>
-        (is === "done" || is === "failed") && task.worker === worker && !this.#handedOver.has(task),
+    const mayGo = ({ task, outcome: { is } }: End): boolean =>
+      (is === "done" || is === "failed") && task.worker === worker && !this.#handedOver.has(task);
+    const bulkOfEnd = ({ task, outcome }: End): number =>
+      bulkOf(outcome) + (task.moves?.done?.up ?? 0);
+    const ends = request.reports.filter(mayGo);
+    let bulk = ends.reduce((sum, each) => sum + bulkOfEnd(each), 0);
+    const since = Math.min(
+      ...request.reports.map(({ task }) => this.#reportedAt.get(task) ?? Infinity),
     );
-    let [bulk, since] = [0, Infinity];
-    for (const { task, outcome } of ends) {
-      bulk += bulkOf(outcome) + (task.moves?.done?.up ?? 0);
-      since = Math.min(since, this.#reportedAt.get(task) ?? Infinity);
-    }
     const afterMs = bulk >= HAND_OVER.largeBytes ? HAND_OVER.largeMs : HAND_OVER.smallMs;
     if (layer.clock.monotonicMs() < since + afterMs) return false;
-    const timeoutMs = TIMEOUT_MS + uploadMs(bulk);
-    const options = { timeoutMs, [SPARE]: via };
-    const calls = ends.map(({ task }) => {
-      this.#handedOver.add(task);
-      const { name: job } = task.job;
-      const step = { prefix, worker, job, reports: reports.filter((each) => each.job === job) };
+    // The later outcomes would lose too, and this turn may keep them waiting.
+    for (const each of request.later().filter(mayGo).slice(0, HAND_OVER.laterMax)) {
+      if (bulk + bulkOfEnd(each) > HAND_OVER.bytesMax) continue;
+      bulk += bulkOfEnd(each);
+      ends.push(each);
+    }
+    if (ends.length === 0) return false;
+    const options = { timeoutMs: TIMEOUT_MS + uploadMs(bulk), [SPARE]: request.spare };
+    const calls = ends.map((end) => {
+      const { name: job } = end.task.job;
+      const progress = (request.progress as readonly Report[]).filter((each) => each.job === job);
+      const step = { prefix, worker, job, reports: [...progress, reportOf(end, worker, false)] };
+      this.#handedOver.add(end.task);
       return on
         .step(this.sideCalls.handOvers, step, options)
-        .catch(() => this.#handedOver.delete(task));
+        .catch(() => this.#handedOver.delete(end.task));
     });
     // Without a pause, the turn would upload the outcomes again before another client has seen them.
     const ended = new AbortController();
@@ -328,6 +327,19 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       }
     }
   }
+}
+
+function reportOf({ task, outcome }: End, worker: string, isFull: boolean): Report {
+  const { name: job, claim } = task.job;
+  const old = task.worker === worker ? undefined : task.worker;
+  if (outcome.is === "done") {
+    const { value, changes } = outcome.data ?? {};
+    return { job, claim, worker: old, is: "done", value, changes };
+  }
+  const isFinal =
+    outcome.is === "failed" && (outcome.final === true || task.attempt >= task.lastAttempt);
+  if (isFull && !isFinal) return { job, claim, worker: old, is: "release" };
+  return { job, claim, worker: old, retry: task.retry, ...outcome };
 }
 
 export class QueueSource<T> extends JobSource<RunningJob<T>> {
