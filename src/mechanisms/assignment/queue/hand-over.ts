@@ -22,10 +22,11 @@ export const handOverSchema = is.shape({
 });
 export type HandOver = is.Read<typeof handOverSchema>;
 
-export function handOver(jobs: Jobs, { prefix, worker, job, reports }: HandOver): void {
+export function handOver(jobs: Jobs, { prefix, worker, job, reports }: HandOver): true {
   const [{ tx, deadlines }, key] = [jobs, keys.handedOver(worker, job)];
   jobs.putJson(key, reports);
   tx.setDeadline(tx.now, prefix + key, deadlines.expire, { prefix, worker, handedOver: job });
+  return true;
 }
 
 export function applyHandedOver(jobs: Jobs, worker: string, job: string): void {

@@ -430,7 +430,7 @@ export const queueTurns: typeof queueSteps = {
 export interface SideCalls {
   /** Renews the claims of a worker. */
   readonly heartbeats: BatchProcedure<Heartbeat, number>;
-  readonly handOvers: BatchProcedure<HandOver, void>;
+  readonly handOvers: BatchProcedure<HandOver, true>;
 }
 
 /** Both calls set deadlines, so each primitive that runs jobs needs its own pair. */
