@@ -212,6 +212,7 @@ export class Rounds {
       if (forgetsAny(snapshot, reads)) resets++;
       if (takesLock && (snapshot.hasWaited || snapshot.revision !== request.since))
         this.#noteContention(snapshot, sentAt);
+      this.#noteChanges(snapshot, reads);
       this.#observe(snapshot);
       if (misses.length > 0) fetches++;
       // Keep the input fixed between fetches where possible. A later time or a new post may need
@@ -340,6 +341,7 @@ export class Rounds {
     const wasEarly = round.writes.length === 0 && !this.#areListed;
     if (isOvertaken && !wasEarly) this.#noteRefusal();
     this.#wasRefused = true;
+    this.#noteChanges(reply, plan.evaluation.reads);
     this.#observe(reply);
     if (isCommitted) this.#goneRows.add(round.external);
     if (reply.verdict.kind === "missing") this.#goneRows.add(reply.verdict.external);
@@ -396,18 +398,22 @@ export class Rounds {
     this.#role.noteContention(hasWaited ? this.#options.clock.monotonicMs() - sentAt : 0);
   }
 
+  /** Implements I6. If others write none of the `reads`, a full mirror saves more than its changes cost. */
+  #noteChanges({ changes = [] }: Snapshot, reads: readonly Read[]): void {
+    const { backend, clock } = this.#options;
+    if (changes.length < SLOW_CHANGES.count || backend.downloadsSlowly !== true) return;
+    this.#role.noteError();
+    if (!changes.some(({ key }) => isRead(key, reads))) return;
+    const until = clock.monotonicMs() + SLOW_CHANGES.forMs;
+    this.#slowChanges = { bytes: changes.length * SLOW_CHANGES.bytesEach, until };
+  }
+
   #noteRefusal(): void {
     if (this.#commitsSinceRefusal < REFUSALS_APART) this.#lockedRounds = LOCKED_ROUNDS;
     this.#commitsSinceRefusal = 0;
   }
 
   #observe(snapshot: Snapshot & { readonly verdict?: Verdict }): void {
-    const [{ backend, clock }, count] = [this.#options, snapshot.changes?.length ?? 0];
-    if (count >= SLOW_CHANGES.count && backend.downloadsSlowly === true) {
-      const until = clock.monotonicMs() + SLOW_CHANGES.forMs;
-      this.#slowChanges = { bytes: count * SLOW_CHANGES.bytesEach, until };
-      this.#role.noteError();
-    }
     this.#mirror.advance(snapshot);
     this.#role.observe(snapshot.term);
     this.setPosts(snapshot.posts, true);
@@ -456,10 +462,11 @@ function hitsOf(reads: readonly Read[]): readonly Read[] {
 
 function forgetsAny({ changes }: Snapshot, reads: readonly Read[]): boolean {
   if (changes === undefined) return true;
-  return changes.some(
-    ({ key, kv }) =>
-      kv === "omitted" && reads.some(({ range }) => range.from <= key && key < range.to),
-  );
+  return changes.some(({ key, kv }) => kv === "omitted" && isRead(key, reads));
+}
+
+function isRead(key: string, reads: readonly Read[]): boolean {
+  return reads.some(({ range }) => range.from <= key && key < range.to);
 }
 
 function isSmall({ reads, bytes }: Evaluation, times = 1): boolean {

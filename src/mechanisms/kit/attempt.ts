@@ -137,6 +137,12 @@ export class Attempt<T extends Task, J, D> {
     return isCausedBy(reason, thrown);
   }
 
+  /** Reports whether `task` shows that this failure has counted, although no reply has said so. */
+  isRetriedBy({ attempt, lost = 0 }: T): boolean {
+    const before = this.task.attempt - (this.task.lost ?? 0);
+    return this.outcome?.is === "failed" && attempt - lost > before;
+  }
+
   /** Continues under a new claim on the same work, so that the work does not run twice. */
   reclaim(task: T): void {
     [this.task, this.isHeld, this.#isReclaimed] = [task, true, true];

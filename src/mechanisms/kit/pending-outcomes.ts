@@ -460,10 +460,8 @@ export class PendingOutcomes<A extends Reporter> {
     this.#limit = Math.min(TURN_MAX, this.#limit * GROWTH);
     for (const { attempt, progress, hasOutcome } of this.#sent) {
       if (attempt.progress === progress) attempt.progress = undefined;
-      if (hasOutcome) {
-        this.#remove(attempt);
-        this.#ended.delete(attempt);
-      } else if (attempt.outcome && !attempt.progress && this.#fresh.has(attempt))
+      if (hasOutcome) this.drop(attempt);
+      else if (attempt.outcome && !attempt.progress && this.#fresh.has(attempt))
         this.#fresh.set(attempt, { bulk: this.#pendingBulk(attempt) });
       else this.#requeue(attempt);
     }
@@ -474,6 +472,12 @@ export class PendingOutcomes<A extends Reporter> {
         false,
       ];
     if (this.#fresh.size === 0) this.#searchLimit = Infinity;
+  }
+
+  /** Forgets an outcome that is stored. */
+  drop(attempt: A): void {
+    this.#remove(attempt);
+    this.#ended.delete(attempt);
   }
 
   /** Returns true if the next turn is different, so that it can follow at once. */

@@ -449,22 +449,20 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     this.#confirms = false;
     const isWorking = !this.#stopping.signal.aborted;
     const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
-    const wantsFailures = isWorking && room > 0 && told.length === this.#failures.size;
     const { passesAfterMs } = this.#pending;
-    const mayPass = passesAfterMs < Infinity;
     const spare = passesAfterMs === 0 && !isWorking ? this.#spare : undefined;
-    this.#usesSpare = spare !== undefined;
     const passingMs = spare ? this.#pending.passingMs : 0;
     // If this turn looked like a stall, the transfer would be cut off and begin again.
     if (passingMs > 0) spare?.expectDelay?.(passingMs);
-    const passing = mayPass && !spare ? (long?.aborter ?? new AbortController()) : undefined;
+    const passing =
+      passesAfterMs < Infinity && !spare ? (long?.aborter ?? new AbortController()) : undefined;
     const request = {
       reports,
       progress,
       later: () => this.#outcomesBeside(sent),
       held,
       told,
-      wantsFailures,
+      wantsFailures: isWorking && room > 0 && told.length === this.#failures.size,
       want,
       bulkMax,
       busyMs,
@@ -485,6 +483,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         return this.#heartbeat(now, timeoutMs, !mayHaveCommitted);
       },
     };
+    this.#usesSpare = spare !== undefined;
     this.#isContended = this.#wasBlocked = this.#gaveWay = false;
     const turn = source.turn(request);
     const [reply, renewedAt] = long
@@ -642,8 +641,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const now = this.#clock.monotonicMs();
     for (const task of tasks) {
       let attempt = this.#attempts.get(task.key);
-      if (attempt !== undefined) attempt.reclaim(task);
+      if (attempt !== undefined && !attempt.isRetriedBy(task)) attempt.reclaim(task);
       else {
+        if (attempt !== undefined) this.#dropCounted(attempt);
         this.#attempts.set(task.key, (attempt = new Attempt(this.#context, task, now)));
         this.#waiting.add(attempt);
       }
@@ -658,6 +658,12 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       });
     for (const attempt of this.#waiting) if (isPaused?.(attempt.task)) attempt.end(UNSTARTED);
     if (isFinished === true || this.#stopping.signal.aborted) this.#stop();
+  }
+
+  #dropCounted(attempt: Attempt<T, J, D>): void {
+    this.#pending.drop(attempt);
+    this.#pending.release();
+    attempt.tellUnconfirmed();
   }
 
   #loseAll(): void {

@@ -95,15 +95,17 @@ for (const isSlow of [true, false])
     const scene = new Scene({ changesMax: 512 });
     const client = await scene.addExecutor();
     client.downloadsSlowly = isSlow;
-    const readAfterChanges = async (value: string): Promise<number> => {
+    const readAfterChanges = async (changed: string, value: string): Promise<number> => {
       const before = client.syncedChanges;
-      for (let n = 0; n < 100; n++) scene.store.write(`b/${n}` as Bytes, value as Bytes);
+      for (let n = 0; n < 100; n++) scene.store.write(`${changed}/${n}` as Bytes, value as Bytes);
       const read = procedure("test/read@1", (tx) => tx.get("b/1" as Bytes)?.value, String);
-      assert.equal((await scene.finish(client.runner.run(read, null))).result, value);
+      const { result } = await scene.finish(client.runner.run(read, null));
+      assert.equal(result, changed === "b" ? value : undefined);
       await scene.run(200);
       return client.syncedChanges - before;
     };
-    assert.equal(await readAfterChanges("first"), 100);
-    assert.equal(await readAfterChanges("second"), isSlow ? 0 : 100);
+    assert.equal(await readAfterChanges("other", "v"), 100);
     assert.deepEqual(scene.store.holders, isSlow ? [] : [client.caller]);
+    assert.equal(await readAfterChanges("b", "first"), 100);
+    assert.equal(await readAfterChanges("b", "second"), isSlow ? 0 : 100);
   });

@@ -277,7 +277,9 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const afterMs = bulk >= HAND_OVER.largeBytes ? HAND_OVER.largeMs : HAND_OVER.smallMs;
     if (layer.clock.monotonicMs() < since + afterMs) return false;
     // The later outcomes would lose too, and this turn may keep them waiting.
-    for (const each of request.later().filter(mayGo).slice(0, HAND_OVER.laterMax)) {
+    // A failure stays, because the notice of a final one must reach the turn that reports it.
+    const later = request.later().filter((each) => each.outcome.is === "done" && mayGo(each));
+    for (const each of later.slice(0, HAND_OVER.laterMax)) {
       if (bulk + bulkOfEnd(each) > HAND_OVER.bytesMax) continue;
       bulk += bulkOfEnd(each);
       ends.push(each);
