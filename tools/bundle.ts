@@ -207,6 +207,35 @@ async function writeCommonJs(files: readonly string[]): Promise<void> {
     logLevel: "warning",
   });
   writeFileSync(join(folder, "package.json"), '{ "type": "commonjs" }\n');
+  await addCopyOfHono(folder, files);
+}
+
+/** Hono is only an ES module, which Jest cannot require. Such a loader gets a copy, and Node the real one. */
+async function addCopyOfHono(folder: string, files: readonly string[]): Promise<void> {
+  const [copy, loader] = [join(folder, "hono-copy.js"), join(folder, "hono-loader.js")];
+  await build({
+    ...compact,
+    stdin: {
+      contents: 'export { Hono } from "hono"; export { cors } from "hono/cors";',
+      resolveDir: root,
+    },
+    banner: { js: `/*!\n${formatLicences(["hono"])}*/` },
+    outfile: copy,
+    bundle: true,
+    format: "cjs",
+    logLevel: "warning",
+  });
+  const real = '{ Hono: require("hono").Hono, cors: require("hono/cors").cors }';
+  const fallback =
+    'if (error.code !== "ERR_REQUIRE_ESM") throw error; module.exports = require("./hono-copy.js");';
+  writeFileSync(loader, `try { module.exports = ${real}; } catch (error) { ${fallback} }\n`);
+  for (const file of files.map((each) => join(folder, relative(target, join(root, each))))) {
+    const path = JSON.stringify(`./${relative(dirname(file), loader).replaceAll(sep, "/")}`);
+    writeFileSync(
+      file,
+      readFileSync(file, "utf8").replaceAll(/(?<=require\()"hono(\/cors)?"/g, path),
+    );
+  }
 }
 
 /** Bundles three entry points for edge runtimes. `NAME.edge.ts` takes the place of `NAME.ts`. */

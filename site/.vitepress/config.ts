@@ -83,6 +83,6 @@ export default defineConfig({
     esbuild: { jsx: "automatic", jsxDev: false },
     server: { watch: { ignored: [join(ROOT, "dist", "**")] } },
     // Each diagram is a file of its own, and the search index is one large script.
-    build: { target: "es2025", assetsInlineLimit: 0, chunkSizeWarningLimit: 2_000 },
+    build: { target: "esnext", assetsInlineLimit: 0, chunkSizeWarningLimit: 2_000 },
   },
 });

@@ -96,6 +96,8 @@ export const JSON_REMEDY =
 
 type Path = (string | number)[];
 
+const { isRawJSON: isRawJson } = JSON as { readonly isRawJSON?: (value: unknown) => boolean };
+
 /** Throws a description of the first part that JSON would lose. `path` then leads to that part. */
 function copy(given: unknown, path: Path): unknown {
   const toJSON: unknown = (given as { readonly toJSON?: unknown } | null | undefined)?.toJSON;
@@ -111,6 +113,7 @@ function copy(given: unknown, path: Path): unknown {
   if (path.length > DATA_DEPTH_MAX) throw path.push("");
   if (Array.isArray(value)) return copyList(value, path);
   if (classOf(value) !== "Object") throw `of type ${classOf(value)}`;
+  if (isRawJson?.(value) === true) throw "raw JSON";
   return copyObject(value as Record<string, unknown>, path);
 }
 

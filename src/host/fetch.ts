@@ -5,6 +5,29 @@ import { HttpFault, type HttpPost } from "../base/ports/http.ts";
 const NOT_CONNECTED =
   /^(UND_ERR_CONNECT_TIMEOUT|ERR_TLS_CERT_ALTNAME_INVALID|ERR_SSL_WRONG_VERSION_NUMBER|CERT_\w+|\w*SELF_SIGNED_CERT\w*|UNABLE_TO_\w+|ConnectionRefused)$/;
 
+/** Where Node's `fetch` keeps its connections. An application may have put a proxy there. */
+const DISPATCHER = Symbol.for("undici.globalDispatcher.2");
+
+interface Dispatcher {
+  dispatch(options: object, handler: unknown): boolean;
+}
+
+/**
+ * Keeps Node's `fetch` from using HTTP/2. There an abort ends only its stream, so each retry would
+ * use the same dead connection.
+ */
+function onlyHttp1(): object {
+  // The first use of one of its classes loads `fetch`.
+  const all =
+    typeof Headers === "function" &&
+    (Reflect.get(globalThis, DISPATCHER) as Dispatcher | undefined);
+  if (!all) return {};
+  const dispatcher: Dispatcher = {
+    dispatch: (options, handler) => all.dispatch({ ...options, allowH2: false }, handler),
+  };
+  return { dispatcher };
+}
+
 /** `url` must not contain credentials, because an error of `fetch` may quote it. */
 export function fetchPost(url: string, authorization: string | undefined): HttpPost {
   const headers = {
@@ -15,7 +38,7 @@ export function fetchPost(url: string, authorization: string | undefined): HttpP
     try {
       // A redirect would send the body, and perhaps the credentials, to another address.
       const init = { method: "POST", headers, body, signal, redirect: "manual" } as const;
-      const response = await fetch(url, init);
+      const response = await fetch(url, { ...init, ...onlyHttp1() });
       const [type = ""] = (response.headers.get("content-type") ?? "").split(";");
       return { status: response.status, type: type.trim().toLowerCase(), body: textOf(response) };
     } catch (error) {

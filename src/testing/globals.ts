@@ -26,6 +26,18 @@ interface Replacement {
   readonly by: unknown;
 }
 
+/** The parts of `Temporal` that its clocks need. */
+interface TemporalClocks {
+  readonly Now: { timeZoneId(): string };
+  readonly Instant: {
+    fromEpochMilliseconds(ms: number): {
+      toZonedDateTimeISO(
+        zone: unknown,
+      ): Record<`toPlain${"Date" | "Time" | "DateTime"}`, () => unknown>;
+    };
+  };
+}
+
 const HostDate = Date;
 const hostFill = crypto.randomFillSync;
 let users = 0;
@@ -98,6 +110,27 @@ function replacements(): readonly Replacement[] {
     ...simulatedPromises(timersPromises).map(({ on, name, by }) => simulatedOrReal(on, name, by)),
     ...randomness(),
     ...highResolution(),
+    ...temporalClocks(),
+  ];
+}
+
+/** `Temporal.Now` reads the system's clock without `Date`. */
+function temporalClocks(): readonly Replacement[] {
+  const temporal = Reflect.get(globalThis, "Temporal") as TemporalClocks | undefined;
+  if (temporal === undefined) return [];
+  const { Now, Instant } = temporal;
+  const instant = ({ clock }: MachineIncarnation) =>
+    Instant.fromEpochMilliseconds(Math.floor(clock.wallMs()));
+  const zoned = (life: MachineIncarnation, zone: unknown = Now.timeZoneId()) =>
+    instant(life).toZonedDateTimeISO(zone);
+  return [
+    simulatedOrReal(Now, "instant", instant),
+    simulatedOrReal(Now, "zonedDateTimeISO", zoned),
+    ...(["Date", "Time", "DateTime"] as const).map((part) =>
+      simulatedOrReal(Now, `plain${part}ISO`, (life, zone) =>
+        zoned(life, zone)[`toPlain${part}`](),
+      ),
+    ),
   ];
 }
 

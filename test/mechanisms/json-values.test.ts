@@ -70,6 +70,8 @@ test("[JSON-2] what JSON would lose is refused with its path, before anything ha
       );
   const run = q.once("o", options).run("k", () => 1, { payload: new Map([["cents", 5]]) });
   await assert.rejects(run, /INVALID \(definite\).*is of type Map/);
+  const { rawJSON } = JSON as unknown as { readonly rawJSON: (text: string) => object };
+  await assert.rejects(q.queue("q").add({ cents: rawJSON("5") }), /cents is raw JSON/);
   assert.deepEqual((await q.kv.range({ prefix: "" })).entries, []);
 });
 

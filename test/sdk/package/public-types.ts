@@ -106,6 +106,7 @@ export class PublicTypes implements Disposable {
         for (const each of find(node.typeName)) {
           const isPart =
             ast.isIndexedAccessTypeNode(node.parent) ||
+            ast.isHeritageClause(node.parent) ||
             (this.#isSpeltOut(each) && !isTakenOrReturned(node));
           (isPart ? parts : named).add(each);
         }

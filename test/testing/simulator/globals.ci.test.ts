@@ -27,6 +27,14 @@ describe("globals of simulated code", { timeout: 240_000 }, () => {
       assert.ok(Math.abs(Date.now() - from.date - 3_600_000) <= 1);
       assert.ok(process.hrtime.bigint() - from.hr >= 3_599_999_000_000n);
       assert.ok(process.hrtime()[0] >= 3_600);
+      const { Now } = Reflect.get(globalThis, "Temporal") as {
+        readonly Now: Record<
+          "instant" | "plainDateTimeISO",
+          (zone?: string) => { toString(): string }
+        >;
+      };
+      for (const now of [Now.instant(), Now.plainDateTimeISO("UTC")])
+        assert.match(now.toString(), /^2026-01-01T01:00:/);
     });
   });
 

@@ -81,8 +81,8 @@ export type ScheduleOptions = SchedulePolicy & {
   readonly claimMs?: number | undefined;
 };
 
-/** The start of 2970. Croner searches until 3000, and those 30 years cover all 14 calendars. */
-const LAST_CYCLE_AT = 31_556_995_200_000;
+/** The start of 9970. Croner searches until the end of 9999, and those 30 years cover all 14 calendars. */
+const LAST_CYCLE_AT = 252_455_616_000_000;
 
 /** Throws INVALID if the expression or time zone is invalid, or the expression matches no date. */
 export async function requireCron(on: PrimitiveObject, times: Plan["times"]): Promise<void> {

@@ -152,7 +152,7 @@ export class Declarations implements Disposable {
   }
 
   #isOwn({ declarations, name }: Named): boolean {
-    return /\/dist\/package\//.test(declarations[0]?.path ?? "") && !name.startsWith("__");
+    return /\/dist\/package\//.test(declarations[0]?.path ?? "") && !/^(__|#)/.test(name);
   }
 
   #properties(type: Type): Named[] {
@@ -227,7 +227,7 @@ export class Declarations implements Disposable {
   #aliasDocs(type: Type): string[] {
     const alias = type.getAliasSymbol();
     const comments =
-      sourceOf(alias?.declarations[0]).match(/\/\*\*(?:[^*]|\*(?!\/))*\*\/(?=\s*\|)/g) ?? [];
+      sourceOf(alias?.declarations[0]).match(/(?<=[|=]\s*)\/\*\*(?:[^*]|\*(?!\/))*\*\//g) ?? [];
     return [this.#doc(alias), ...comments.map(leadingComment)];
   }
 
