@@ -30,5 +30,14 @@ test(
     await fetchPost(url, undefined)("{}", new AbortController().signal);
     await fetch(url);
     assert.deepEqual(versions, ["1.1", "2.0"]);
+    // The application's own `fetch` chooses its connections.
+    const [own, given] = [fetch, [] as object[]];
+    globalThis.fetch = (to, init = {}) => (given.push(init), own(to, init));
+    t.after(() => void (globalThis.fetch = own));
+    await fetchPost(url, undefined)("{}", new AbortController().signal);
+    assert.deepEqual(
+      given.map((init) => "dispatcher" in init),
+      [false],
+    );
   },
 );
