@@ -291,6 +291,9 @@ export class Rounds {
 
   /** Only the executor reads far ahead, because only it will run the next calls of all clients. */
   #scansFor(misses: readonly Read[], fetches: number): SyncRequest["scans"] {
+    // Without its mirror, a client would download the neighbouring records again and again (I6).
+    if (this.#options.clock.monotonicMs() < this.#slowChanges.until && fetches < FETCHES_MAX)
+      return scansFor(misses, 0);
     // On a spare connection, renewals would wait behind the records of neighbouring keys.
     if (this.#options.isSpare === true) return scansFor(misses, Math.min(fetches, 1));
     return [...scansFor(misses, fetches), ...(this.#role.isHeld ? sequentialScans(misses) : [])];
