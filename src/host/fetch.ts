@@ -17,8 +17,8 @@ interface Dispatcher {
  * use the same dead connection.
  */
 function onlyHttp1(): object {
-  // A replacement of `fetch` may bring a proxy, or need another kind of dispatcher.
-  if (!String(fetch).includes("internal/deps/undici")) return {};
+  // A replacement of `fetch` may bring a proxy, or need another kind of dispatcher. That of Next.js does not.
+  if (!("__nextPatched" in fetch || String(fetch).includes("internal/deps/undici"))) return {};
   // The first use of one of its classes loads `fetch`.
   const all =
     typeof Headers === "function" &&

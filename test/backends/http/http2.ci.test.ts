@@ -35,9 +35,11 @@ test(
     globalThis.fetch = (to, init = {}) => (given.push(init), own(to, init));
     t.after(() => void (globalThis.fetch = own));
     await fetchPost(url, undefined)("{}", new AbortController().signal);
+    Object.assign(fetch, { __nextPatched: true });
+    await fetchPost(url, undefined)("{}", new AbortController().signal);
     assert.deepEqual(
       given.map((init) => "dispatcher" in init),
-      [false],
+      [false, true],
     );
   },
 );
