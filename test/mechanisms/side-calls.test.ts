@@ -100,33 +100,39 @@ test("[WRK-22] the outcomes that wait for a later turn are handed over too", asy
   await checkQueue(q, "q");
 });
 
-test("[WRK-22] a failure that has counted without a reply does not count again for its retry", async () => {
-  await using world = await virtual({ strict: true });
-  const [{ clock, q }, stop] = [world, new AbortController()];
-  const policy = { keepResultMs: 600_000, retry: { attempts: 2, minMs: 1, maxMs: 1 } };
-  const { id } = await q.queue("q", policy).add(0);
-  let reports = 0;
-  // The first report counts, but its reply is lost. The second is refused, so later turns go without it.
-  const on = wrapped(q, (inner) => ({
-    run: async (...all) => {
-      const count = JSON.stringify(all[1]).includes('"is":"failed"') ? ++reports : 0;
-      if (count > 1 && clock.elapsedMs < 3_000)
-        throw fail("PERMISSION_DENIED", { object: "test", what: "refuses", remedy: "Wait." });
-      const reply = await inner.run(...all);
-      if (count === 1) throw lostReply();
-      return reply;
-    },
-  }));
-  const { done } = queue(on, "q", policy).work(
-    ({ attempt }) => (attempt === 1 ? Promise.reject(new Error("no")) : Promise.resolve(attempt)),
-    { signal: stop.signal, concurrency: 2, onError: () => {} },
-  );
-  await clock.advance(20_000);
-  const found = await q.queue("q", policy).get(id);
-  assert.deepEqual([found?.state, found?.result], ["done", 2]);
-  stop.abort();
-  await clock.runUntil(done);
-});
+for (const [whose, attempts] of [
+  ["its", 2],
+  ["an operator's", 1],
+] as const)
+  test(`[WRK-22] a failure that has counted without a reply does not count again for ${whose} retry`, async () => {
+    await using world = await virtual({ strict: true });
+    const [{ clock, q }, stop] = [world, new AbortController()];
+    const policy = { keepResultMs: 600_000, retry: { attempts, minMs: 1, maxMs: 1 } };
+    const { id } = await q.queue("q", policy).add(0);
+    let [reports, runs] = [0, 0];
+    // The first report counts, but its reply is lost. The second is refused, so later turns go without it.
+    const on = wrapped(q, (inner) => ({
+      run: async (...all) => {
+        const count = JSON.stringify(all[1]).includes('"is":"failed"') ? ++reports : 0;
+        if (count > 1 && clock.elapsedMs < 3_000)
+          throw fail("PERMISSION_DENIED", { object: "test", what: "refuses", remedy: "Wait." });
+        const reply = await inner.run(...all);
+        if (count === 1) throw lostReply();
+        return reply;
+      },
+    }));
+    const { done } = queue(on, "q", policy).work(
+      () => (++runs === 1 ? Promise.reject(new Error("no")) : Promise.resolve(runs)),
+      { signal: stop.signal, concurrency: 2, onError: () => {} },
+    );
+    await clock.advance(1_000);
+    if (attempts === 1) assert.ok((await q.queue("q", policy).retry(id)).ok);
+    await clock.advance(20_000);
+    const found = await q.queue("q", policy).get(id);
+    assert.deepEqual([found?.state, found?.result], ["done", 2]);
+    stop.abort();
+    await clock.runUntil(done);
+  });
 
 test("[WRK-22] a saga goes on after a step whose turn keeps losing", async () => {
   await using world = await virtual({ strict: true });
