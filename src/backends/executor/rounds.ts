@@ -69,7 +69,7 @@ const EVALUATION_MS = 80;
 /** On the slowest link, such an upload takes about as long as the commit lock lasts. */
 const SLOW_UPLOAD = { bytes: 16 << 10, ms: 500 };
 /** I6 applies for `forMs` after a slow reply has listed this many changes. */
-const SLOW_CHANGES = { count: 64, bytesEach: 128, forMs: 10_000 };
+const SLOW_CHANGES = { count: 64, fullCount: 256, bytesEach: 128, forMs: 10_000 };
 /** Bounds the life of a round whose calls have no timeout. */
 const ROUND_MS_MAX = 60_000;
 
@@ -209,7 +209,9 @@ export class Rounds {
       const since =
         !isFollowing && this.#hasCheapReads(plan) ? Number.MAX_SAFE_INTEGER : request.since;
       const snapshot = await this.#sync(link, { ...request, since }, takesLock);
-      if (forgetsAny(snapshot, reads)) resets++;
+      // A client that skips the changes by choice must not make the others wait for it at once.
+      if (forgetsAny(snapshot, reads) && (since === request.since || fetches >= FETCHES_MAX))
+        resets++;
       if (takesLock && (snapshot.hasWaited || snapshot.revision !== request.since))
         this.#noteContention(snapshot, sentAt);
       this.#noteChanges(snapshot, reads);
@@ -401,12 +403,13 @@ export class Rounds {
     this.#role.noteContention(hasWaited ? this.#options.clock.monotonicMs() - sentAt : 0);
   }
 
-  /** Implements I6. If others write none of the `reads`, a full mirror saves more than its changes cost. */
+  /** Implements I6. If others write none of the `reads`, a full mirror is worth its changes up to `fullCount`. */
   #noteChanges({ changes = [] }: Snapshot, reads: readonly Read[]): void {
     const { backend, clock } = this.#options;
     if (changes.length < SLOW_CHANGES.count || backend.downloadsSlowly !== true) return;
     this.#role.noteError();
-    if (!changes.some(({ key }) => isRead(key, reads))) return;
+    const fillsLink = changes.length >= SLOW_CHANGES.fullCount;
+    if (!fillsLink && !changes.some(({ key }) => isRead(key, reads))) return;
     const until = clock.monotonicMs() + SLOW_CHANGES.forMs;
     this.#slowChanges = { bytes: changes.length * SLOW_CHANGES.bytesEach, until };
   }

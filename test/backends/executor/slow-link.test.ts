@@ -109,3 +109,16 @@ for (const isSlow of [true, false])
     assert.equal(await readAfterChanges("b", "first"), 100);
     assert.equal(await readAfterChanges("b", "second"), isSlow ? 0 : 100);
   });
+
+test("[EXE-36] a slow client skips changes that fill its link, even if it reads none of them", async () => {
+  const scene = new Scene({ changesMax: 512 });
+  const client = await scene.addExecutor();
+  client.downloadsSlowly = true;
+  for (const expected of [300, 0]) {
+    const before = client.syncedChanges;
+    for (let n = 0; n < 300; n++) scene.store.write(`other/${n}` as Bytes, "v" as Bytes);
+    await scene.call(client, [{ verb: "get", key: "n" }]);
+    await scene.run(200);
+    assert.equal(client.syncedChanges - before, expected);
+  }
+});
