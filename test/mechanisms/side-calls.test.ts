@@ -100,11 +100,12 @@ test("[WRK-22] the outcomes that wait for a later turn are handed over too", asy
   await checkQueue(q, "q");
 });
 
-for (const [whose, attempts] of [
-  ["its", 2],
-  ["an operator's", 1],
+for (const [whose, attempts, losesClaim] of [
+  ["its retry", 2, false],
+  ["an operator's retry", 1, false],
+  ["an operator's retry that has lost a claim", 1, true],
 ] as const)
-  test(`[WRK-22] a failure that has counted without a reply does not count again for ${whose} retry`, async () => {
+  test(`[WRK-22] a failure that has counted without a reply does not count again for ${whose}`, async () => {
     await using world = await virtual({ strict: true });
     const [{ clock, q }, stop] = [world, new AbortController()];
     const policy = { keepResultMs: 600_000, retry: { attempts, minMs: 1, maxMs: 1 } };
@@ -114,7 +115,7 @@ for (const [whose, attempts] of [
     const on = wrapped(q, (inner) => ({
       run: async (...all) => {
         const count = JSON.stringify(all[1]).includes('"is":"failed"') ? ++reports : 0;
-        if (count > 1 && clock.elapsedMs < 3_000)
+        if (count > 1 && clock.elapsedMs < 6_000)
           throw fail("PERMISSION_DENIED", { object: "test", what: "refuses", remedy: "Wait." });
         const reply = await inner.run(...all);
         if (count === 1) throw lostReply();
@@ -126,7 +127,14 @@ for (const [whose, attempts] of [
       { signal: stop.signal, concurrency: 2, onError: () => {} },
     );
     await clock.advance(1_000);
-    if (attempts === 1) assert.ok((await q.queue("q", policy).retry(id)).ok);
+    if (attempts === 1) {
+      const jobs = q.queue("q", policy);
+      const [retried, taken] = await Promise.all([
+        jobs.retry(id),
+        losesClaim && jobs.claim({ claimMs: 1_000 }),
+      ]);
+      assert.ok(retried.ok && (taken === false || taken.jobs.length === 1));
+    }
     await clock.advance(20_000);
     const found = await q.queue("q", policy).get(id);
     assert.deepEqual([found?.state, found?.result], ["done", 2]);

@@ -10,7 +10,6 @@ import { fail, type QuorateError } from "../../base/errors.ts";
 import { type Cancel, REAL_IO_REMEDY } from "../../base/ports/clock.ts";
 import { plural } from "../../base/plural.ts";
 import type { DiagnosticEvents } from "../../contract/diagnostics.ts";
-import { epochOf } from "../../contract/epoch.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { type Failure, LOST_ERROR } from "./attempt-history.ts";
 import { type Claim, HandlerSignal } from "./claim.ts";
@@ -66,8 +65,6 @@ export class Attempt<T extends Task, J, D> {
   /** The error of a last attempt, until the backend has answered its report. */
   #untold: { readonly thrown: unknown } | undefined;
   #isReclaimed = false;
-  /** The epoch of the latest claim. */
-  #epoch: number;
   #isMuted = false;
   #hasReturned = false;
   #cancelTimeout: Cancel | undefined;
@@ -76,7 +73,6 @@ export class Attempt<T extends Task, J, D> {
 
   constructor(context: AttemptContext<T, J, D>, task: T, claimedAt = 0) {
     [this.#context, this.task, this.claimedAt] = [context, task, claimedAt];
-    this.#epoch = epochOf(context.on.layer);
   }
 
   get hasStarted(): boolean {
@@ -141,22 +137,17 @@ export class Attempt<T extends Task, J, D> {
     return isCausedBy(reason, thrown);
   }
 
-  /**
-   * Reports whether `task` shows that this failure has counted, although no reply has said so. Otherwise
-   * its work could return only because the claim has expired, or the store has lost writes.
-   */
-  isRetriedBy({ attempt, lost = 0 }: T): boolean {
-    if (this.outcome?.is !== "failed") return false;
-    const { attempt: before, lost: lostBefore = 0 } = this.task;
-    if (attempt - lost > before - lostBefore) return true;
-    // An operator's retry resets both counts.
-    return lost <= lostBefore && this.#epoch === epochOf(this.#context.on.layer);
+  /** Reports whether `task` shows that this failure has counted, although no reply has said so. */
+  isRetriedBy({ attempt, lost = 0, resets }: T): boolean {
+    const before = this.task.attempt - (this.task.lost ?? 0);
+    return (
+      this.outcome?.is === "failed" && (attempt - lost > before || resets !== this.task.resets)
+    );
   }
 
   /** Continues under a new claim on the same work, so that the work does not run twice. */
   reclaim(task: T): void {
     [this.task, this.isHeld, this.#isReclaimed] = [task, true, true];
-    this.#epoch = epochOf(this.#context.on.layer);
     if (this.outcome?.is === "lost") this.outcome = { is: "release" };
     this.#prepared?.onReclaim?.(task);
   }

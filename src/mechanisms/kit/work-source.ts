@@ -38,6 +38,8 @@ export interface Task extends Traceable, Bulky {
   readonly isBatch?: boolean | undefined;
   /** The number of earlier claims that were lost. */
   readonly lost?: number | undefined;
+  /** How often an operator's retry has reset `attempt` and `lost`. */
+  readonly resets?: number | undefined;
   /** True if the work fails for good when this claim is lost too. */
   readonly isLastClaim: boolean;
   readonly timeoutMs?: number | undefined;

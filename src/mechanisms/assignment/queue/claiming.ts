@@ -37,6 +37,7 @@ export interface ClaimedJob extends Pick<
 > {
   readonly name: string;
   readonly editedAt?: Job["editedAt"];
+  readonly resets?: Job["resets"];
   /** The revision of the claim. */
   readonly claim: number;
   readonly attempt: number;
@@ -92,6 +93,7 @@ export function claimedJob(
     key: job.key,
     addedAt,
     editedAt: job.editedAt,
+    resets: job.resets,
     plannedAt,
     timeoutMs,
     traceparent,

@@ -185,6 +185,8 @@ export interface Job {
   readonly addedAt: number;
   /** When `retry` last replaced the payload. Each edit gets a later time. */
   readonly editedAt?: number | undefined;
+  /** How often `retry` has requeued the job, and so reset its attempts. */
+  readonly resets?: number | undefined;
   /** The instants of earlier notices that have no copy of the payload. See `notices.ts`. */
   readonly unreported?: readonly number[] | undefined;
   /** The end of the delay that it was added with. */
@@ -327,6 +329,7 @@ const jobFields: is.FieldsOf<Omit<Job, "isUnreadable">> = {
   keep: is.list(is.durationMs, 2),
   addedAt: is.instantMs,
   editedAt: is.optional(is.number),
+  resets: is.optional(is.count),
   unreported: is.optional(is.list(is.instantMs, UNREPORTED_MAX)),
   dueAt: is.optional(is.number),
   demotedAt: is.optional(is.instantMs),

@@ -688,7 +688,8 @@ function retry(jobs: Jobs, name: string, edit?: JobRequest, childrenFirst = fals
   jobs.removeEntry(found);
   if (edit !== undefined) Object.assign(job, editJob(jobs, found, edit).job);
   else {
-    Object.assign(job, { unreported: keepNoticesThroughRetry(jobs, name, found.job, false) });
+    const unreported = keepNoticesThroughRetry(jobs, name, found.job, false);
+    Object.assign(job, { unreported, resets: (job.resets ?? 0) + 1 });
     jobs.putJob(name, job);
   }
   const tries = { count: 0, history, wasClaimed, tenant: job.tenant, dueAt: jobs.tx.now };

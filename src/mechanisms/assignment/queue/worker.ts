@@ -175,6 +175,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
         id,
         attempt,
         lost,
+        resets: job.resets,
         worker,
         tokenBase,
         bulk,
