@@ -181,3 +181,35 @@ test("[PROC-SPARE] after a long renewal, the claims of a saga's worker still exp
   await clock.runUntil(done);
   await clock.advance(120_000);
 });
+
+test("[WRK-22] the error of a handler from before an operator's retry does not use up that retry", async () => {
+  await using world = await virtual();
+  const [{ clock, q }, stop] = [world, new AbortController()];
+  const policy = { keepResultMs: 600_000, claimMs: 1_000, retry: { attempts: 1 } };
+  const jobs = q.queue("q", policy);
+  const { id } = await jobs.add(0);
+  let [isCutOff, runs] = [false, 0];
+  const on = wrapped(q, (inner) => ({
+    run: (...all) => (isCutOff ? Promise.reject(lostReply()) : inner.run(...all)),
+  }));
+  const { done } = queue(on, "q", policy).work(
+    async () => {
+      if (++runs > 1) return runs;
+      await clock.sleep(30_000);
+      throw new Error("stale");
+    },
+    { signal: stop.signal, concurrency: 2, onError: () => {} },
+  );
+  await clock.advance(100);
+  isCutOff = true;
+  await clock.advance(5_000);
+  const [claim] = (await jobs.claim()).jobs;
+  await jobs.fail(claim?.claimId ?? "", "no", { final: true });
+  assert.ok((await jobs.retry(id)).ok);
+  isCutOff = false;
+  await clock.advance(40_000);
+  const found = await jobs.get(id);
+  assert.deepEqual([found?.state, found?.result], ["done", 2]);
+  stop.abort();
+  await clock.runUntil(done);
+});

@@ -65,6 +65,8 @@ export class Attempt<T extends Task, J, D> {
   /** The error of a last attempt, until the backend has answered its report. */
   #untold: { readonly thrown: unknown } | undefined;
   #isReclaimed = false;
+  /** True if an operator has retried the work since this attempt began. Its error then does not count. */
+  #isOutdated = false;
   #isMuted = false;
   #hasReturned = false;
   #cancelTimeout: Cancel | undefined;
@@ -147,6 +149,7 @@ export class Attempt<T extends Task, J, D> {
 
   /** Continues under a new claim on the same work, so that the work does not run twice. */
   reclaim(task: T): void {
+    this.#isOutdated ||= this.hasStarted && task.resets !== this.task.resets;
     [this.task, this.isHeld, this.#isReclaimed] = [task, true, true];
     if (this.outcome?.is === "lost") this.outcome = { is: "release" };
     this.#prepared?.onReclaim?.(task);
@@ -163,6 +166,10 @@ export class Attempt<T extends Task, J, D> {
 
   /** Ends the attempt with an error, or replaces its outcome. Passes the error on to the user. */
   fail(thrown: unknown): void {
+    if (this.#isOutdated && this.outcome === undefined) {
+      this.end({ is: "release" });
+      return void this.#tell(thrown, false);
+    }
     const failure = failureOf(thrown);
     if (this.outcome === undefined) this.end(failure);
     else this.outcome = failure;

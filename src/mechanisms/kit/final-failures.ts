@@ -42,8 +42,10 @@ export class FinalFailures<T extends Task, J, D> {
     for (const id of told) this.#told.delete(id);
     if (this.#told.size > 0) this.#flush();
     for (const failure of failures) {
-      const { key, attempt } = failure.task;
-      const own = sent.find(({ task }) => task.key === key && task.attempt === attempt);
+      const { key, attempt, resets } = failure.task;
+      const own = sent.find(
+        ({ task }) => task.key === key && task.attempt === attempt && task.resets === resets,
+      );
       void this.#tell(failure, own ?? new Attempt(this.#context, failure.task));
     }
     for (const attempt of sent) attempt.tellUnconfirmed();

@@ -48,6 +48,7 @@ const noticeSchema = is.shape({
   attempts: is.count,
   addedAt: is.instantMs,
   editedAt: is.optional(is.number),
+  resets: is.optional(is.count),
   plannedAt: is.optional(is.instantMs),
   id: is.optional(is.bytes),
   tenant: is.optional(is.bytes),
@@ -77,7 +78,14 @@ export function addNotice(jobs: Jobs, name: string, job: Job, tries: Tries): boo
   const payloadBytes = isOutlasted && isKept(job) ? job.payloadBytes : undefined;
   const copy = isOutlasted && payloadBytes === undefined ? copyOf(jobs, name, job) : undefined;
   const facts = { attempt, attempts, addedAt, editedAt: job.editedAt, plannedAt, id, tenant, key };
-  const notice: Notice = { payloadBytes, error, ...facts, copy, worker: reporter?.worker };
+  const notice: Notice = {
+    payloadBytes,
+    error,
+    ...facts,
+    resets: job.resets,
+    copy,
+    worker: reporter?.worker,
+  };
   const rest = noticeOf(name, job, tx.now + (keep[1] ?? 0));
   jobs.putJson(NOTICES + rest, notice);
   // A notice that outlasts its job needs its own deadline. Other notices are deleted with the job.
