@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import {
   chmodSync,
+  linkSync,
   lstatSync,
   mkdirSync,
   mkdtempSync,
@@ -13,7 +14,9 @@ import {
   writeFileSync,
 } from "node:fs";
 import { spawn } from "node:child_process";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
@@ -122,6 +125,24 @@ describe("directory lock", () => {
     const lock = await mustLock(at("data"));
     assert.deepEqual(sockets("data"), ["serving.3", "serving.4"]);
     await lock.release();
+  });
+
+  test("[EXC-2] a holder that dies before it accepts a connection counts as gone", async (t) => {
+    /** Starts a holder that stops listening once the next connection is in its backlog. */
+    const startDyingHolder = async (name: string): Promise<void> => {
+      mkdirSync(at(name));
+      const holder = createServer().listen(at(`${name}/socket`));
+      await once(holder, "listening");
+      linkSync(at(`${name}/socket`), at(`${name}/serving.1`));
+      const die = (): void => queueMicrotask(() => holder.close());
+      subscribe("net.client.socket", die);
+      t.after(() => unsubscribe("net.client.socket", die));
+    };
+    await startDyingHolder("a");
+    await (await mustLock(at("a"))).release();
+    await startDyingHolder("b");
+    const ignore = textHandler(() => {});
+    assert.equal(await connectToHolder(at("b"), ignore), undefined);
   });
 
   test("[EXC-2] releasing the lock leaves a plain file and no socket, so the directory can be copied", async () => {

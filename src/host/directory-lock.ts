@@ -171,7 +171,8 @@ async function highestNumber(root: string): Promise<number> {
 /**
  * Connects to `serving.N`. Returns the socket, or the reason why the connection failed:
  * - `gone`: no process is listening.
- * - `moved`: the file was removed, because a higher number has replaced it.
+ * - `moved`: a higher number has replaced the file, or the holder stopped listening before it
+ *   accepted the connection. The caller must look again.
  * - `busy`: the listen backlog is full.
  * - `forbidden`: the socket belongs to another user.
  */
@@ -195,6 +196,7 @@ async function probe(
     case "ENOTSOCK":
       return "gone";
     case "ENOENT":
+    case "ECONNRESET":
       return "moved";
     case "EAGAIN":
       return "busy";

@@ -358,13 +358,13 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
 
   test("[EXC-7] [ATT-2] node:cluster workers share a directory and continue after the serving worker is killed", async () => {
     const worker = join(import.meta.dirname, "worker.js");
-    const child = spawn(process.execPath, [worker, directory, "4", "15"], {
-      stdio: ["ignore", "pipe", "inherit"],
-    });
+    const child = spawn(process.execPath, [worker, directory, "4", "15"]);
     children.push(child);
+    let errors = "";
+    child.stderr.on("data", (part: Buffer) => (errors += part.toString()));
     const [printed] = (await once(child.stdout, "data")) as [Buffer];
     const { heard, count } = JSON.parse(printed.toString()) as { heard: number; count: number };
-    assert.ok(heard >= 45, `the surviving three counted 15 each: ${heard}`);
+    assert.ok(heard >= 45, `the surviving three counted 15 each: ${heard}\n${errors}`);
     // The killed worker may have written its last increment without reporting it.
     assert.ok(
       count === heard || count === heard + 1,
