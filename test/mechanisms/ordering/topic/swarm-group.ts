@@ -1,6 +1,6 @@
 /** The workers of one group in the topic's swarm, and the promises that their handlers can check. */
 import * as z from "zod";
-import { define, JobError, type RunningEvent } from "../../../../src/sdk/index.ts";
+import { define, JobError, QuorateError, type RunningEvent } from "../../../../src/sdk/index.ts";
 import type { Process, World } from "../../swarm/world.ts";
 import { type Payload, RELEASES, type TopicProgram, type WorkerOptions } from "./swarm-program.ts";
 
@@ -13,7 +13,10 @@ export interface History {
   failures: number;
   /** True if a handler has done its part. With `transact`, only the stored effect counts. */
   hasRun: boolean;
-  /** True if an operator has skipped or discarded it, or has reset the group past it. */
+  /**
+   * True if an operator has skipped or discarded it, or has reset the group past it. Also true if
+   * its handler has ignored the timeout of its transaction.
+   */
   isDropped: boolean;
   wasRedriven: boolean;
   /** The start of the last call that has succeeded, and of the last whose error was final. */
@@ -190,7 +193,11 @@ export class Group {
       async (tx) => tx.put(key, String(Number((await tx.get(key))?.value ?? 0) + 1)),
       { includeEarlier },
     );
-    if (transact === "unawaited") return void committing.catch(() => {});
+    if (transact === "unawaited")
+      // "If the handler catches its error and returns, the event is done without it."
+      return void committing.catch((error: unknown) => {
+        if (QuorateError.is(error, "TIMEOUT")) history.isDropped = true;
+      });
     world.note(`transaction of ${id}`, await committing);
     if (payload.throwsAfter && !this.#healed.aborted) throw new Error("after its transaction");
   }
