@@ -6,7 +6,7 @@ import { fail } from "../base/errors.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import { fetchPost } from "../host/fetch.ts";
+import { httpPost } from "../host/http-post.ts";
 import { KEYSPACE_PATH } from "../wire/http/messages.ts";
 import {
   parseCredentials,
@@ -31,7 +31,11 @@ export async function openOverHttp(
   if (parsed === undefined || !/^(\?accept=[\w-]+)?$/.test(parsed.search) || parsed.hash !== "")
     throw invalid("is not a host with a path", "Give a URL such as https://example.com/quorate.");
   const address = parsed.origin + parsed.pathname.replace(/\/+$/, "") + KEYSPACE_PATH;
-  const post = fetchPost(address, authorizationOf(parsed, options, invalid));
+  const authorization = authorizationOf(parsed, options, invalid);
+  const post = httpPost(address, {
+    "content-type": "application/json",
+    ...(authorization !== undefined && { authorization }),
+  });
   return await openHttp({ post, clock: hostClock, entropy: hostEntropy, label, callsMax }, signal);
 }
 
@@ -54,7 +58,7 @@ function authorizationOf(
   if (credentials !== undefined)
     return `Basic ${toBase64(utf8(`${credentials.user}:${credentials.password}`))}`;
   if (token === undefined) return undefined;
-  // `fetch` would refuse such a header, and quote it in its error.
+  // The HTTP client would refuse such a header, and might quote it in its error.
   if (!/^[!-~]+$/.test(token))
     throw invalid("has a token that is empty or not printable ASCII", "Remove any white space.");
   return `Bearer ${token}`;

@@ -88,7 +88,7 @@ class Http implements keyspace.Keyspace {
   readonly #options: HttpOptions;
   readonly #admission: Admission;
   readonly #link: Link;
-  /** Limits the calls in flight, because `fetch` opens a connection for each. */
+  /** Limits the calls in flight, because each needs a connection of its own. */
   readonly #limiter: Limiter;
   readonly #urgentLimiter: Limiter;
   readonly #closing = new AbortController();

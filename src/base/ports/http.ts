@@ -21,3 +21,8 @@ export interface HttpResponse {
 
 /** Rejects with `HttpFault`. Aborting `signal` frees the connection, unless the body has ended. */
 export type HttpPost = (json: string, signal: AbortSignal) => Promise<HttpResponse>;
+
+/** Returns the `type` of a response that has this Content-Type header. */
+export function mediaType(header: string | null | undefined): string {
+  return (header ?? "").replace(/;.*/, "").trim().toLowerCase();
+}

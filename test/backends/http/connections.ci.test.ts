@@ -1,0 +1,140 @@
+/** Tests how the HTTP backend opens, reuses and replaces its connections on Node. */
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { mkdtempDisposableSync, readFileSync } from "node:fs";
+import http from "node:http";
+import { createSecureServer, type Http2ServerRequest, type Http2ServerResponse } from "node:http2";
+import {
+  type AddressInfo,
+  connect as dial,
+  createServer,
+  type Server,
+  type Socket,
+} from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { text as readText } from "node:stream/consumers";
+import { after, describe, test, type TestContext } from "node:test";
+import { setDefaultCACertificates } from "node:tls";
+import { failsWith } from "../../../src/conformance/keyspace/fixture.ts";
+import { protocolHandler } from "../../../src/protocol/handler.ts";
+import { connect } from "../../../src/sdk/index.ts";
+import { Authority, noOpenssl } from "../../server/authority.ts";
+import { byToken, handling, listen } from "./gateway.ts";
+
+const TOKEN = "write.a";
+const store = await connect("memory:");
+after(() => store.close());
+
+/** Listens until the test ends, and returns the port. */
+async function portOf(t: TestContext, server: Server): Promise<number> {
+  server.on("connection", (socket: Socket) => t.after(() => socket.destroy()));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  return (server.address() as AddressInfo).port;
+}
+
+function relay(client: Socket, port: number): void {
+  const upstream = dial(port, "127.0.0.1");
+  client.pipe(upstream).pipe(client);
+  for (const each of [client, upstream]) each.on("error", () => {});
+}
+
+/** Starts a gateway that offers HTTP/2 and HTTP/1.1 over TLS, and returns its port. */
+async function startGateway(t: TestContext, beforeReply = (): void => {}): Promise<number> {
+  using folder = mkdtempDisposableSync(join(tmpdir(), "quorate-gateway-"));
+  const authority = new Authority(join(folder.path, "authority"));
+  const { cert, key } = authority.issue("server");
+  setDefaultCACertificates([readFileSync(authority.cert, "utf8")]);
+  const handler = protocolHandler(store, { authorize: byToken });
+  const forward = async (
+    request: Http2ServerRequest,
+    response: Http2ServerResponse,
+  ): Promise<void> => {
+    const headers = { authorization: `Bearer ${TOKEN}`, "content-type": "application/json" };
+    const init = { method: "POST", headers, body: await readText(request) };
+    const reply = await handler.fetch(new Request(`http://gateway${request.url}`, init));
+    const text = await reply.text();
+    beforeReply();
+    response.writeHead(reply.status, Object.fromEntries(reply.headers)).end(text);
+  };
+  const tls = { cert: readFileSync(cert), key: readFileSync(key), allowHTTP1: true };
+  return await portOf(
+    t,
+    createSecureServer(tls, (...both) => void forward(...both)),
+  );
+}
+
+test("[HTB-1] a write does not use a connection that the gateway has just closed", async (t) => {
+  const gateway = await listen(handling(store));
+  t.after(() => gateway.close());
+  await using q = await connect(gateway.url(TOKEN));
+  for (let value = 1; value <= 5; value++) {
+    // The client cannot react before the write, as if its event loop were blocked.
+    gateway.cut();
+    assert.deepEqual(await q.counter("closed").add(1), { ok: true, value });
+  }
+});
+
+describe("over TLS", { skip: noOpenssl(), timeout: 120_000 }, () => {
+  /** Returns a client whose new connections pass through `route.accept`. */
+  async function behindBalancer(t: TestContext) {
+    const [port, open] = [await startGateway(t, () => route.beforeReply()), [] as Socket[]];
+    const pass = (socket: Socket): void => relay(socket, port);
+    const route = { accept: pass, beforeReply: (): void => {} };
+    const balancer = createServer((socket) => (open.push(socket), route.accept(socket)));
+    const q = await connect(`https://${TOKEN}@127.0.0.1:${await portOf(t, balancer)}`);
+    t.after(() => q.close());
+    return { q, open, route, pass };
+  }
+
+  test("[HTB-3] a dead connection is replaced, even if the application has wrapped fetch", async (t) => {
+    const own = fetch;
+    globalThis.fetch = (...all) => own(...all);
+    t.after(() => void (globalThis.fetch = own));
+    const { q, open } = await behindBalancer(t);
+    await q.kv.put("wrapped", "value");
+    for (const socket of open) socket.unpipe().resume();
+    // Each dead connection costs one call.
+    for (let dead = open.length; dead > 0; dead--)
+      await q.kv.get("wrapped", { timeoutMs: 200 }).catch(() => {});
+    assert.equal((await q.kv.get("wrapped"))?.value, "value");
+  });
+
+  const HANDSHAKES: Readonly<Record<string, (socket: Socket) => void>> = {
+    "is reset": (socket) => socket.once("data", () => socket.resetAndDestroy()),
+    hangs: (socket) => socket.on("error", () => {}).resume(),
+  };
+  for (const [name, fault] of Object.entries(HANDSHAKES))
+    test(`[HTB-1] a write is sent again if its handshake ${name}`, async (t) => {
+      const { q, open, route, pass } = await behindBalancer(t);
+      route.accept = (socket) => (fault(socket), (route.accept = pass));
+      for (const socket of open) socket.destroy();
+      const added = await q.counter(name).add(1, { timeoutMs: 60_000 });
+      assert.deepEqual([added, route.accept], [{ ok: true, value: 1 }, pass]);
+    });
+
+  test("[HTB-2] a write whose new connection breaks after the handshake is indefinite", async (t) => {
+    const { q, open, route } = await behindBalancer(t);
+    route.beforeReply = () => open.at(-1)?.resetAndDestroy();
+    for (const socket of open) socket.destroy();
+    await failsWith(q.counter("broken").add(1), "UNAVAILABLE", "indefinite");
+    assert.equal(await store.namespace("a").counter("broken").get(), 1);
+  });
+
+  test("requests pass through the proxy that Node is set to use", async (t) => {
+    const port = await startGateway(t);
+    const asked = new Set<string | undefined>();
+    const proxy = http.createServer().on("connect", ({ url }, socket: Socket) => {
+      asked.add(url);
+      socket.write("HTTP/1.1 200 OK\r\n\r\n");
+      relay(socket, port);
+    });
+    t.after(
+      http.setGlobalProxyFromEnv({ HTTPS_PROXY: `http://127.0.0.1:${await portOf(t, proxy)}` }),
+    );
+    await using q = await connect(`https://${TOKEN}@127.0.0.1:1`);
+    assert.deepEqual(await q.counter("proxied").add(1), { ok: true, value: 1 });
+    assert.deepEqual([...asked], ["127.0.0.1:1"]);
+  });
+});
