@@ -9,6 +9,7 @@ import {
 } from "../base/ports/network.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import { openInRotation } from "./address-rotation.ts";
+import { hostClock } from "./clock.ts";
 import { closeGracefully } from "./graceful-close.ts";
 
 /** The idle time before the operating system sends a TCP keepalive probe. */
@@ -39,7 +40,9 @@ export function streamOf(
   socket.on("error", (error) => {
     reason = error;
   });
-  socket.on("close", () => handler.closed(reason));
+  // A caller that has awaited something may have missed the socket's "close" event.
+  if (socket.destroyed) hostClock.soon(() => handler.closed(reason));
+  else socket.on("close", () => handler.closed(reason));
   return stream;
 }
 
