@@ -65,3 +65,12 @@ test("[EXE-35] smaller rounds between its attempts do not cost a kept round", as
     assert.deepEqual(await send(LARGE), [size]);
   }
 });
+
+test("[EXE-35] a smaller round replaces a kept one that has not been tried for 5 s", async () => {
+  await using world = await virtual();
+  const [send, small] = [sender(world), "b".repeat(30_000)];
+  await send(LARGE);
+  assert.deepEqual([await send(small), await send(small)], [[30], [30]]);
+  await world.clock.advance(5_000);
+  assert.deepEqual([await send(small), await send(small)], [[30], [0]]);
+});

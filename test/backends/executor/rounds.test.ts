@@ -199,17 +199,18 @@ test("[EXE-29] a stream of calls that time out on their way starves no large out
   assert.ok(isDone);
 });
 
-test("[EXE-29] a slow upload that keeps being refused does not take the commit lock", async () => {
-  const scene = new Scene();
-  const client = scene.addClient(NEVER);
-  await scene.finish(client.runner.run(append, "small"));
-  scene.delayMs = () => 600;
-  client.requests.length = 0;
-  client.runner.run(append, "x".repeat(300 << 10), { timeoutMs: 60_000 }).catch(() => {});
-  for (let at = 0; at < 80; at++) {
-    scene.store.write("log" as Bytes, `${at}` as Bytes);
-    await scene.run(100);
-  }
-  assert.ok(client.requests.length > 4);
-  assert.deepEqual(new Set(client.requests), new Set(["commit"]));
-});
+for (const kib of [20, 300])
+  test(`[EXE-29] a slow upload of ${kib} KiB that keeps being refused does not take the commit lock`, async () => {
+    const scene = new Scene();
+    const client = scene.addClient(NEVER);
+    await scene.finish(client.runner.run(append, "small"));
+    scene.delayMs = () => 600;
+    client.requests.length = 0;
+    client.runner.run(append, "x".repeat(kib << 10), { timeoutMs: 60_000 }).catch(() => {});
+    for (let at = 0; at < 80; at++) {
+      scene.store.write("log" as Bytes, `${at}` as Bytes);
+      await scene.run(100);
+    }
+    assert.ok(client.requests.length > 4);
+    assert.deepEqual(new Set(client.requests), new Set(["commit"]));
+  });

@@ -122,3 +122,30 @@ test("[EXE-36] a slow client skips changes that fill its link, even if it reads 
     assert.equal(client.syncedChanges - before, expected);
   }
 });
+
+test("[EXE-36] a client that skips the changes follows a chain of reads without the lock or its neighbours", async () => {
+  const scene = new Scene({ changesMax: 512 });
+  const client = await scene.addExecutor();
+  client.downloadsSlowly = true;
+  for (let n = 0; n < 300; n++)
+    scene.store.write(`chain/${n}` as Bytes, `chain/${n + 50}` as Bytes);
+  await scene.call(client, [{ verb: "get", key: "n" }]);
+  await scene.run(200);
+  const [sync, locks, pages] = [client.sync.bind(client), [] as boolean[], [] as number[]];
+  client.sync = (request, takesLock) => {
+    locks.push(takesLock);
+    pages.push(...request.scans.map(({ limit = Infinity }) => limit));
+    return sync(request, takesLock);
+  };
+  const follow = procedure(
+    "test/follow@1",
+    (tx) => {
+      let key = "chain/0" as Bytes;
+      for (let kv = tx.get(key); kv !== undefined; kv = tx.get(key)) key = kv.value;
+      return key;
+    },
+    String,
+  );
+  assert.equal((await scene.finish(client.runner.run(follow, null))).result, "chain/300");
+  assert.deepEqual([new Set(locks), new Set(pages)], [new Set([false]), new Set([1])]);
+});
