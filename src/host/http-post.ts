@@ -1,43 +1,71 @@
 /**
- * Implements the HTTP port with Node's HTTP/1.1 client and its global agents.
+ * Implements the HTTP port with Node's HTTP/1.1 client. Node's `fetch` negotiates HTTP/2. There an
+ * abort ends only its stream, so each retry would use the same dead connection.
  *
- * Node's `fetch` is no alternative, because it negotiates HTTP/2. There an abort ends only its
- * stream, so each retry would use the same dead connection.
+ * Invariants:
+ * - I1 A request counts as unsent only until it has an open connection to the server.
+ * - I2 An abort ends the request at once, even while a proxy's tunnel is still opening.
+ * - I3 Of the global agent's settings, only the proxy applies. Its limit on sockets would make
+ *   heartbeats wait behind watches, and its TLS options may be meant for another service.
  */
 import http, { type IncomingMessage } from "node:http";
 import https from "node:https";
+import type { Duplex } from "node:stream";
 import { type HttpPost, mediaType } from "../base/ports/http.ts";
+import { onAbort } from "../base/ports/on-abort.ts";
 import { hostClock } from "./clock.ts";
+import { fetchPost } from "./fetch-post.ts";
 import { httpFault } from "./http-fault.ts";
 
 const CONNECT_MS = 10_000;
+/** Many servers close a connection that has been idle for 5 s. The client must close it first. */
+const IDLE_MS = 4_000;
 
 /** `url` must not contain credentials, because an error may quote it. */
 export function httpPost(url: string, given: Readonly<Record<string, string>>): HttpPost {
+  // Deno's `node:http` repeats a POST whose connection breaks. Bun's can throw an uncaught error after an abort.
+  if ("deno" in process.versions || "bun" in process.versions) return fetchPost(url, given);
   const client = url.startsWith("https:") ? https : http;
   // Some firewalls refuse a request without a user agent.
-  const headers = { ...given, "user-agent": "quorate" };
+  const headers = { ...given, "accept-encoding": "identity", "user-agent": "quorate" };
+  const { proxyEnv } = (client.globalAgent as { options?: http.AgentOptions }).options ?? {};
+  const agent = new client.Agent({ keepAlive: true, timeout: IDLE_MS, proxyEnv });
+  // The agent opens a socket during `request`, but hands it over only after its tunnel is open.
+  const opened: (Duplex | null | undefined)[] = [];
+  const open = agent.createConnection.bind(agent);
+  agent.createConnection = (...all) => (opened[0] = open(...all));
+
   return (body, signal) =>
     new Promise((resolve, reject) => {
-      /** Stays undefined for a connection that existed before, or that a proxy's agent opens. */
-      let isConnecting: boolean | undefined;
-      const request = client.request(url, { method: "POST", headers, signal }, (response) => {
+      const request = client.request(url, { method: "POST", headers, agent }, (response) => {
         const type = mediaType(response.headers["content-type"]);
         resolve({ status: response.statusCode ?? 0, type, body: textOf(response, signal) });
       });
+      const ownSocket = opened.pop();
+      let isUnsent = true;
+      const end = (error: unknown): void => {
+        cancelTimer();
+        reject(httpFault(error, isUnsent));
+        request.destroy();
+        if (isUnsent) ownSocket?.destroy();
+      };
+      const cancelTimer = hostClock.after(CONNECT_MS, () =>
+        end(new Error(`no connection within ${CONNECT_MS} ms`)),
+      );
+      const onConnected = (): void => {
+        isUnsent = false;
+        cancelTimer();
+      };
+      const stopListening = onAbort(signal, () => end(signal.reason));
       request.on("socket", (socket) => {
-        if (!socket.connecting) return;
-        isConnecting = true;
-        const cancel = hostClock.after(CONNECT_MS, () =>
-          request.destroy(new Error(`no connection within ${CONNECT_MS} ms`)),
-        );
-        request.on("close", cancel);
-        socket.once("encrypted" in socket ? "secureConnect" : "connect", () => {
-          isConnecting = false;
-          cancel();
-        });
+        if (!socket.connecting) return onConnected();
+        socket.once(client === https ? "secureConnect" : "connect", onConnected);
       });
-      request.on("error", (error) => reject(httpFault(error, isConnecting)));
+      request.on("error", end).on("close", () => {
+        stopListening();
+        // A response with status 101 causes neither a callback nor an error.
+        reject(httpFault(new Error("the connection closed"), false));
+      });
       request.end(body);
     });
 }

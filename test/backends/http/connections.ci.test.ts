@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { mkdtempDisposableSync, readFileSync } from "node:fs";
 import http from "node:http";
 import { createSecureServer, type Http2ServerRequest, type Http2ServerResponse } from "node:http2";
+import https from "node:https";
 import {
   type AddressInfo,
   connect as dial,
@@ -23,6 +24,7 @@ import { Authority, noOpenssl } from "../../server/authority.ts";
 import { byToken, handling, listen } from "./gateway.ts";
 
 const TOKEN = "write.a";
+const TUNNEL_OPEN = "HTTP/1.1 200 OK\r\n\r\n";
 const store = await connect("memory:");
 after(() => store.close());
 
@@ -76,6 +78,25 @@ test("[HTB-1] a write does not use a connection that the gateway has just closed
   }
 });
 
+test("[HTB-7] watches do not block calls, whatever limit the global agent has", async (t) => {
+  const gateway = await listen(handling(store));
+  t.after(() => gateway.close());
+  http.globalAgent.maxSockets = 1;
+  t.after(() => (http.globalAgent.maxSockets = Infinity));
+  await using q = await connect(gateway.url(TOKEN));
+  await q.kv.put("limited", "first");
+  await using changes = q.kv.watch("limited", { fromRevision: 1 });
+  await changes.next();
+  await q.kv.put("limited", "value");
+  assert.equal((await q.kv.get("limited"))?.value, "value");
+});
+
+test("[HTB-6] connect fails if the server switches protocols", { timeout: 30_000 }, async (t) => {
+  const reply = "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n";
+  const server = createServer((socket) => socket.once("data", () => socket.write(reply)));
+  await failsWith(connect(`http://127.0.0.1:${await portOf(t, server)}`), "UNAVAILABLE");
+});
+
 describe("over TLS", { skip: noOpenssl(), timeout: 120_000 }, () => {
   /** Returns a client whose new connections pass through `route.accept`. */
   async function behindBalancer(t: TestContext) {
@@ -122,19 +143,43 @@ describe("over TLS", { skip: noOpenssl(), timeout: 120_000 }, () => {
     assert.equal(await store.namespace("a").counter("broken").get(), 1);
   });
 
-  test("requests pass through the proxy that Node is set to use", async (t) => {
-    const port = await startGateway(t);
-    const asked = new Set<string | undefined>();
-    const proxy = http.createServer().on("connect", ({ url }, socket: Socket) => {
-      asked.add(url);
-      socket.write("HTTP/1.1 200 OK\r\n\r\n");
-      relay(socket, port);
+  /** Returns a client behind an outbound proxy. Its new tunnels pass through `route.accept`. */
+  async function behindProxy(t: TestContext) {
+    const [port, open] = [await startGateway(t), [] as Socket[]];
+    const pass = (socket: Socket): void => (socket.write(TUNNEL_OPEN), relay(socket, port));
+    const route = { accept: pass };
+    const proxy = http.createServer().on("connect", (_, socket: Socket) => {
+      open.push(socket);
+      route.accept(socket);
     });
-    t.after(
-      http.setGlobalProxyFromEnv({ HTTPS_PROXY: `http://127.0.0.1:${await portOf(t, proxy)}` }),
-    );
-    await using q = await connect(`https://${TOKEN}@127.0.0.1:1`);
-    assert.deepEqual(await q.counter("proxied").add(1), { ok: true, value: 1 });
-    assert.deepEqual([...asked], ["127.0.0.1:1"]);
+    const HTTPS_PROXY = `http://127.0.0.1:${await portOf(t, proxy)}`;
+    t.after(http.setGlobalProxyFromEnv({ HTTPS_PROXY }));
+    // Only the proxy can reach this port.
+    const q = await connect(`https://${TOKEN}@127.0.0.1:1`);
+    t.after(() => q.close());
+    return { q, open, route, pass };
+  }
+
+  const TUNNELS = { "is refused": "HTTP/1.1 503 Unavailable\r\n\r\n", "stays silent": TUNNEL_OPEN };
+  for (const [name, reply] of Object.entries(TUNNELS))
+    test(`[HTB-1] a write is sent again if its tunnel ${name}, and that tunnel is closed`, async (t) => {
+      const { q, open, route, pass } = await behindProxy(t);
+      const closed = Promise.withResolvers<unknown>();
+      route.accept = (socket) => {
+        route.accept = pass;
+        socket.on("end", closed.resolve).on("error", closed.resolve).resume().write(reply);
+      };
+      for (const socket of open) socket.destroy();
+      assert.deepEqual(await q.counter(name).add(1, { timeoutMs: 60_000 }), { ok: true, value: 1 });
+      await closed.promise;
+    });
+
+  test("[HTB-5] the global agent cannot make the client trust a wrong certificate", async (t) => {
+    const port = await startGateway(t);
+    setDefaultCACertificates([]);
+    https.globalAgent.options.rejectUnauthorized = false;
+    t.after(() => delete https.globalAgent.options.rejectUnauthorized);
+    const error = await failsWith(connect(`https://${TOKEN}@127.0.0.1:${port}`), "UNAVAILABLE");
+    assert.match(error.message, /certificate/);
   });
 });

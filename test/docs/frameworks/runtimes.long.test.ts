@@ -1,9 +1,13 @@
 /** Checks the table of docs/guide/runtimes.md with the packed package on Bun and Deno. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync, symlinkSync } from "node:fs";
+import { createSecureServer } from "node:http2";
 import { join } from "node:path";
 import { after, afterEach, before, describe, test } from "node:test";
+import { connect } from "../../../src/sdk/index.ts";
 import { etcdMissing, startEtcd } from "../../backends/etcd/etcd-process.ts";
+import { handling, listen } from "../../backends/http/gateway.ts";
 import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
 import { redisMissing, startRedis } from "../../backends/redis/redis-process.ts";
 import { Authority, noOpenssl } from "../../server/authority.ts";
@@ -41,6 +45,13 @@ const STUBS = {
     while (await dial());
     console.log(await startServer({ dataDir: process.argv[2], listen: "127.0.0.1:0" }).then(() => "opened", ({ code }) => code));
     process.exit();`,
+  // Makes three calls, and prints how each has ended.
+  "faults.mjs": `import { connect } from "quorate";
+    const q = await connect(process.argv[2]);
+    const counter = q.counter("n");
+    for (const call of [() => counter.add(1), () => counter.add(1), () => counter.get()])
+      console.log(await call().then((result) => result.value ?? result, ({ outcome }) => outcome));
+    await q.close();`,
   "member.mjs": `import { setTimeout } from "node:timers/promises";
     import { mesh } from "quorate/mesh";
     const [name, listen, seed] = process.argv.slice(2);
@@ -118,6 +129,40 @@ describe("Bun and Deno", { timeout: 900_000 }, () => {
   for (const runtime of ["Bun", "Deno"] as const) {
     test(`[FRW-7] ${runtime} runs on memory: and file:`, async () => {
       for (const url of ["memory:", `file:./own-${runtime}`]) await check(runtime, url);
+    });
+
+    test(`[HTB-1] ${runtime} does not repeat a write whose reply is lost, and survives an empty 502`, async (t) => {
+      await using store = await connect("memory:");
+      const [handle, counter] = [handling(store), store.namespace("a").counter("n")];
+      let faults = 0;
+      const gateway = await listen((request, response) => {
+        void counter.get().then((count) => {
+          // The handler writes its reply only after it has applied the write.
+          if (count === 1 && faults++ === 0) request.socket.write = () => !request.socket.destroy();
+          if (count === 2 && faults++ === 1) response.writeHead(502, { "content-length": 0 }).end();
+          else handle(request, response);
+        });
+      });
+      t.after(() => gateway.close());
+      const printed = await run(runtime, ["faults.mjs", gateway.url("write.a")]).waitForExit();
+      assert.equal(printed, "1\nindefinite\n2\n");
+    });
+
+    test(`[HTB-3] ${runtime} declines HTTP/2`, { skip: noOpenssl() }, async (t) => {
+      const authority = new Authority(join(project.folder, `http2-${runtime}`));
+      const { cert, key } = authority.issue("server");
+      const tls = { cert: readFileSync(cert), key: readFileSync(key), allowHTTP1: true };
+      const versions: string[] = [];
+      const gateway = createSecureServer(tls, ({ httpVersion }, response) => {
+        versions.push(httpVersion);
+        response.writeHead(401).end("no");
+      });
+      const port = await freePort();
+      await once(gateway.listen(port, "127.0.0.1"), "listening");
+      t.after(() => gateway.close());
+      const env = { NODE_EXTRA_CA_CERTS: authority.cert };
+      await run(runtime, ["faults.mjs", `https://127.0.0.1:${port}`], env).waitForExit(1);
+      assert.deepEqual(versions, ["1.1"]);
     });
 
     test(`[FRW-7] a server on ${runtime} speaks its protocols, and keeps its data after kill -9`, async () => {
