@@ -1,4 +1,4 @@
-/** Implements the HTTP port with `fetch`, for Bun, Deno and the edge runtimes. */
+/** Implements the HTTP port with `fetch`, for Deno and the edge runtimes. */
 import { type HttpPost, mediaType } from "../base/ports/http.ts";
 import { httpFault } from "./http-fault.ts";
 
@@ -12,7 +12,9 @@ export function fetchPost(url: string, headers: Readonly<Record<string, string>>
     try {
       // A redirect would send the body, and perhaps the credentials, to another address.
       const init = { method: "POST", headers, body, signal, redirect: "manual" } as const;
-      const response = await fetch(url, { ...init, ...(client && { client }) });
+      // Deno repeats a POST whose reused connection breaks, unless its body is a stream.
+      const forDeno = Deno && { client, body: new Blob([body]).stream(), duplex: "half" as const };
+      const response = await fetch(url, { ...init, ...forDeno });
       const type = mediaType(response.headers.get("content-type"));
       return { status: response.status, type, body: textOf(response) };
     } catch (error) {

@@ -1,6 +1,7 @@
 /**
  * Implements the HTTP port with Node's HTTP/1.1 client. Node's `fetch` negotiates HTTP/2. There an
- * abort ends only its stream, so each retry would use the same dead connection.
+ * abort ends only its stream, so each retry would use the same dead connection. Bun's `fetch` has
+ * at most 256 requests in flight, so heartbeats would wait behind watches.
  *
  * Invariants:
  * - I1 A request counts as unsent only until it has an open connection to the server.
@@ -21,27 +22,40 @@ const CONNECT_MS = 10_000;
 /** Many servers close a connection that has been idle for 5 s. The client must close it first. */
 const IDLE_MS = 4_000;
 
+/** Maps each global agent to our own. Node replaces the global one when the application sets a proxy. */
+const agents = new WeakMap<object, http.Agent>();
+/** The socket that an agent has just opened. Behind a proxy, the request gets it only after the handshake. */
+let newSocket: Duplex | null | undefined;
+
+function agentOf({ Agent, globalAgent }: typeof http | typeof https): http.Agent {
+  const known = agents.get(globalAgent);
+  if (known !== undefined) return known;
+  const { proxyEnv } = (globalAgent as { options?: http.AgentOptions }).options ?? {};
+  const agent = new Agent({ keepAlive: true, maxSockets: Infinity, timeout: IDLE_MS, proxyEnv });
+  const open = agent.createConnection.bind(agent);
+  agent.createConnection = (...all) => (newSocket = open(...all));
+  agents.set(globalAgent, agent);
+  return agent;
+}
+
 /** `url` must not contain credentials, because an error may quote it. */
 export function httpPost(url: string, given: Readonly<Record<string, string>>): HttpPost {
-  // Deno's `node:http` repeats a POST whose connection breaks. Bun's can throw an uncaught error after an abort.
-  if ("deno" in process.versions || "bun" in process.versions) return fetchPost(url, given);
+  // Deno's `node:http` repeats a POST whose connection breaks.
+  if ("deno" in process.versions) return fetchPost(url, given);
   const client = url.startsWith("https:") ? https : http;
   // Some firewalls refuse a request without a user agent.
   const headers = { ...given, "accept-encoding": "identity", "user-agent": "quorate" };
-  const { proxyEnv } = (client.globalAgent as { options?: http.AgentOptions }).options ?? {};
-  const agent = new client.Agent({ keepAlive: true, timeout: IDLE_MS, proxyEnv });
-  // The agent opens a socket during `request`, but hands it over only after its tunnel is open.
-  const opened: (Duplex | null | undefined)[] = [];
-  const open = agent.createConnection.bind(agent);
-  agent.createConnection = (...all) => (opened[0] = open(...all));
-
   return (body, signal) =>
     new Promise((resolve, reject) => {
-      const request = client.request(url, { method: "POST", headers, agent }, (response) => {
+      // This timeout replaces the agent's shorter one while a tunnel opens.
+      const options = { method: "POST", headers, agent: agentOf(client), timeout: CONNECT_MS };
+      newSocket = undefined;
+      const request = client.request(url, options, (response) => {
+        onConnected();
         const type = mediaType(response.headers["content-type"]);
         resolve({ status: response.statusCode ?? 0, type, body: textOf(response, signal) });
       });
-      const ownSocket = opened.pop();
+      const ownSocket = newSocket as Duplex | null | undefined;
       let isUnsent = true;
       const end = (error: unknown): void => {
         cancelTimer();

@@ -81,14 +81,30 @@ test("[HTB-1] a write does not use a connection that the gateway has just closed
 test("[HTB-7] watches do not block calls, whatever limit the global agent has", async (t) => {
   const gateway = await listen(handling(store));
   t.after(() => gateway.close());
-  http.globalAgent.maxSockets = 1;
-  t.after(() => (http.globalAgent.maxSockets = Infinity));
+  const { globalAgent } = http;
+  Object.assign(http.Agent, { defaultMaxSockets: 1 });
+  http.globalAgent = new http.Agent();
+  t.after(() => {
+    Object.assign(http.Agent, { defaultMaxSockets: Infinity });
+    http.globalAgent = globalAgent;
+  });
   await using q = await connect(gateway.url(TOKEN));
   await q.kv.put("limited", "first");
   await using changes = q.kv.watch("limited", { fromRevision: 1 });
   await changes.next();
   await q.kv.put("limited", "value");
   assert.equal((await q.kv.get("limited"))?.value, "value");
+});
+
+test("[HTB-7] a program that connects again and again leaves few sockets open", async (t) => {
+  const [handle, sockets] = [handling(store), new Set<Socket>()];
+  const gateway = await listen((request, response) => {
+    sockets.add(request.socket);
+    handle(request, response);
+  });
+  t.after(() => gateway.close());
+  for (let left = 20; left > 0; left--) await (await connect(gateway.url(TOKEN))).close();
+  assert.ok([...sockets].filter(({ destroyed }) => !destroyed).length <= 2);
 });
 
 test("[HTB-6] connect fails if the server switches protocols", { timeout: 30_000 }, async (t) => {

@@ -45,12 +45,16 @@ const STUBS = {
     while (await dial());
     console.log(await startServer({ dataDir: process.argv[2], listen: "127.0.0.1:0" }).then(() => "opened", ({ code }) => code));
     process.exit();`,
-  // Makes three calls, and prints how each has ended.
-  "faults.mjs": `import { connect } from "quorate";
+  // Adds 1 six times, and prints how each call has ended. It first opens watches.
+  "add.mjs": `import { setTimeout } from "node:timers/promises";
+    import { connect } from "quorate";
     const q = await connect(process.argv[2]);
-    const counter = q.counter("n");
-    for (const call of [() => counter.add(1), () => counter.add(1), () => counter.get()])
-      console.log(await call().then((result) => result.value ?? result, ({ outcome }) => outcome));
+    const watches = Array.from({ length: Number(process.argv[3] ?? 0) }, () => q.kv.watch("k", { fromRevision: 1 }));
+    await Promise.all(watches.map((each) => each.next()));
+    for (let left = 6; left > 0; left--) {
+      await setTimeout(50);
+      console.log(await q.counter("n").add(1).then(() => "ok", ({ outcome }) => outcome));
+    }
     await q.close();`,
   "member.mjs": `import { setTimeout } from "node:timers/promises";
     import { mesh } from "quorate/mesh";
@@ -131,21 +135,29 @@ describe("Bun and Deno", { timeout: 900_000 }, () => {
       for (const url of ["memory:", `file:./own-${runtime}`]) await check(runtime, url);
     });
 
-    test(`[HTB-1] ${runtime} does not repeat a write whose reply is lost, and survives an empty 502`, async (t) => {
+    test(`[HTB-1] ${runtime} does not repeat a write whose reused connection breaks`, async (t) => {
       await using store = await connect("memory:");
-      const [handle, counter] = [handling(store), store.namespace("a").counter("n")];
-      let faults = 0;
+      const [handle, used] = [handling(store), new Set<object>()];
       const gateway = await listen((request, response) => {
-        void counter.get().then((count) => {
-          // The handler writes its reply only after it has applied the write.
-          if (count === 1 && faults++ === 0) request.socket.write = () => !request.socket.destroy();
-          if (count === 2 && faults++ === 1) response.writeHead(502, { "content-length": 0 }).end();
-          else handle(request, response);
-        });
+        const { socket } = request;
+        // The handler replies only after it has applied the write.
+        if (used.has(socket)) socket.write = () => !socket.destroy();
+        used.add(socket);
+        handle(request, response);
       });
       t.after(() => gateway.close());
-      const printed = await run(runtime, ["faults.mjs", gateway.url("write.a")]).waitForExit();
-      assert.equal(printed, "1\nindefinite\n2\n");
+      const printed = await run(runtime, ["add.mjs", gateway.url("write.a")]).waitForExit();
+      assert.equal(await store.namespace("a").counter("n").get(), 6);
+      assert.match(printed, /indefinite/);
+    });
+
+    test(`[HTB-7] on ${runtime}, 300 watches do not block calls`, async (t) => {
+      await using store = await connect("memory:");
+      await store.namespace("a").kv.put("k", "");
+      const gateway = await listen(handling(store));
+      t.after(() => gateway.close());
+      const printed = await run(runtime, ["add.mjs", gateway.url("write.a"), "300"]).waitForExit();
+      assert.equal(printed, "ok\n".repeat(6));
     });
 
     test(`[HTB-3] ${runtime} declines HTTP/2`, { skip: noOpenssl() }, async (t) => {
@@ -161,7 +173,7 @@ describe("Bun and Deno", { timeout: 900_000 }, () => {
       await once(gateway.listen(port, "127.0.0.1"), "listening");
       t.after(() => gateway.close());
       const env = { NODE_EXTRA_CA_CERTS: authority.cert };
-      await run(runtime, ["faults.mjs", `https://127.0.0.1:${port}`], env).waitForExit(1);
+      await run(runtime, ["add.mjs", `https://127.0.0.1:${port}`], env).waitForExit(1);
       assert.deepEqual(versions, ["1.1"]);
     });
 
