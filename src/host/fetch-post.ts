@@ -1,5 +1,5 @@
-/** Implements the HTTP port with `fetch`, for Deno and the edge runtimes. */
-import { type HttpPost, mediaType } from "../base/ports/http.ts";
+/** Implements the HTTP port with `fetch`, for Deno, older Bun and the edge runtimes. */
+import { type HttpPost, IDLE_MS, mediaType } from "../base/ports/http.ts";
 import { httpFault } from "./http-fault.ts";
 
 const { Deno } = globalThis as { Deno?: { createHttpClient?(options: object): object } };
@@ -7,7 +7,10 @@ const { Deno } = globalThis as { Deno?: { createHttpClient?(options: object): ob
 let denoClient: object | undefined;
 
 export function fetchPost(url: string, headers: Readonly<Record<string, string>>): HttpPost {
-  const client = (denoClient ??= Deno?.createHttpClient?.({ http2: false }));
+  const client = (denoClient ??= Deno?.createHttpClient?.({
+    http2: false,
+    poolIdleTimeout: IDLE_MS,
+  }));
   return async (body, signal) => {
     try {
       // A redirect would send the body, and perhaps the credentials, to another address.

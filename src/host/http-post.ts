@@ -12,15 +12,13 @@
 import http, { type IncomingMessage } from "node:http";
 import https from "node:https";
 import type { Duplex } from "node:stream";
-import { type HttpPost, mediaType } from "../base/ports/http.ts";
+import { type HttpPost, IDLE_MS, mediaType } from "../base/ports/http.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import { hostClock } from "./clock.ts";
 import { fetchPost } from "./fetch-post.ts";
 import { httpFault } from "./http-fault.ts";
 
 const CONNECT_MS = 10_000;
-/** Many servers close a connection that has been idle for 5 s. The client must close it first. */
-const IDLE_MS = 4_000;
 
 /** Maps each global agent to our own. Node replaces the global one when the application sets a proxy. */
 const agents = new WeakMap<object, http.Agent>();
@@ -40,8 +38,9 @@ function agentOf({ Agent, globalAgent }: typeof http | typeof https): http.Agent
 
 /** `url` must not contain credentials, because an error may quote it. */
 export function httpPost(url: string, given: Readonly<Record<string, string>>): HttpPost {
-  // Deno's `node:http` repeats a POST whose connection breaks.
-  if ("deno" in process.versions) return fetchPost(url, given);
+  // Deno's `node:http` repeats a POST whose connection breaks. That of older Bun lacks agents.
+  const isOldBun = /^(0|1\.[0-4])\./.test(process.versions["bun"] ?? "");
+  if (isOldBun || "deno" in process.versions) return fetchPost(url, given);
   const client = url.startsWith("https:") ? https : http;
   // Some firewalls refuse a request without a user agent.
   const headers = { ...given, "accept-encoding": "identity", "user-agent": "quorate" };

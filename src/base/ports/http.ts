@@ -1,5 +1,11 @@
 /** The HTTP client port. It posts JSON to one address, and neither retries nor follows redirects. */
 
+/**
+ * A client closes a connection that has been idle for this long. Many servers do so after 5 s, and
+ * each connection that has died unnoticed would cost a call its timeout.
+ */
+export const IDLE_MS = 4_000;
+
 /** A request that got no response, or a response that was cut. */
 export class HttpFault extends Error {
   override readonly name = "HttpFault";

@@ -5,6 +5,7 @@ import { readFileSync, symlinkSync } from "node:fs";
 import { createSecureServer } from "node:http2";
 import { join } from "node:path";
 import { after, afterEach, before, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../../src/sdk/index.ts";
 import { etcdMissing, startEtcd } from "../../backends/etcd/etcd-process.ts";
 import { handling, listen } from "../../backends/http/gateway.ts";
@@ -149,6 +150,22 @@ describe("Bun and Deno", { timeout: 900_000 }, () => {
       const printed = await run(runtime, ["add.mjs", gateway.url("write.a")]).waitForExit();
       assert.equal(await store.namespace("a").counter("n").get(), 6);
       assert.match(printed, /indefinite/);
+    });
+
+    test(`[HTB-3] ${runtime} closes an idle connection, which may have died unnoticed`, async (t) => {
+      await using store = await connect("memory:");
+      const [handle, closed] = [handling(store), Promise.withResolvers<void>()];
+      const gateway = await listen((request, response) => {
+        request.socket.on("close", () => closed.resolve());
+        handle(request, response);
+      });
+      t.after(() => gateway.close());
+      run(runtime, ["count.mjs", gateway.url("write.a")]);
+      // The gateway itself closes it after 60 s.
+      assert.equal(
+        await Promise.race([closed.promise, sleep(40_000, "open", { ref: false })]),
+        undefined,
+      );
     });
 
     test(`[HTB-7] on ${runtime}, 300 watches do not block calls`, async (t) => {
