@@ -36,6 +36,13 @@ export async function serveKeyspace(exchange: Exchange): Promise<Response> {
       what: "would read stored values in full, but this handler hides some of their fields",
       remedy: "Use credentials that may write, or the routes of the protocol.",
     });
+  if (grant.access === "write" && exchange.request.headers.get("origin") !== null)
+    throw fail("PERMISSION_DENIED", {
+      object: "request",
+      what: "comes from a browser, which repeats a write when its connection breaks",
+      remedy:
+        "Use credentials that may only read. To write, call the protocol with an Idempotency-Key.",
+    });
   const respond = (reply: ServerMessage): Response =>
     new Response(eventsOf(reply, grant.commitment), { headers });
   const message = parse(await exchange.json());

@@ -19,6 +19,7 @@ type Query = Readonly<Record<string, string | number | boolean | undefined>>;
 /** An error of the protocol or of the network. `status` is 0 if there was no response. */
 export class Problem extends Error {
   readonly status: number;
+  readonly code: string | undefined;
   readonly isDefinite: boolean;
   readonly remedy: string | undefined;
 
@@ -26,6 +27,7 @@ export class Problem extends Error {
     const { object, detail = `The server responded with status ${status}.` } = body;
     super(object === undefined ? detail : `${object}: ${detail}.`);
     this.status = status;
+    this.code = body["code"];
     this.isDefinite = body["outcome"] === "definite";
     this.remedy = body["remedy"];
   }
@@ -63,8 +65,25 @@ export class Client {
     return this.post(path, body, withTimeout(signal));
   }
 
-  async post<T = Result>(path: string, body: object, signal?: AbortSignal): Promise<T> {
-    const request = { method: "POST", body: JSON.stringify(body), signal: signal ?? null };
+  /** Has at most one effect, although a browser repeats a POST whose connection breaks. */
+  postOnce(path: string, body: object, signal?: AbortSignal): Promise<Result> {
+    // `crypto.randomUUID` needs HTTPS.
+    const key = crypto.getRandomValues(new Uint32Array(4)).join("-");
+    return this.post(path, body, signal, { "idempotency-key": key }).catch((error: unknown) => {
+      const { isDefinite, code } = Problem.of(error);
+      // The store may have refused only the key. An operator must be able to act on a full store.
+      if (!isDefinite || (code !== "QUOTA" && code !== "PERMISSION_DENIED")) throw error;
+      return this.post(path, body, signal);
+    });
+  }
+
+  async post<T = Result>(
+    path: string,
+    body: object,
+    signal?: AbortSignal,
+    headers = {},
+  ): Promise<T> {
+    const request = { method: "POST", headers, body: JSON.stringify(body), signal: signal ?? null };
     return (await this.#send(path, {}, request)).json();
   }
 
@@ -72,7 +91,8 @@ export class Client {
     const parameters = new URLSearchParams(this.#namespace.map((part) => ["namespace", part]));
     for (const [name, value] of Object.entries(query))
       if (value !== undefined && value !== "") parameters.set(name, String(value));
-    const headers = new Headers(request.body ? { "content-type": "application/json" } : {});
+    const headers = new Headers(request.headers);
+    if (request.body) headers.set("content-type", "application/json");
     // The server then also logs the methods that programs call all the time, such as `add`.
     if (request.body) headers.set("quorate-console", "1");
     if (hasToken()) headers.set("authorization", `Bearer ${sessionStorage.getItem(TOKEN)}`);

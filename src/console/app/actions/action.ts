@@ -49,6 +49,13 @@ export type Outcome =
   /** `done` counts the items that were changed before the error. */
   | { readonly problem: Problem; readonly done: number };
 
+/** A repeated deletion or retry finds nothing left to do. */
+function isSafeToRepeat({ access, idempotent, destructive, name }: Method): boolean {
+  return (
+    access === "read" || idempotent === true || destructive === true || name.startsWith("retry")
+  );
+}
+
 /** Calls the method. With `ids`, it stops at the first error, and sums up the results. */
 export async function perform(
   client: Client,
@@ -58,14 +65,16 @@ export async function perform(
 ): Promise<Outcome> {
   const path = `/${subject.primitive.kind}/${method.name}`;
   const body = { name: subject.name, ...given, ...input };
+  const post = (all: object): Promise<Result> =>
+    isSafeToRepeat(method) ? client.post(path, all, signal) : client.postOnce(path, all, signal);
   const results: Result[] = [];
   const done = (): number => results.filter(({ ok }) => ok).length;
   try {
-    if (ids === undefined) return { result: await client.post(path, body, signal) };
+    if (ids === undefined) return { result: await post(body) };
     for (let at = 0; at < ids.length; at += AT_ONCE) {
       const calls = ids
         .slice(at, at + AT_ONCE)
-        .map(async (id) => results.push(await client.post(path, { ...body, id }, signal)));
+        .map(async (id) => results.push(await post({ ...body, id })));
       const problems = (await Promise.allSettled(calls)).flatMap((call) =>
         call.status === "rejected" ? [Problem.of(call.reason)] : [],
       );

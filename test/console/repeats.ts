@@ -1,0 +1,90 @@
+/** A browser repeats a POST by itself if its reused connection breaks before the response. */
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, connect as dial, createServer } from "node:net";
+import { test, type TestContext } from "node:test";
+import { build } from "esbuild";
+import { protocolHandler } from "../../src/protocol/handler.ts";
+import { connect } from "../../src/sdk/index.ts";
+import { startServer } from "../../src/server/index.ts";
+import { byToken, listen } from "../backends/http/gateway.ts";
+import type { OpenTab, Tab } from "./browser.ts";
+
+const ADD = "POST /v1/counter/add";
+
+/** Starts a proxy that breaks the connection of the first `add` instead of passing on its response. */
+async function startProxy(t: TestContext, port: number): Promise<{ url: string; adds: number }> {
+  const seen = { url: "", adds: 0 };
+  const proxy = createServer((client) => {
+    const upstream = dial(port, "127.0.0.1").on("error", () => {});
+    let breaks = false;
+    client.on("data", (part) => (breaks ||= part.includes(ADD) && ++seen.adds === 1));
+    client.on("error", () => {}).pipe(upstream);
+    upstream.on("data", (part) => (breaks ? client.destroy() : client.write(part)));
+    t.after(() => [client, upstream].forEach((each) => each.destroy()));
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  t.after(() => proxy.close());
+  seen.url = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/`;
+  return seen;
+}
+
+async function addTwo(tab: Tab, base: string): Promise<void> {
+  await tab.show(base, ["#/counter?name=sales", "All methods"]);
+  await tab.button("All methods").click();
+  await tab.page.getByRole("button", { name: /^Add/ }).click();
+  await tab.page.getByRole("dialog").getByLabel(/^By/).fill("2");
+  const answered = tab.page.waitForResponse((each) => each.url().includes("/add") && each.ok());
+  await tab.button("Add").click();
+  await answered;
+}
+
+export function repeats(open: OpenTab): void {
+  test("[CONSOLE-12] an action that the browser repeats has one effect", async (t) => {
+    const server = await startServer({ listen: "127.0.0.1:0" });
+    t.after(() => server.close());
+    await using q = await connect(server.url);
+    await q.counter("sales").add(1);
+    const proxy = await startProxy(t, Number(new URL(server.url).port));
+    await using tab = await open();
+    await addTwo(tab, proxy.url);
+    assert.deepEqual([proxy.adds, await q.counter("sales").get()], [2, 3]);
+  });
+
+  test("[CONSOLE-12] an action works although the store refuses its idempotency key", async (t) => {
+    const server = await startServer({ listen: "127.0.0.1:0", quotaBytes: 1 << 20 });
+    t.after(() => server.close());
+    await using q = await connect(server.url);
+    await q.counter("sales").add(1);
+    for (const bytes of [20_000, 500, 0]) {
+      const put = (at: number) => q.kv.put(`${bytes}/${at}`, "v".repeat(bytes));
+      for (let at = 0; await put(at).then(Boolean, () => false);) at++;
+    }
+    const tab = await open();
+    t.after(() => tab.page.close());
+    await addTwo(tab, `${server.clientUrls[0]}/`);
+    assert.equal(tab.requests.filter((url) => url.includes("/counter/add")).length, 2);
+    assert.equal(await q.counter("sales").get(), 3);
+  });
+
+  test("[HTB-17] the SDK in a browser can connect only with permission to read", async (t) => {
+    await using store = await connect("memory:");
+    await store.namespace("a").kv.put("key", "value");
+    const { node } = protocolHandler(store, { authorize: byToken });
+    const site = await listen((request, response) => {
+      if (request.method === "POST") void node(request, response);
+      else response.setHeader("content-type", "text/html").end("<body>");
+    });
+    t.after(() => site.close());
+    const contents = `import { connect } from "quorate";
+      const read = (token) => connect(location.origin, { token })
+        .then((q) => q.kv.get("key")).then(({ value }) => value, ({ code }) => code);
+      globalThis.result = Promise.all(["read.a", "write.a"].map(read));`;
+    const stdin = { contents, resolveDir: import.meta.dirname };
+    const { outputFiles } = await build({ stdin, bundle: true, platform: "browser", write: false });
+    await using tab = await open();
+    await tab.page.goto(site.url());
+    const result = await tab.page.evaluate(`${outputFiles[0]?.text ?? ""}; result`);
+    assert.deepEqual(result, ["value", "PERMISSION_DENIED"]);
+  });
+}
