@@ -1,4 +1,4 @@
-/** Implements the HTTP port with `fetch`, for Deno, older Bun and the edge runtimes. */
+/** Implements the HTTP port with `fetch`, for Deno and the edge runtimes. */
 import { type HttpPost, IDLE_MS, mediaType } from "../base/ports/http.ts";
 import { httpFault } from "./http-fault.ts";
 

@@ -12,6 +12,7 @@
 import http, { type IncomingMessage } from "node:http";
 import https from "node:https";
 import type { Duplex } from "node:stream";
+import { fail } from "../base/errors.ts";
 import { type HttpPost, IDLE_MS, mediaType } from "../base/ports/http.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import { hostClock } from "./clock.ts";
@@ -36,11 +37,17 @@ function agentOf({ Agent, globalAgent }: typeof http | typeof https): http.Agent
   return agent;
 }
 
-/** `url` must not contain credentials, because an error may quote it. */
+/** `url` must not contain credentials, because an error may quote it. Throws CONFIG on an old Bun. */
 export function httpPost(url: string, given: Readonly<Record<string, string>>): HttpPost {
-  // Deno's `node:http` repeats a POST whose connection breaks. That of older Bun lacks agents.
-  const isOldBun = /^(0|1\.[0-4])\./.test(process.versions["bun"] ?? "");
-  if (isOldBun || "deno" in process.versions) return fetchPost(url, given);
+  // Deno's `node:http` repeats a POST whose connection breaks.
+  if ("deno" in process.versions) return fetchPost(url, given);
+  const { bun = "" } = process.versions;
+  if (/^(0|1\.[0-4])\./.test(bun))
+    throw fail("CONFIG", {
+      object: `url ${url}`,
+      what: `needs a newer HTTP client than that of Bun ${bun}`,
+      remedy: "Use Bun 1.5 or later.",
+    });
   const client = url.startsWith("https:") ? https : http;
   // Some firewalls refuse a request without a user agent.
   const headers = { ...given, "accept-encoding": "identity", "user-agent": "quorate" };

@@ -41,7 +41,7 @@ export async function serveKeyspace(exchange: Exchange): Promise<Response> {
       object: "request",
       what: "comes from a browser, which repeats a write when its connection breaks",
       remedy:
-        "Use credentials that may only read. To write, call the protocol with an Idempotency-Key.",
+        'Call the protocol with an Idempotency-Key. To only read, use a token or a handler that grants access: "read".',
     });
   const respond = (reply: ServerMessage): Response =>
     new Response(eventsOf(reply, grant.commitment), { headers });

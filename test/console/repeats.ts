@@ -10,17 +10,27 @@ import { startServer } from "../../src/server/index.ts";
 import { byToken, listen } from "../backends/http/gateway.ts";
 import type { OpenTab, Tab } from "./browser.ts";
 
-const ADD = "POST /v1/counter/add";
-
-/** Starts a proxy that breaks the connection of the first `add` instead of passing on its response. */
-async function startProxy(t: TestContext, port: number): Promise<{ url: string; adds: number }> {
-  const seen = { url: "", adds: 0 };
+/** Starts a proxy that breaks the connection of the first call of `method`, instead of passing on its response. */
+async function startProxy(
+  t: TestContext,
+  port: number,
+  method: string,
+  meanwhile = async () => {},
+) {
+  const seen = { url: "", calls: 0 };
   const proxy = createServer((client) => {
     const upstream = dial(port, "127.0.0.1").on("error", () => {});
     let breaks = false;
-    client.on("data", (part) => (breaks ||= part.includes(ADD) && ++seen.adds === 1));
+    client.on(
+      "data",
+      (part) => (breaks ||= part.includes(`POST /v1/${method}`) && ++seen.calls === 1),
+    );
     client.on("error", () => {}).pipe(upstream);
-    upstream.on("data", (part) => (breaks ? client.destroy() : client.write(part)));
+    upstream.on("data", (part) => {
+      if (!breaks) return void client.write(part);
+      upstream.destroy();
+      void meanwhile().then(() => client.destroy());
+    });
     t.after(() => [client, upstream].forEach((each) => each.destroy()));
   });
   await once(proxy.listen(0, "127.0.0.1"), "listening");
@@ -29,14 +39,23 @@ async function startProxy(t: TestContext, port: number): Promise<{ url: string; 
   return seen;
 }
 
-async function addTwo(tab: Tab, base: string): Promise<void> {
+async function openMethod(tab: Tab, base: string, name: RegExp): Promise<void> {
   await tab.show(base, ["#/counter?name=sales", "All methods"]);
   await tab.button("All methods").click();
-  await tab.page.getByRole("button", { name: /^Add/ }).click();
-  await tab.page.getByRole("dialog").getByLabel(/^By/).fill("2");
-  const answered = tab.page.waitForResponse((each) => each.url().includes("/add") && each.ok());
-  await tab.button("Add").click();
+  await tab.page.getByRole("button", { name }).last().click();
+}
+
+/** Clicks the dialog's button, and waits until its method has succeeded. */
+async function submit(tab: Tab, title: string): Promise<void> {
+  const path = `/counter/${title.toLowerCase()}`;
+  const answered = tab.page.waitForResponse((each) => each.url().includes(path) && each.ok());
+  await tab.button(title).click();
   await answered;
+}
+
+async function prepareAdd(tab: Tab, base: string): Promise<void> {
+  await openMethod(tab, base, /^Add/);
+  await tab.page.getByRole("dialog").getByLabel(/^By/).fill("2");
 }
 
 export function repeats(open: OpenTab): void {
@@ -45,10 +64,44 @@ export function repeats(open: OpenTab): void {
     t.after(() => server.close());
     await using q = await connect(server.url);
     await q.counter("sales").add(1);
-    const proxy = await startProxy(t, Number(new URL(server.url).port));
+    const proxy = await startProxy(t, Number(new URL(server.url).port), "counter/add");
     await using tab = await open();
-    await addTwo(tab, proxy.url);
-    assert.deepEqual([proxy.adds, await q.counter("sales").get()], [2, 3]);
+    await prepareAdd(tab, proxy.url);
+    await submit(tab, "Add");
+    assert.deepEqual([proxy.calls, await q.counter("sales").get()], [2, 3]);
+  });
+
+  test("[CONSOLE-12] a reset that the browser repeats keeps what was added meanwhile", async (t) => {
+    const server = await startServer({ listen: "127.0.0.1:0" });
+    t.after(() => server.close());
+    await using q = await connect(server.url);
+    await q.counter("sales").add(100);
+    const add = async (): Promise<void> => void (await q.counter("sales").add(5));
+    const proxy = await startProxy(t, Number(new URL(server.url).port), "counter/reset", add);
+    await using tab = await open();
+    await openMethod(tab, proxy.url, /^Reset/);
+    await submit(tab, "Reset");
+    assert.deepEqual([proxy.calls, await q.counter("sales").get()], [2, 5]);
+  });
+
+  test("[CONSOLE-12] if only the browser's repetition is refused, a second click has no second effect", async (t) => {
+    const server = await startServer({ listen: "127.0.0.1:0" });
+    t.after(() => server.close());
+    await using q = await connect(server.url);
+    await q.counter("sales").add(1);
+    const tab = await open();
+    t.after(() => tab.page.close());
+    const json = { code: "OVERLOADED", outcome: "definite", detail: "is busy" };
+    await tab.page.route(
+      "**/v1/counter/add*",
+      (route) => route.fetch().then(() => route.fulfill({ status: 429, json })),
+      { times: 1 },
+    );
+    await prepareAdd(tab, `${server.clientUrls[0]}/`);
+    await tab.button("Add").click();
+    await tab.sees("is busy");
+    await submit(tab, "Add");
+    assert.equal(await q.counter("sales").get(), 3);
   });
 
   test("[CONSOLE-12] an action works although the store refuses its idempotency key", async (t) => {
@@ -62,7 +115,8 @@ export function repeats(open: OpenTab): void {
     }
     const tab = await open();
     t.after(() => tab.page.close());
-    await addTwo(tab, `${server.clientUrls[0]}/`);
+    await prepareAdd(tab, `${server.clientUrls[0]}/`);
+    await submit(tab, "Add");
     assert.equal(tab.requests.filter((url) => url.includes("/counter/add")).length, 2);
     assert.equal(await q.counter("sales").get(), 3);
   });

@@ -49,6 +49,9 @@ export function setToken(token: string | undefined): void {
   else sessionStorage.setItem(TOKEN, token);
 }
 
+/** A refusal may concern only the browser's repetition, so the same action keeps its key for the next click. */
+const refusedKeys = new Map<string, string>();
+
 export class Client {
   readonly #namespace: readonly string[];
 
@@ -67,14 +70,21 @@ export class Client {
 
   /** Has at most one effect, although a browser repeats a POST whose connection breaks. */
   postOnce(path: string, body: object, signal?: AbortSignal): Promise<Result> {
+    const action = JSON.stringify([this.#namespace, path, body]);
     // `crypto.randomUUID` needs HTTPS.
-    const key = crypto.getRandomValues(new Uint32Array(4)).join("-");
-    return this.post(path, body, signal, { "idempotency-key": key }).catch((error: unknown) => {
-      const { isDefinite, code } = Problem.of(error);
-      // The store may have refused only the key. An operator must be able to act on a full store.
-      if (!isDefinite || (code !== "QUOTA" && code !== "PERMISSION_DENIED")) throw error;
-      return this.post(path, body, signal);
-    });
+    const key = refusedKeys.get(action) ?? crypto.getRandomValues(new Uint32Array(4)).join("-");
+    refusedKeys.delete(action);
+    return this.post(path, body, signal, { "idempotency-key": key }).catch(
+      async (error: unknown) => {
+        const { isDefinite, code } = Problem.of(error);
+        if (isDefinite) refusedKeys.set(action, key);
+        // The store may have refused only the key. An operator must be able to act on a full store.
+        if (!isDefinite || (code !== "QUOTA" && code !== "PERMISSION_DENIED")) throw error;
+        const result = await this.post(path, body, signal);
+        refusedKeys.delete(action);
+        return result;
+      },
+    );
   }
 
   async post<T = Result>(

@@ -113,6 +113,12 @@ test("[HTB-6] connect fails if the server switches protocols", { timeout: 30_000
   await failsWith(connect(`http://127.0.0.1:${await portOf(t, server)}`), "UNAVAILABLE");
 });
 
+test("[HTB-6] connect refuses Bun before 1.5", async (t) => {
+  process.versions["bun"] = "1.4.5";
+  t.after(() => delete process.versions["bun"]);
+  await failsWith(connect("http://127.0.0.1:1"), "CONFIG");
+});
+
 describe("over TLS", { skip: noOpenssl(), timeout: 120_000 }, () => {
   /** Returns a client whose new connections pass through `route.accept`. */
   async function behindBalancer(t: TestContext) {

@@ -49,13 +49,6 @@ export type Outcome =
   /** `done` counts the items that were changed before the error. */
   | { readonly problem: Problem; readonly done: number };
 
-/** A repeated deletion or retry finds nothing left to do. */
-function isSafeToRepeat({ access, idempotent, destructive, name }: Method): boolean {
-  return (
-    access === "read" || idempotent === true || destructive === true || name.startsWith("retry")
-  );
-}
-
 /** Calls the method. With `ids`, it stops at the first error, and sums up the results. */
 export async function perform(
   client: Client,
@@ -65,8 +58,9 @@ export async function perform(
 ): Promise<Outcome> {
   const path = `/${subject.primitive.kind}/${method.name}`;
   const body = { name: subject.name, ...given, ...input };
+  const isSafeToRepeat = method.access === "read" || method.idempotent === true;
   const post = (all: object): Promise<Result> =>
-    isSafeToRepeat(method) ? client.post(path, all, signal) : client.postOnce(path, all, signal);
+    isSafeToRepeat ? client.post(path, all, signal) : client.postOnce(path, all, signal);
   const results: Result[] = [];
   const done = (): number => results.filter(({ ok }) => ok).length;
   try {
