@@ -56,7 +56,7 @@ export function noDeadEnds(open: OpenTab): void {
 
   test("[HIS-64] an edit keeps the values that the console hides, and those that a list shortens", async () => {
     await using served = await serve();
-    const payload = { to: "ann@typo", card: "4242", text: "Hello. ".repeat(300) };
+    const payload = { to: "ann@typo", card: "sesame", text: "Hello. ".repeat(300) };
     const jobs = served.q.queue<typeof payload>("emails", { key: ({ to }) => to.slice(0, 3) });
     await jobs.add(payload, { id: "a" });
     await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "no such host", { final: true });
@@ -65,7 +65,7 @@ export function noDeadEnds(open: OpenTab): void {
     await tab.button("Edit and retry").click();
     const field = tab.page.locator("textarea");
     const shown = await field.inputValue();
-    assert.doesNotMatch(shown, /4242/);
+    assert.doesNotMatch(shown, /sesame/);
     await field.fill(shown.replace("card", "pin"));
     await tab.sees("the hidden value is not known");
     await assertAccessible(tab);

@@ -12,6 +12,8 @@ import { until } from "../support/until.ts";
 import { Caller, SECURED, type Secured, serverWithUsers, withExpiringToken } from "./secured.ts";
 
 const REVOCATIONS = 3;
+/** A short number could also occur in a token, an id or a time. */
+const SALES = 471_147_114_711;
 
 /** Opens the stream of a counter, and returns all that it delivers after `revoke`. */
 async function streamAfter(
@@ -21,7 +23,7 @@ async function streamAfter(
   const response = await writer.fetch("events?kind=counter&name=sales");
   assert.equal(response.status, 200);
   await revoke();
-  await q.namespace("acme").counter("sales").add(4_711);
+  await q.namespace("acme").counter("sales").add(SALES);
   return await response.text();
 }
 
@@ -45,12 +47,12 @@ for (const [title, start] of SECURED)
     test("[PRO-9] a caller cannot leave its namespace by naming another", async () => {
       await using secured = await start();
       const shop = secured.q.namespace("shop").counter("sales");
-      await shop.add(4_711);
+      await shop.add(SALES);
       const caller = new Caller(secured.writer.url, secured.token, "namespace=shop");
       await caller.post("counter/add", { name: "sales", by: 1 });
       for (const path of ["counter?name=sales", "objects"])
-        assert.doesNotMatch((await caller.send(path)).text, /4711/);
-      assert.equal(await shop.get(), 4_711);
+        assert.doesNotMatch((await caller.send(path)).text, new RegExp(`${SALES}`));
+      assert.equal(await shop.get(), SALES);
     });
 
     test("[PRO-10] a caller who may only read sees the state, and is refused a change", async () => {
@@ -76,7 +78,7 @@ for (const [title, start] of SECURED)
           () => "a waiter",
         );
         const delivered = await streamAfter(secured, revoke);
-        assert.doesNotMatch(delivered, /4711/);
+        assert.doesNotMatch(delivered, new RegExp(`${SALES}`));
         assert.match(delivered, ENDED);
         await held.release();
         assert.match(String((await poll).status), /40[13]/);
@@ -85,7 +87,7 @@ for (const [title, start] of SECURED)
     test("[PRO-11] a stream ends when its token has expired", () =>
       withExpiringToken(start, async (secured, expire) => {
         const delivered = await streamAfter(secured, expire);
-        assert.doesNotMatch(delivered, /4711/);
+        assert.doesNotMatch(delivered, new RegExp(`${SALES}`));
         assert.match(delivered, ENDED);
       }));
   });
@@ -138,7 +140,7 @@ test("[PRO-8] [PRO-15] [PRO-25] our server takes the tokens of a file, with and 
   t.after(() => gateway.close());
   const writer = new Caller(secured.writer.url, tenant);
   const delivered = await streamAfter({ ...secured, writer }, () => writeFile(tokenFile, "broken"));
-  assert.doesNotMatch(delivered, /4712/);
+  assert.doesNotMatch(delivered, new RegExp(`${SALES + 1}`));
   assert.match(delivered, /event: end\n.*"UNAVAILABLE"/);
   for (const url of [writer.url, open.clientUrls[0] ?? "", gateway.url])
     assert.equal((await new Caller(url, tenant).send("objects")).status, 503);
@@ -157,7 +159,7 @@ test("[PRO-8] nothing is open by default, except on loopback", async () => {
 
 test("[PRO-9] a namespace that is undefined or empty gives no access to the whole store", async () => {
   await using q = await connect("memory:");
-  await q.counter("sales").add(4_711);
+  await q.counter("sales").add(SALES);
   for (const namespace of [undefined, "", null, []]) {
     const { fetch } = protocolHandler(q, {
       authorize: () => ({ access: "read", namespace }) as never,
@@ -169,7 +171,7 @@ test("[PRO-9] a namespace that is undefined or empty gives no access to the whol
 
 test("[PRO-13] redact hides a field of a payload in every read, and readOnly refuses a claim", async () => {
   await using q = await connect("memory:");
-  const payload = { to: "ann", billing: [{ Card: "4242", state: "CA" }] };
+  const payload = { to: "ann", billing: [{ Card: "sesame", state: "CA" }] };
   await q.queue("emails").add(payload, { id: "a" });
   await q.config("flags").set(payload);
   await q.queue("claimed").add(payload);
@@ -201,10 +203,10 @@ test("[PRO-13] redact hides a field of a payload in every read, and readOnly ref
       await caller.post("once/get", { name: "idempotency-keys", key: "k" }),
       await caller.post("once/list", { name: "idempotency-keys" }),
     ]) {
-      assert.doesNotMatch(text, /4242|"CA"/);
+      assert.doesNotMatch(text, /sesame|"CA"/);
       assert.match(text, /"to":"ann"/);
     }
-    assert.equal((await caller.post("queue/list", { name: "emails", search: "42" })).status, 403);
+    assert.equal((await caller.post("queue/list", { name: "emails", search: "ses" })).status, 403);
     assert.equal((await caller.post("queue/claim", { name: "emails" })).status, 403);
   } finally {
     await gateway.close();

@@ -240,7 +240,7 @@ test("[PRO-24] a tenant learns the code of a backend's error, but not its addres
     const problem = await ask("status");
     mock.restore();
     assert.deepEqual([problem["code"], problem["outcome"]], [code, error.outcome]);
-    assert.doesNotMatch(JSON.stringify(problem), /internal|5432/);
+    assert.doesNotMatch(JSON.stringify(problem), /internal|:5432/);
   }
   assert.equal(log.filter((line) => line.includes(what)).length, 1);
 });
