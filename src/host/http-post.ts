@@ -29,7 +29,7 @@ let newSocket: Duplex | null | undefined;
 function agentOf({ Agent, globalAgent }: typeof http | typeof https): http.Agent {
   const known = agents.get(globalAgent);
   if (known !== undefined) return known;
-  const { proxyEnv } = (globalAgent as { options?: http.AgentOptions }).options ?? {};
+  const proxyEnv = proxyEnvOf(globalAgent);
   const agent = new Agent({ keepAlive: true, maxSockets: Infinity, timeout: IDLE_MS, proxyEnv });
   const open = agent.createConnection.bind(agent);
   agent.createConnection = (...all) => (newSocket = open(...all));
@@ -37,7 +37,34 @@ function agentOf({ Agent, globalAgent }: typeof http | typeof https): http.Agent
   return agent;
 }
 
-/** `url` must not contain credentials, because an error may quote it. Throws CONFIG on an old Bun. */
+function proxyEnvOf(agent: http.Agent): http.ProxyEnv | undefined {
+  return (agent as { options?: http.AgentOptions }).options?.proxyEnv;
+}
+
+/** Node ignores a proxy of another kind, such as SOCKS, and would connect to the server directly. */
+function requireHttpProxy(url: string, env: http.ProxyEnv = {}): void {
+  const { protocol, hostname, port } = new URL(url);
+  const [name, defaultPort] = protocol === "https:" ? ["HTTPS_PROXY", 443] : ["HTTP_PROXY", 80];
+  const read = (key: string): string => env[key.toLowerCase()] || env[key] || "";
+  if (/^(https?:\/\/|$)/.test(read(name))) return;
+  const direct = ["*", hostname, `${hostname}:${port || defaultPort}`];
+  if (
+    read("NO_PROXY")
+      .split(",")
+      .some((entry) => direct.includes(entry.trim().toLowerCase()))
+  )
+    return;
+  throw fail("CONFIG", {
+    object: `url ${url}`,
+    what: `cannot use the proxy in ${name}, whose URL does not begin with http:// or https://`,
+    remedy: `Use an HTTP proxy. To connect directly, add ${hostname} to NO_PROXY.`,
+  });
+}
+
+/**
+ * `url` must not contain credentials, because an error may quote it. Throws CONFIG on an old Bun,
+ * or if the application's proxy is not an HTTP proxy.
+ */
 export function httpPost(url: string, given: Readonly<Record<string, string>>): HttpPost {
   // Deno's `node:http` repeats a POST whose connection breaks.
   if ("deno" in process.versions) return fetchPost(url, given);
@@ -49,6 +76,7 @@ export function httpPost(url: string, given: Readonly<Record<string, string>>): 
       remedy: "Use Bun 1.5 or later.",
     });
   const client = url.startsWith("https:") ? https : http;
+  requireHttpProxy(url, proxyEnvOf(client.globalAgent));
   // Some firewalls refuse a request without a user agent.
   const headers = { ...given, "accept-encoding": "identity", "user-agent": "quorate" };
   return (body, signal) =>

@@ -196,6 +196,22 @@ describe("over TLS", { skip: noOpenssl(), timeout: 120_000 }, () => {
       await closed.promise;
     });
 
+  for (const HTTPS_PROXY of ["socks5://ann:s3cret@127.0.0.1:1", "proxy.internal:3128"])
+    test(`[HTB-5] the client does not bypass the proxy ${HTTPS_PROXY} unless NO_PROXY says so`, async (t) => {
+      const port = await startGateway(t);
+      const url = `https://${TOKEN}@127.0.0.1:${port}`;
+      const { globalAgent } = https;
+      t.after(() => (https.globalAgent = globalAgent));
+      https.globalAgent = new https.Agent({ proxyEnv: { HTTPS_PROXY, NO_PROXY: "127.0.0.2" } });
+      const error = await failsWith(connect(url), "CONFIG");
+      assert.match(error.message, /HTTPS_PROXY.*NO_PROXY/);
+      assert.doesNotMatch(error.message, /s3cret/);
+      for (const NO_PROXY of ["*", "localhost, 127.0.0.1", `127.0.0.1:${port}`]) {
+        https.globalAgent = new https.Agent({ proxyEnv: { HTTPS_PROXY, NO_PROXY } });
+        await (await connect(url)).close();
+      }
+    });
+
   test("[HTB-5] the global agent cannot make the client trust a wrong certificate", async (t) => {
     const port = await startGateway(t);
     setDefaultCACertificates([]);
