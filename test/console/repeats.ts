@@ -100,6 +100,7 @@ export function repeats(open: OpenTab): void {
     await prepareAdd(tab, `${server.clientUrls[0]}/`);
     await tab.button("Add").click();
     await tab.sees("is busy");
+    await tab.sees("the first request may have taken effect");
     await submit(tab, "Add");
     assert.equal(await q.counter("sales").get(), 3);
   });

@@ -1,6 +1,6 @@
 /** Asks for an action's input and for confirmation, and then shows what happened. */
 import { type ReactNode, type SyntheticEvent, useEffect, useRef, useState } from "react";
-import { TIMEOUT_MS } from "../client.ts";
+import { type Problem, TIMEOUT_MS } from "../client.ts";
 import { countOf, formatCount } from "../format.ts";
 import { useLive } from "../live.ts";
 import type { AnyObject, Result } from "../messages.ts";
@@ -215,12 +215,15 @@ function Report({ outcome, isBulk }: { readonly outcome: Outcome; readonly isBul
   if ("result" in outcome) return <Returned result={outcome.result} />;
   const { problem, done } = outcome;
   const lead =
-    done > 0 || isBulk
-      ? "It stopped early, and may have changed some items."
-      : problem.isDefinite
-        ? "Nothing was changed."
-        : "It may have happened. Check before you repeat it.";
+    done > 0 || isBulk ? "It stopped early, and may have changed some items." : effectOf(problem);
   return <ProblemNotice lead={lead} problem={problem} />;
+}
+
+function effectOf({ isDefinite, code }: Problem): string {
+  if (!isDefinite) return "It may have happened. Check before you repeat it.";
+  if (code === "INVALID") return "Nothing was changed.";
+  // The server may have refused only the browser's repetition, and a page cannot detect one.
+  return "It was refused. But if the browser had to send it twice, the first request may have taken effect.";
 }
 
 function Returned({ result: { ok, why, ...data } }: { readonly result: Result }) {
