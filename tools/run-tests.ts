@@ -50,7 +50,7 @@ const effort = parsePositiveInteger(
 const root = join(DIST, "..");
 /** Holds the bundles of this run. It is inside the repository, so that they find the packages. */
 const bundles = mkdtempSync(join(DIST, ".bundles-"));
-process.on("exit", () => rmSync(bundles, { recursive: true }));
+process.on("exit", () => rmSync(bundles, { recursive: true, maxRetries: 5 }));
 
 /**
  * With NODE_EXTRA_CA_CERTS, each Node process parses all certificates when it starts, which takes
@@ -63,7 +63,11 @@ function withCertificatesForNpmOnly(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   writeFileSync(file, [...rootCertificates, readFileSync(extra, "utf8")].join("\n"));
   return { npm_config_cafile: file, ...rest };
 }
-const environment = withCertificatesForNpmOnly(process.env);
+const environment = {
+  // Most of those processes load the same code. The cache saves each of them about 90 ms.
+  NODE_COMPILE_CACHE: join(bundles, "compiled"),
+  ...withCertificatesForNpmOnly(process.env),
+};
 
 /** The unit tests in `src` import too few files to gain from a bundle. */
 const isBundled = (path: string): boolean => path.startsWith(join(DIST, "test"));
