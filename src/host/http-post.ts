@@ -42,19 +42,16 @@ function proxyEnvOf(agent: http.Agent): http.ProxyEnv | undefined {
 }
 
 /** Node ignores a proxy of another kind, such as SOCKS, and would connect to the server directly. */
-function requireHttpProxy(url: string, env: http.ProxyEnv = {}): void {
+function proxyError(url: string, env: http.ProxyEnv | undefined): Error | undefined {
+  if (env === undefined) return undefined;
   const { protocol, hostname, port } = new URL(url);
   const [name, defaultPort] = protocol === "https:" ? ["HTTPS_PROXY", 443] : ["HTTP_PROXY", 80];
   const read = (key: string): string => env[key.toLowerCase()] || env[key] || "";
-  if (/^(https?:\/\/|$)/.test(read(name))) return;
   const direct = ["*", hostname, `${hostname}:${port || defaultPort}`];
-  if (
-    read("NO_PROXY")
-      .split(",")
-      .some((entry) => direct.includes(entry.trim().toLowerCase()))
-  )
-    return;
-  throw fail("CONFIG", {
+  const isDirect = (entry: string): boolean => direct.includes(entry.trim().toLowerCase());
+  if (/^(https?:\/\/|$)/.test(read(name)) || read("NO_PROXY").split(",").some(isDirect))
+    return undefined;
+  return fail("CONFIG", {
     object: `url ${url}`,
     what: `cannot use the proxy in ${name}, whose URL does not begin with http:// or https://`,
     remedy: `Use an HTTP proxy. To connect directly, add ${hostname} to NO_PROXY.`,
@@ -76,11 +73,15 @@ export function httpPost(url: string, given: Readonly<Record<string, string>>): 
       remedy: "Use Bun 1.5 or later.",
     });
   const client = url.startsWith("https:") ? https : http;
-  requireHttpProxy(url, proxyEnvOf(client.globalAgent));
+  const atStart = proxyError(url, proxyEnvOf(client.globalAgent));
+  if (atStart !== undefined) throw atStart;
   // Some firewalls refuse a request without a user agent.
   const headers = { ...given, "accept-encoding": "identity", "user-agent": "quorate" };
   return (body, signal) =>
     new Promise((resolve, reject) => {
+      // The application can set a proxy at any time.
+      const unusable = proxyError(url, proxyEnvOf(client.globalAgent));
+      if (unusable !== undefined) return reject(httpFault(unusable, true));
       // This timeout replaces the agent's shorter one while a tunnel opens.
       const options = { method: "POST", headers, agent: agentOf(client), timeout: CONNECT_MS };
       newSocket = undefined;

@@ -16,6 +16,7 @@ const CHECK_PATH = "Check the address, the handler's base path, and the proxies 
 const REFUSALS: Readonly<Record<number, readonly [ErrorCode, remedy: string]>> = {
   401: ["UNAUTHENTICATED", "Give credentials that the gateway accepts."],
   403: ["PERMISSION_DENIED", "Give credentials that the gateway accepts."],
+  407: ["UNAUTHENTICATED", "Put a user and password that the proxy accepts into its URL."],
   413: ["TOO_LARGE", "Send less at once, or raise the proxy's limit for request bodies."],
   429: ["OVERLOADED", "Send fewer requests, or raise the gateway's rate limit."],
 };
@@ -24,7 +25,8 @@ const REFUSALS: Readonly<Record<number, readonly [ErrorCode, remedy: string]>> =
 export function brokenRequest(object: string, error: unknown): Failure {
   const cause = error instanceof Error ? error.message : String(error);
   if (error instanceof HttpFault && error.unsent) {
-    const remedy = "Check that the server runs, and that the address is right.";
+    const remedy =
+      "Check that the server runs, that the address is right, and that a proxy allows it.";
     const what = `cannot be reached: ${cause}`;
     return failure("UNAVAILABLE", { object, what, remedy, outcome: "definite" });
   }

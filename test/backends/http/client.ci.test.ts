@@ -82,6 +82,7 @@ test("[HTB-2] a gateway's refusal is definite", async (t) => {
   const codes = {
     401: "UNAUTHENTICATED",
     403: "PERMISSION_DENIED",
+    407: "UNAUTHENTICATED",
     413: "TOO_LARGE",
     429: "OVERLOADED",
   } as const;

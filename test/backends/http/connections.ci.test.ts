@@ -212,6 +212,14 @@ describe("over TLS", { skip: noOpenssl(), timeout: 120_000 }, () => {
       }
     });
 
+  test("[HTB-5] the client does not bypass a SOCKS proxy that is set after it has connected", async (t) => {
+    await using q = await connect(`https://${TOKEN}@127.0.0.1:${await startGateway(t)}`);
+    const restore = http.setGlobalProxyFromEnv({ HTTPS_PROXY: "socks5://127.0.0.1:1" });
+    const put = q.kv.put("late-proxy", "value", { timeoutMs: 500 });
+    await failsWith(put.finally(restore), "TIMEOUT", "definite");
+    assert.equal(await q.kv.get("late-proxy"), undefined);
+  });
+
   test("[HTB-5] the global agent cannot make the client trust a wrong certificate", async (t) => {
     const port = await startGateway(t);
     setDefaultCACertificates([]);
