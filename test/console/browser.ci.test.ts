@@ -9,6 +9,7 @@ import { meshPage } from "./mesh-page.ts";
 import { mounts } from "./mounts.ts";
 import { noDeadEnds } from "./no-dead-ends.ts";
 import { onCall } from "./on-call.ts";
+import { overlaps } from "./overlaps.ts";
 import { proxies } from "./proxies.ts";
 import { repeats } from "./repeats.ts";
 import { runPage } from "./run-page.ts";
@@ -26,7 +27,7 @@ describe("the console in a browser", { skip }, () => {
   for (const suite of [onCall, noDeadEnds]) suite(open);
   // The other suites would do the same as in the CI tier.
   if (isLong) return;
-  for (const suite of [hostileValues, mounts, proxies, meshPage, runPage, searchPage, repeats])
-    suite(open);
+  for (const suite of [hostileValues, mounts, proxies, meshPage, runPage, searchPage]) suite(open);
+  for (const suite of [repeats, overlaps]) suite(open);
   guest(() => browser.newContext());
 });

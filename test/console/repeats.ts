@@ -46,14 +46,14 @@ async function openMethod(tab: Tab, base: string, name: RegExp): Promise<void> {
 }
 
 /** Clicks the dialog's button, and waits until its method has succeeded. */
-async function submit(tab: Tab, title: string): Promise<void> {
-  const path = `/counter/${title.toLowerCase()}`;
+export async function submit(tab: Tab, title: string): Promise<void> {
+  const path = `/counter/${title.toLowerCase().split(" ")[0]}`;
   const answered = tab.page.waitForResponse((each) => each.url().includes(path) && each.ok());
   await tab.button(title).click();
   await answered;
 }
 
-async function prepareAdd(tab: Tab, base: string): Promise<void> {
+export async function prepareAdd(tab: Tab, base: string): Promise<void> {
   await openMethod(tab, base, /^Add/);
   await tab.page.getByRole("dialog").getByLabel(/^By/).fill("2");
 }
@@ -84,6 +84,21 @@ export function repeats(open: OpenTab): void {
     assert.deepEqual([proxy.calls, await q.counter("sales").get()], [2, 5]);
   });
 
+  test("[CONSOLE-12] a pause that the browser repeats does not undo a later resume", async (t) => {
+    const server = await startServer({ listen: "127.0.0.1:0" });
+    t.after(() => server.close());
+    await using q = await connect(server.url);
+    const jobs = q.queue("jobs");
+    await jobs.add(1);
+    const resume = async (): Promise<void> => void (await jobs.resume());
+    const proxy = await startProxy(t, Number(new URL(server.url).port), "queue/pause", resume);
+    await using tab = await open();
+    await tab.show(proxy.url, ["#/queue?name=jobs", "Pause"]);
+    await tab.button("Pause").click();
+    await tab.sees("Pause: done");
+    assert.deepEqual([proxy.calls, (await jobs.explain()).paused], [2, false]);
+  });
+
   test("[CONSOLE-12] if only the browser's repetition is refused, a second click has no second effect", async (t) => {
     const server = await startServer({ listen: "127.0.0.1:0" });
     t.after(() => server.close());
@@ -105,7 +120,7 @@ export function repeats(open: OpenTab): void {
     assert.equal(await q.counter("sales").get(), 3);
   });
 
-  test("[CONSOLE-12] an action works although the store refuses its idempotency key", async (t) => {
+  test("[CONSOLE-12] if the store refuses an idempotency key, the person decides to act without it", async (t) => {
     const server = await startServer({ listen: "127.0.0.1:0", quotaBytes: 1 << 20 });
     t.after(() => server.close());
     await using q = await connect(server.url);
@@ -117,8 +132,10 @@ export function repeats(open: OpenTab): void {
     const tab = await open();
     t.after(() => tab.page.close());
     await prepareAdd(tab, `${server.clientUrls[0]}/`);
-    await submit(tab, "Add");
-    assert.equal(tab.requests.filter((url) => url.includes("/counter/add")).length, 2);
+    await tab.button("Add").click();
+    await tab.sees("can then run twice");
+    assert.equal(await q.counter("sales").get(), 1);
+    await submit(tab, "Add without a key");
     assert.equal(await q.counter("sales").get(), 3);
   });
 

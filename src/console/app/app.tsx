@@ -38,8 +38,12 @@ export function App() {
     news.addEventListener("refused", refused);
     return () => news.removeEventListener("refused", refused);
   }, []);
-  if (!isRefused) return <Console />;
-  return <SignInPage onToken={(token) => (setToken(token), setRefused(false))} />;
+  const onToken = (token: string): void => (setToken(token), setRefused(false));
+  return (
+    <Actions scope={JSON.stringify([useRoute().namespace, isRefused])}>
+      {isRefused ? <SignInPage onToken={onToken} /> : <Console />}
+    </Actions>
+  );
 }
 
 function Console() {
@@ -59,13 +63,11 @@ function Console() {
     );
   return (
     <SessionContext value={{ client, about: live.data }}>
-      <Actions>
-        <Shell key={namespace}>
-          <Contained key={JSON.stringify([route.page, route.name, route.id])}>
-            <CurrentPage {...route} />
-          </Contained>
-        </Shell>
-      </Actions>
+      <Shell key={namespace}>
+        <Contained key={JSON.stringify([route.page, route.name, route.id])}>
+          <CurrentPage {...route} />
+        </Contained>
+      </Shell>
     </SessionContext>
   );
 }

@@ -49,14 +49,11 @@ export function setToken(token: string | undefined): void {
   else sessionStorage.setItem(TOKEN, token);
 }
 
-/** A refusal may concern only the browser's repetition, so the same action keeps its key for the next click. */
-const refusedKeys = new Map<string, string>();
-
 export class Client {
-  readonly #namespace: readonly string[];
+  readonly namespace: readonly string[];
 
   constructor(namespace: readonly string[]) {
-    this.#namespace = namespace;
+    this.namespace = namespace;
   }
 
   async get<T>(path: string, query: Query, signal: AbortSignal): Promise<T> {
@@ -66,25 +63,6 @@ export class Client {
   /** Calls a method that only reads. */
   read<T = Result>(path: string, body: object, signal: AbortSignal): Promise<T> {
     return this.post(path, body, withTimeout(signal));
-  }
-
-  /** Has at most one effect, although a browser repeats a POST whose connection breaks. */
-  postOnce(path: string, body: object, signal?: AbortSignal): Promise<Result> {
-    const action = JSON.stringify([this.#namespace, path, body]);
-    // `crypto.randomUUID` needs HTTPS.
-    const key = refusedKeys.get(action) ?? crypto.getRandomValues(new Uint32Array(4)).join("-");
-    refusedKeys.delete(action);
-    return this.post(path, body, signal, { "idempotency-key": key }).catch(
-      async (error: unknown) => {
-        const { isDefinite, code } = Problem.of(error);
-        if (isDefinite) refusedKeys.set(action, key);
-        // The store may have refused only the key. An operator must be able to act on a full store.
-        if (!isDefinite || (code !== "QUOTA" && code !== "PERMISSION_DENIED")) throw error;
-        const result = await this.post(path, body, signal);
-        refusedKeys.delete(action);
-        return result;
-      },
-    );
   }
 
   async post<T = Result>(
@@ -98,7 +76,7 @@ export class Client {
   }
 
   async #send(path: string, query: Query, request: RequestInit): Promise<Response> {
-    const parameters = new URLSearchParams(this.#namespace.map((part) => ["namespace", part]));
+    const parameters = new URLSearchParams(this.namespace.map((part) => ["namespace", part]));
     for (const [name, value] of Object.entries(query))
       if (value !== undefined && value !== "") parameters.set(name, String(value));
     const headers = new Headers(request.headers);
@@ -110,7 +88,11 @@ export class Client {
     // needs it when the browser omits Sec-Fetch-Site (plain HTTP) and a proxy rewrites Host.
     document.cookie = `quorate-origin=${location.origin}; Path=${new URL(BASE).pathname}; SameSite=Strict`;
     const response = await fetch(`${BASE}${path}?${parameters}`, { ...request, headers }).catch(
-      () => Promise.reject(new Problem(0, { detail: "The server does not respond." })),
+      ({ name }: Error) => {
+        const isStopped = name === "AbortError";
+        const detail = isStopped ? "You have stopped waiting." : "The server does not respond.";
+        throw new Problem(0, { detail });
+      },
     );
     if (response.ok) return response;
     if (response.status === 401) news.dispatchEvent(new Event("refused"));

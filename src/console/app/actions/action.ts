@@ -1,12 +1,18 @@
 /** An action is a method that a person calls, on one object or on some of its items. */
-import { createContext } from "react";
+import { createContext, use } from "react";
 import { type Client, news, Problem } from "../client.ts";
 import { countOf, label } from "../format.ts";
 import type { Method, Result } from "../messages.ts";
-import type { Subject } from "../session.ts";
+import { type Session, type Subject, useSession } from "../session.ts";
 import type { Fields } from "../ui/value.tsx";
 
 const AT_ONCE = 4;
+
+interface SeenJob {
+  readonly number: string;
+  readonly addedAt: string;
+  readonly state: string;
+}
 
 export interface Action {
   readonly subject: Subject;
@@ -25,12 +31,19 @@ export interface Action {
   readonly isRefused?: boolean | undefined;
   /** Calls the method once for each of these items. */
   readonly ids?: readonly string[] | undefined;
+  /** The jobs as the page showed them. The action is refused for one that has changed since. */
+  readonly seen?: readonly SeenJob[] | undefined;
   /** What the action changes, such as `312 failed jobs`. If it is set, the console asks first. */
   readonly affects?: string | undefined;
 }
 
+export const StartAction = createContext<(action: Action, session: Session) => void>(() => {});
+
 /** Starts an action: at once if it is harmless and needs no input, and otherwise with a dialog. */
-export const StartAction = createContext<(action: Action) => void>(() => {});
+export function useStart(): (action: Action) => void {
+  const [start, session] = [use(StartAction), useSession()];
+  return (action) => start(action, session);
+}
 
 export function titleOf({ title, method }: Action): string {
   return title ?? label(method.name);
@@ -41,26 +54,67 @@ export function targetOf({ subject: { primitive, name }, given = {}, ...action }
   const item = action.item ?? given["id"] ?? given["key"];
   const object = `${primitive.kind} ${name}`;
   if (typeof given["tenant"] === "string") return `tenant ${given["tenant"]} in ${object}`;
+  if (typeof given["group"] === "string") return `group ${given["group"]} of ${object}`;
   return typeof item === "string" ? `${item} in ${object}` : object;
 }
 
 export type Outcome =
   | { readonly result: Result }
   /** `done` counts the items that were changed before the error. */
-  | { readonly problem: Problem; readonly done: number };
+  | { readonly problem: Problem; readonly done: number; readonly hadKey: boolean };
+
+export interface Attempt {
+  /**
+   * The idempotency keys of the action's requests that have no result yet. A browser repeats a POST
+   * whose connection breaks, and an error may concern only that repetition. So the next attempt
+   * needs the same keys. If this is undefined, the requests have no keys.
+   */
+  readonly keys: Map<string, string> | undefined;
+  readonly signal: AbortSignal;
+  readonly onProgress?: (count: number) => void;
+}
+
+/**
+ * A question can stay open for minutes. Meanwhile a new queue of the same name can reuse a job's
+ * number, or someone can retry a failed job. `cancel` would then end healthy work.
+ */
+async function hasChanged(
+  client: Client,
+  { subject: { primitive, name }, method, seen }: Action,
+  id: unknown,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const then = seen?.find(({ number }) => number === id);
+  if (then === undefined) return false;
+  const now = await client.post<Result & SeenJob>(`/${primitive.kind}/get`, { name, id }, signal);
+  const isRevived = method.name === "cancel" && then.state === "failed" && now.state !== "failed";
+  return now.ok && (now.addedAt !== then.addedAt || isRevived);
+}
 
 /** Calls the method. With `ids`, it stops at the first error, and sums up the results. */
 export async function perform(
   client: Client,
-  { subject, method, given, ids }: Action,
+  action: Action,
   input: Fields,
-  { onProgress, signal }: { onProgress?: (count: number) => void; signal?: AbortSignal },
+  { keys, signal, onProgress }: Attempt,
 ): Promise<Outcome> {
+  const { subject, method, given, ids } = action;
   const path = `/${subject.primitive.kind}/${method.name}`;
   const body = { name: subject.name, ...given, ...input };
-  const isSafeToRepeat = method.access === "read" || method.idempotent === true;
-  const post = (all: object): Promise<Result> =>
-    isSafeToRepeat ? client.post(path, all, signal) : client.postOnce(path, all, signal);
+  // An idempotent method needs a key too, because its repetition could undo a later change.
+  const hadKey = keys !== undefined && method.access === "write";
+  const post = async (all: Fields): Promise<Result> => {
+    if (await hasChanged(client, action, all["id"], signal))
+      return { ok: false, why: `${String(all["id"])} has changed since the page showed it.` };
+    if (!hadKey) return await client.post(path, all, signal);
+    const request = JSON.stringify(all);
+    // `crypto.randomUUID` needs HTTPS.
+    const key = keys.get(request) ?? crypto.getRandomValues(new Uint32Array(4)).join("-");
+    keys.set(request, key);
+    const result = await client.post(path, all, signal, { "idempotency-key": key });
+    keys.delete(request);
+    return result;
+  };
   const results: Result[] = [];
   const done = (): number => results.filter(({ ok }) => ok).length;
   try {
@@ -74,7 +128,7 @@ export async function perform(
       );
       // If any call may have happened, the report must say so.
       const problem = problems.find(({ isDefinite }) => !isDefinite) ?? problems[0];
-      if (problem !== undefined) return { problem, done: done() };
+      if (problem !== undefined) return { problem, done: done(), hadKey };
       onProgress?.(results.length);
     }
     const refusal = results.find(({ ok }) => !ok);
@@ -82,7 +136,7 @@ export async function perform(
     const why = `${done()} of ${countOf(ids.length, "item")} changed. The first refusal: ${refusal.why}`;
     return { result: { ok: false, why } };
   } catch (error) {
-    return { problem: Problem.of(error), done: done() };
+    return { problem: Problem.of(error), done: done(), hadKey };
   } finally {
     news.dispatchEvent(new Event("changed"));
   }

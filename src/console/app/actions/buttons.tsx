@@ -1,11 +1,10 @@
 /** Offers methods as buttons. A user who may only read sees no method that writes. */
-import { use } from "react";
 import { capitalize } from "../format.ts";
 import type { Method } from "../messages.ts";
 import { type Subject, useSession } from "../session.ts";
 import { Dropdown } from "../ui/dropdown.tsx";
 import { Icon } from "../ui/icon.tsx";
-import { type Action, StartAction, titleOf } from "./action.ts";
+import { type Action, titleOf, useStart } from "./action.ts";
 import { useRefusal } from "./refusal.ts";
 
 /** Programs call these methods to take and finish work. A person rarely does. */
@@ -29,7 +28,7 @@ export function ActionButton(
 }
 
 function Button(props: Action & { readonly isPrimary?: boolean }) {
-  const start = use(StartAction);
+  const start = useStart();
   const { method, affects } = props;
   // A list has many buttons. Each of them asks first, so its dialog makes the check.
   const reasons = method.result.anyOf?.flatMap(
@@ -60,7 +59,7 @@ function Button(props: Action & { readonly isPrimary?: boolean }) {
 
 /** All methods of an object. Those for programs come last. */
 export function MethodMenu({ subject }: { readonly subject: Subject }) {
-  const start = use(StartAction);
+  const start = useStart();
   const methods = useAllowedMethods(subject);
   const entry = (method: Method) => (
     <button type="button" key={method.name} onClick={() => start({ subject, method })}>

@@ -1,6 +1,13 @@
-/** Asks for an action's input and for confirmation, and then shows what happened. */
+/**
+ * Asks for an action's input and for confirmation, and then shows what happened.
+ *
+ * Invariants:
+ * - I1 An action that is under way is visible, in its dialog or as a toast.
+ * - I2 Anything but a plain success is shown until the person closes it. It waits for the dialogs before it.
+ * - I3 One gesture, such as a double click or a held key, makes at most one decision.
+ */
 import { type ReactNode, type SyntheticEvent, useEffect, useRef, useState } from "react";
-import { type Problem, TIMEOUT_MS } from "../client.ts";
+import { TIMEOUT_MS } from "../client.ts";
 import { countOf, formatCount } from "../format.ts";
 import { useLive } from "../live.ts";
 import type { AnyObject, Result } from "../messages.ts";
@@ -15,140 +22,238 @@ import { type Refusal, useRefusal } from "./refusal.ts";
 const TOAST_MS = 6_000;
 /** The input is checked after this pause in typing. */
 const TYPING_MS = 300;
+/** A new question accepts no answer for this long. */
+const GESTURE_MS = 500;
 
-interface Open {
+interface Task {
+  readonly id: number;
   readonly action: Action;
   /** The session in which the action began. It decides the namespace. */
   readonly session: Session;
+  readonly scope: string;
+  readonly keys: Map<string, string>;
+  /** An action that needs no dialog is a toast until it has an outcome. */
+  readonly state: "toast" | "form" | "submitted";
   readonly outcome?: Outcome;
 }
 
-/** Gives its children `StartAction`. */
-export function Actions({ children }: { readonly children: ReactNode }) {
-  const session = useSession();
-  const { client } = session;
-  const [open, setOpen] = useState<Open>();
-  // Another namespace closes the form. The outcome of an action that is under way still appears.
-  useEffect(() => setOpen((now) => (now?.outcome === undefined ? undefined : now)), [client]);
-  const [toast, setToast] = useState<{ readonly text: string; readonly isWorking?: true }>();
+let lastId = 0;
+
+/** Gives its children `StartAction`. After a change of `scope`, no earlier form can be submitted. */
+export function Actions({
+  scope,
+  children,
+}: {
+  readonly scope: string;
+  readonly children: ReactNode;
+}) {
+  const [tasks, setTasks] = useState<readonly Task[]>([]);
+  const remove = ({ id }: Task): void => setTasks((all) => all.filter((each) => each.id !== id));
+  const update = ({ id }: Task, change: Partial<Task>): void =>
+    setTasks((all) => all.map((each) => (each.id === id ? { ...each, ...change } : each)));
+  const append = (task: Task): void => setTasks((all) => [...all, task]);
+  useEffect(() => setTasks((all) => all.filter(({ state }) => state !== "form")), [scope]);
   useEffect(() => {
-    if (toast?.isWorking) return undefined;
+    addEventListener("keydown", ignoreHeldKey);
+    return () => removeEventListener("keydown", ignoreHeldKey);
+  }, []);
+  const [toast, setToast] = useState<{ readonly text: string }>();
+  useEffect(() => {
     const timer = setTimeout(() => setToast(undefined), TOAST_MS);
     return () => clearTimeout(timer);
   }, [toast]);
-  // Anything but a plain success stays on the screen until the person has closed it.
-  const report = (begun: Open, outcome: Outcome): void => {
-    const { action } = begun;
+  const report = (task: Task, outcome: Outcome): void => {
+    const { action } = task;
     const { ok, duplicate, count, ...more } = "result" in outcome ? outcome.result : { ok: false };
     const isPlain = ok && action.method.access === "write" && Object.keys(more).length === 0;
-    if (!isPlain) return setOpen({ ...begun, outcome });
-    setOpen((now) => (now?.action === action ? undefined : now));
+    if (!isPlain && task.state !== "toast") return update(task, { outcome });
+    remove(task);
+    if (!isPlain) return append({ ...task, state: "submitted", outcome });
     const amount = typeof count === "number" ? ` Count: ${formatCount(count)}.` : "";
     const done = duplicate === true ? "already done" : "done";
     setToast({ text: `${titleOf(action)}: ${done} for ${targetOf(action)}.${amount}` });
   };
-  const start = (action: Action): void => {
-    const { method, affects } = action;
-    if (
-      action.isRefused ||
-      method.destructive ||
-      affects !== undefined ||
-      openFields(action).length > 0
-    )
-      return setOpen({ action, session });
+  const working = tasks.filter(({ state }) => state === "toast");
+  const start = (action: Action, session: Session): void => {
+    const { isRefused, method, affects } = action;
+    const asks =
+      isRefused || method.destructive || affects !== undefined || openFields(action).length > 0;
+    const state = asks ? "form" : "toast";
+    const task: Task = { id: lastId + 1, action, session, scope, keys: new Map(), state };
     // An impatient second click must not call the method again.
-    if (toast?.isWorking) return;
-    setToast({ text: `${titleOf(action)}…`, isWorking: true });
-    void perform(client, action, {}, { signal: AbortSignal.timeout(TIMEOUT_MS) }).then(
-      (outcome) => (setToast(undefined), report({ action, session }, outcome)),
-    );
+    if (working.some((each) => each.id === lastId && requestOf(each) === requestOf(task))) return;
+    lastId = task.id;
+    append(task);
+    if (asks) return;
+    const attempt = { keys: task.keys, signal: AbortSignal.timeout(TIMEOUT_MS) };
+    void perform(session.client, action, {}, attempt).then((outcome) => report(task, outcome));
   };
+  const shown = tasks.find(({ state }) => state !== "toast");
   return (
     <StartAction value={start}>
       {children}
-      {open && (
-        <SessionContext value={open.session}>
+      {shown && (
+        <SessionContext key={shown.id} value={shown.session}>
           <Dialog
-            action={open.action}
-            outcome={open.outcome}
-            onOutcome={(outcome) => report(open, outcome)}
-            onClose={() => setOpen(undefined)}
+            task={shown}
+            isInScope={shown.scope === scope}
+            onSubmit={() => update(shown, { state: "submitted" })}
+            onOutcome={(outcome) => report(shown, outcome)}
+            onClose={() => remove(shown)}
           />
         </SessionContext>
       )}
-      <div className="toast" role="status">
-        {toast && <Notice tone={toast.isWorking ? "busy" : "good"}>{toast.text}</Notice>}
+      <div className="toast stack" role="status">
+        {working.map(({ id, action }) => (
+          <Notice key={id} tone="busy">
+            {titleOf(action)}… for {targetOf(action)}
+          </Notice>
+        ))}
+        {toast && <Notice tone="good">{toast.text}</Notice>}
       </div>
     </StartAction>
   );
 }
 
-function Dialog(props: {
-  readonly action: Action;
-  readonly outcome: Outcome | undefined;
+function requestOf({ session: { client }, action: { subject, method, given, ids } }: Task): string {
+  const { primitive, name } = subject;
+  return JSON.stringify([client.namespace, primitive.kind, name, method.name, given, ids]);
+}
+
+interface DialogProps {
+  readonly task: Task;
+  readonly isInScope: boolean;
+  readonly onSubmit: () => void;
   readonly onOutcome: (outcome: Outcome) => void;
   readonly onClose: () => void;
-}) {
-  const { action, outcome, onOutcome, onClose } = props;
+}
+
+function Dialog(props: DialogProps) {
+  const { action, outcome } = props.task;
   const { method, ids, affects } = action;
-  const { client } = useSession();
-  const dialog = useRef<HTMLDialogElement>(null);
-  const [progress, setProgress] = useState<number>();
+  const { namespace } = useSession().client;
+  const { dialog, heading, progress, run, onClose } = useModal(props);
   const [previewed, setPreviewed] = useState<Fields>();
-  useEffect(() => dialog.current?.showModal(), []);
+  const isAnswerable = useIsSettled(previewed);
   const fields = openFields(action);
   const hasPreview = affects === undefined && method.preview !== undefined;
   const needsPreview = hasPreview && fields.length > 0 && previewed === undefined;
-  // Only a refusal or a definite error leaves the form open. Repeating anything else could have a second effect.
-  const isOver =
-    outcome !== undefined &&
-    ("result" in outcome
-      ? outcome.result.ok || fields.length === 0 || ids !== undefined
-      : !outcome.problem.isDefinite || outcome.done > 0);
+  const isOver = !props.isInScope || (outcome !== undefined && !mayRepeat(action, outcome));
+  const isIdle = progress === undefined;
   const [entered, onInput] = useEntered(fields, () => setPreviewed(undefined));
-  const refusal = useRefusal(action, entered, !isOver && progress === undefined);
+  const refusal = useRefusal(action, entered, !isOver && isIdle);
   const isRefused = refusal?.isTotal === true;
   const asked = fields.filter(({ name }) => !isRefused || entered || name !== "reason");
-  const submit = (event: SyntheticEvent<HTMLFormElement>): void => {
+  const offersNoKey = !isOver && isIdle && !needsPreview && mayConcernKey(outcome);
+  const submit = (event: SyntheticEvent<HTMLFormElement, SubmitEvent>): void => {
     event.preventDefault();
+    if (!isAnswerable) return;
     const input = readForm(event.currentTarget, fields);
     if (needsPreview) return setPreviewed(input);
-    setProgress(0);
-    void perform(client, action, input, { onProgress: setProgress }).then((ended) => {
-      setProgress(undefined);
-      onOutcome(ended);
-    });
+    run(input, event.nativeEvent.submitter?.id === "without-key" ? undefined : props.task.keys);
   };
   const working = ids === undefined ? "Working…" : `${progress} of ${ids.length}…`;
+  const where = namespace.length > 0 ? ` in namespace ${namespace.join("/")}` : "";
+  const answer = { disabled: isRefused || !isIdle, "aria-disabled": !isAnswerable };
   return (
     <dialog ref={dialog} onClose={onClose} aria-labelledby="action">
       <form className="stack" onSubmit={submit} onInput={onInput}>
         <div>
-          <h2 id="action">{titleOf(action)}</h2>
+          <h2 id="action" ref={heading} tabIndex={-1}>
+            {titleOf(action)}
+          </h2>
           <p className="muted">
-            For {targetOf(action)}: {action.summary ?? method.summary}.
+            For {targetOf(action) + where}: {action.summary ?? method.summary}.
           </p>
         </div>
         {!isOver && <FormFields fields={asked} method={method} />}
         {!isOver && hasPreview && !needsPreview && <Preview action={action} input={previewed} />}
         {!isOver && <Warning action={action} refusal={refusal} />}
-        {outcome !== undefined && <Report outcome={outcome} isBulk={method.bulk === true} />}
+        {outcome && isIdle && <Report outcome={outcome} isBulk={method.bulk === true} />}
+        {offersNoKey && (
+          <Notice tone="warn">
+            The store may have refused only the idempotency key. You can go on without one. If the
+            connection breaks, the action can then run twice.
+          </Notice>
+        )}
         <footer className="row">
-          <button type="button" onClick={() => dialog.current?.close()}>
-            Close
+          <button type="button" onClick={({ detail }) => detail < 2 && dialog.current?.close()}>
+            {isIdle ? "Close" : ids === undefined ? "Stop waiting" : "Stop"}
           </button>
           {!isOver && (
-            <button
-              className={`primary ${method.destructive ? "bad" : ""}`}
-              disabled={isRefused || progress !== undefined}
-            >
-              {progress !== undefined ? working : needsPreview ? "Preview" : titleOf(action)}
+            <button className={`primary ${method.destructive ? "bad" : ""}`} {...answer}>
+              {!isIdle ? working : needsPreview ? "Preview" : titleOf(action)}
+            </button>
+          )}
+          {offersNoKey && (
+            <button id="without-key" {...answer}>
+              {titleOf(action)} without a key
             </button>
           )}
         </footer>
       </form>
     </dialog>
   );
+}
+
+/** Opens the dialog, and keeps it open while its action is under way. */
+function useModal({ task: { action, session, outcome }, ...props }: DialogProps) {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const heading = useRef<HTMLHeadingElement>(null);
+  const running = useRef<AbortController>(undefined);
+  const [progress, setProgress] = useState<number>();
+  const show = (isReport: boolean): void => {
+    dialog.current?.showModal();
+    // The person may be typing. With the focus on Close, the next space would dismiss the outcome.
+    if (isReport) heading.current?.focus();
+  };
+  useEffect(() => show(outcome !== undefined), []);
+  const run = (input: Fields, keys: Task["keys"] | undefined): void => {
+    setProgress(0);
+    props.onSubmit();
+    const { signal } = (running.current = new AbortController());
+    const attempt = { keys, signal, onProgress: setProgress };
+    void perform(session.client, action, input, attempt).then((ended) => {
+      running.current = undefined;
+      setProgress(undefined);
+      props.onOutcome(ended);
+    });
+  };
+  // Escape closes a dialog at any time. If its action is under way, it reopens to show the outcome.
+  const onClose = (): void => {
+    if (running.current === undefined) return props.onClose();
+    running.current.abort();
+    show(true);
+  };
+  return { dialog, heading, progress, run, onClose };
+}
+
+/** Only a refusal or a definite error leaves the form open. Repeating anything else could have a second effect. */
+function mayRepeat(action: Action, outcome: Outcome): boolean {
+  if ("problem" in outcome) return outcome.problem.isDefinite && outcome.done === 0;
+  return !outcome.result.ok && openFields(action).length > 0 && action.ids === undefined;
+}
+
+/** Reports whether `question` has stayed the same for longer than a gesture. */
+function useIsSettled(question: Fields | undefined): boolean {
+  const [settled, setSettled] = useState<Fields | undefined | null>(null);
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(question), GESTURE_MS);
+    return () => clearTimeout(timer);
+  }, [question]);
+  return settled === question;
+}
+
+/** A held key would otherwise press a button many times, or close the outcome that it has caused. */
+function ignoreHeldKey(event: KeyboardEvent): void {
+  const presses = event.key === "Enter" && !(event.target instanceof HTMLTextAreaElement);
+  if (event.repeat && (presses || event.key === "Escape")) event.preventDefault();
+}
+
+/** An operator must be able to act on a store that is full, or that does not let them store keys. */
+function mayConcernKey(outcome: Outcome | undefined): boolean {
+  if (outcome === undefined || "result" in outcome) return false;
+  return outcome.hadKey && ["QUOTA", "PERMISSION_DENIED"].includes(outcome.problem.code ?? "");
 }
 
 /** Returns the input as of the last pause in typing, and the form's handler that tracks it. */
@@ -177,6 +282,7 @@ function Warning(props: { readonly action: Action; readonly refusal: Refusal | u
     <Notice tone="warn">
       {affects !== undefined && <b>This affects {affects}. </b>}
       {method.destructive && "It cannot be undone."}
+      {method.destructive && method.bulk && <p>Items that arrive meanwhile can be affected too.</p>}
       {refusal && <p>At least one would be refused: {refusal.why}</p>}
     </Notice>
   );
@@ -213,13 +319,18 @@ function Preview(props: { readonly action: Action; readonly input: Fields | unde
 
 function Report({ outcome, isBulk }: { readonly outcome: Outcome; readonly isBulk: boolean }) {
   if ("result" in outcome) return <Returned result={outcome.result} />;
-  const { problem, done } = outcome;
-  const lead =
-    done > 0 || isBulk ? "It stopped early, and may have changed some items." : effectOf(problem);
-  return <ProblemNotice lead={lead} problem={problem} />;
+  return <ProblemNotice lead={effectOf(outcome, isBulk)} problem={outcome.problem} />;
 }
 
-function effectOf({ isDefinite, code }: Problem): string {
+function effectOf(
+  { problem, done }: Exclude<Outcome, { result: Result }>,
+  isBulk: boolean,
+): string {
+  const { isDefinite, code } = problem;
+  if (done > 0) return `It stopped early, and has changed at least ${countOf(done, "item")}.`;
+  if (isBulk && isDefinite) return "It stopped early, and may have changed some items.";
+  if (isBulk)
+    return "It may still be running, and may change all items. Check before you repeat it.";
   if (!isDefinite) return "It may have happened. Check before you repeat it.";
   if (code === "INVALID") return "Nothing was changed.";
   // The server may have refused only the browser's repetition, and a page cannot detect one.

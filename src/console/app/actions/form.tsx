@@ -53,7 +53,7 @@ export function FormFields({
       {others.length <= 3 ? (
         others
       ) : (
-        <details>
+        <details onInvalid={({ currentTarget }) => (currentTarget.open = true)}>
           <summary>Options</summary>
           <div className="stack">{others}</div>
         </details>

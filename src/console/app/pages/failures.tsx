@@ -93,6 +93,7 @@ export function Failures({
           method="retry"
           title={`Retry ${formatCount(jobs.length)}`}
           ids={jobs.map(({ number }) => number)}
+          seen={jobs}
           affects={`${countOf(jobs.length, nounOf(subject))} with the error “${pattern}”`}
         />
       ),

@@ -35,7 +35,7 @@ export interface BrowserProps<Item> {
   readonly idOf: (item: Item) => string;
   readonly filter?: { readonly text: string; readonly keeps: (item: Item) => boolean } | undefined;
   /** The buttons for the selected items, or for all in the state if none is selected. */
-  readonly actions: (state: string, ids: readonly string[]) => ReactNode;
+  readonly actions: (state: string, selected: readonly Item[]) => ReactNode;
 }
 
 export function ItemBrowser<Item>(props: BrowserProps<Item>) {
@@ -127,7 +127,8 @@ function Items<Item>(props: ItemsProps<Item>) {
   const [ticked, setTicked] = useState<readonly string[]>([]);
   // An item that has left the list is no longer selected.
   const listed = live.data?.items.map(idOf) ?? [];
-  const ids = listed.filter((id) => ticked.includes(id));
+  const selected = live.data?.items.filter((item) => ticked.includes(idOf(item))) ?? [];
+  const ids = selected.map(idOf);
   const tick = (id: string): void =>
     setTicked(ids.includes(id) ? ids.filter((each) => each !== id) : [...ids, id]);
   const box: Column<Item> = {
@@ -154,7 +155,7 @@ function Items<Item>(props: ItemsProps<Item>) {
             {ids.length > 0 ? "Select none" : "Select these"}
           </button>
         )}
-        {(ids.length > 0 || (!isFiltered && listed.length > 0)) && props.actions(state, ids)}
+        {(ids.length > 0 || (!isFiltered && listed.length > 0)) && props.actions(state, selected)}
       </div>
       <Loaded live={live}>
         {({ items, isComplete }) => (

@@ -30,7 +30,7 @@ export function JobPage({ subject, id }: { readonly subject: Subject; readonly i
   const at = JSON.stringify([subject.name, id]);
   if (job !== undefined) seen.current = { at, id: job.id };
   const item = seen.current?.at === at ? seen.current.id : id;
-  const action = { subject, item, given: { id: job?.number } };
+  const action = { subject, item, given: { id: job?.number }, seen: job && [job] };
   const retry = {
     ...action,
     given: { ...action.given, payload: undefined, key: undefined, tenant: undefined },

@@ -64,8 +64,8 @@ export function QueuePage({ subject }: { readonly subject: Subject }) {
             idOf={({ number }) => number}
             filter={filter}
             columns={(state) => columnsOf(subject, state)}
-            actions={(state, ids) => (
-              <BulkButtons subject={subject} queue={queue} state={state} ids={ids} />
+            actions={(state, jobs) => (
+              <BulkButtons subject={subject} queue={queue} state={state} jobs={jobs} />
             )}
           />
           <Parties title="Busy workers" parties={queue.holders} />
@@ -133,16 +133,17 @@ function BulkButtons(props: {
   readonly subject: Subject;
   readonly queue: Queue;
   readonly state: string;
-  readonly ids: readonly string[];
+  readonly jobs: readonly Job[];
 }) {
-  const { subject, queue, ids } = props;
+  const { subject, queue, jobs } = props;
+  const ids = jobs.map(({ number }) => number);
   const { tenant } = useRoute();
   const noun = nounOf(subject);
   const state = STATES.find((each) => each === props.state);
   const isDone = props.state === "done";
   const cancel = state === "failed" || isDone ? "Delete" : "Cancel";
   if (ids.length > 0) {
-    const selected = { subject, ids, affects: countOf(ids.length, noun) };
+    const selected = { subject, ids, seen: jobs, affects: countOf(ids.length, noun) };
     if (isDone)
       return <ActionButton {...selected} method="deleteJob" title={`Delete ${ids.length}`} />;
     const method = state === "failed" && noun === "job" ? "deleteJob" : "cancel";

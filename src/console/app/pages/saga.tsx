@@ -56,8 +56,13 @@ export function SagaPage({ subject }: { readonly subject: Subject }) {
               first={needsAttention > 0 ? "needs-attention" : "all"}
               idOf={({ id }) => id}
               columns={() => columnsOf(name)}
-              actions={(state, ids) => (
-                <BulkButtons subject={subject} saga={saga} state={state} ids={ids} />
+              actions={(state, runs) => (
+                <BulkButtons
+                  subject={subject}
+                  saga={saga}
+                  state={state}
+                  ids={runs.map(({ id }) => id)}
+                />
               )}
             />
             {saga.versions.length > 0 && (
