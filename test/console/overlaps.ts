@@ -197,7 +197,8 @@ export function overlaps(open: OpenTab): void {
     const { q, tab, base } = await setUp(t, "queue/pause");
     await tab.show(base, ["#/queue?name=a&state=ready", "Select these"]);
     for (const name of ["Select these", "Cancel 1"]) await tab.button(name).click();
-    await q.queue("a").delete();
+    // A store that has lost its writes numbers the jobs from the start.
+    for (const { key } of (await q.kv.range({ prefix: "q/a/" })).entries) await q.kv.delete(key);
     await q.queue("a").add(2);
     await tab.button("Cancel 1").click();
     await tab.sees("has changed since");
@@ -214,8 +215,19 @@ export function overlaps(open: OpenTab): void {
     await tab.button("Delete").click();
     await outbox.retry("m");
     await tab.button("Delete").click();
-    await tab.sees("has changed since");
+    await tab.sees("is ready, not failed");
     assert.equal((await outbox.get("m"))?.state, "ready");
+  });
+
+  test("[CONSOLE-12] cancelling selected jobs spares one that has started since", async (t) => {
+    const { q, tab, base } = await setUp(t, "queue/pause");
+    await q.queue("a").add(2);
+    await tab.show(base, ["#/queue?name=a&state=ready", "Select these"]);
+    for (const name of ["Select these", "Cancel 2"]) await tab.button(name).click();
+    const [job] = (await q.queue("a").claim()).jobs;
+    await tab.button("Cancel 2").click();
+    await tab.sees("1 of 2 items changed");
+    assert.equal((await q.queue("a").complete(job?.claimId ?? "")).ok, true);
   });
 
   test("[CONSOLE-12] a form shows an invalid option that was folded away", async (t) => {

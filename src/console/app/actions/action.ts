@@ -74,21 +74,21 @@ export interface Attempt {
   readonly onProgress?: (count: number) => void;
 }
 
-/**
- * A question can stay open for minutes. Meanwhile a new queue of the same name can reuse a job's
- * number, or someone can retry a failed job. `cancel` would then end healthy work.
- */
-async function hasChanged(
+/** If the store loses writes or the namespace is deleted while a question is open, job numbers repeat. */
+async function isAnotherJob(
   client: Client,
-  { subject: { primitive, name }, method, seen }: Action,
-  id: unknown,
+  { primitive, name }: Subject,
+  { number: id, addedAt }: SeenJob,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const then = seen?.find(({ number }) => number === id);
-  if (then === undefined) return false;
   const now = await client.post<Result & SeenJob>(`/${primitive.kind}/get`, { name, id }, signal);
-  const isRevived = method.name === "cancel" && then.state === "failed" && now.state !== "failed";
-  return now.ok && (now.addedAt !== then.addedAt || isRevived);
+  return now.ok && now.addedAt !== addedAt;
+}
+
+/** Spares a job that has started, or that someone has retried, since the page showed it. */
+function onlyOf({ state }: SeenJob): string | undefined {
+  if (state === "running") return undefined;
+  return state === "failed" ? state : "waiting";
 }
 
 /** Calls the method. With `ids`, it stops at the first error, and sums up the results. */
@@ -103,9 +103,11 @@ export async function perform(
   const body = { name: subject.name, ...given, ...input };
   // An idempotent method needs a key too, because its repetition could undo a later change.
   const hadKey = keys !== undefined && method.access === "write";
-  const post = async (all: Fields): Promise<Result> => {
-    if (await hasChanged(client, action, all["id"], signal))
-      return { ok: false, why: `${String(all["id"])} has changed since the page showed it.` };
+  const post = async (fields: Fields): Promise<Result> => {
+    const job = action.seen?.find(({ number }) => number === fields["id"]);
+    if (job && (await isAnotherJob(client, subject, job, signal)))
+      return { ok: false, why: `${job.number} has changed since the page showed it.` };
+    const all = job && method.name === "cancel" ? { ...fields, only: onlyOf(job) } : fields;
     if (!hadKey) return await client.post(path, all, signal);
     const request = JSON.stringify(all);
     // `crypto.randomUUID` needs HTTPS.

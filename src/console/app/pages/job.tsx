@@ -59,6 +59,7 @@ export function JobPage({ subject, id }: { readonly subject: Subject; readonly i
             )}
             <ActionButton
               {...action}
+              given={{ ...action.given, only: undefined }}
               method={job.state === "failed" && noun === "job" ? "deleteJob" : "cancel"}
               title={job.state === "failed" ? "Delete" : "Cancel"}
               affects={`1 ${noun}`}

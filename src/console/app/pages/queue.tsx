@@ -150,7 +150,12 @@ function BulkButtons(props: {
     return (
       <>
         <ActionButton {...selected} method="retry" title={`Retry ${ids.length}`} />
-        <ActionButton {...selected} method={method} title={`${cancel} ${ids.length}`} />
+        <ActionButton
+          {...selected}
+          given={{ only: undefined }}
+          method={method}
+          title={`${cancel} ${ids.length}`}
+        />
       </>
     );
   }

@@ -1,6 +1,6 @@
 /** Collects what `get` shows of a run. Writes nothing, and reads a bounded number of items. */
 import type { FoundJob } from "../../assignment/queue/jobs.ts";
-import { inspect } from "../../assignment/queue/procedures.ts";
+import { inspect } from "../../assignment/queue/inspect.ts";
 import { type Item, OPEN_RANKS } from "./item-layout.ts";
 import { isActive, progressSchema, type Run, type RunRef, type Step } from "./layout.ts";
 import type { Runs } from "./runs.ts";

@@ -7,13 +7,8 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { ExpireArgs, FoundJob, QueueArgs } from "../../assignment/queue/jobs.ts";
 import { afterInstant, instantOf, ranges } from "../../assignment/queue/layout.ts";
 import type { PolicyInfo } from "../../assignment/queue/policy-calls.ts";
-import {
-  inspect,
-  ripen,
-  settle,
-  type SideCalls,
-  sideCalls,
-} from "../../assignment/queue/procedures.ts";
+import { ripen, settle, type SideCalls, sideCalls } from "../../assignment/queue/procedures.ts";
+import { inspect } from "../../assignment/queue/inspect.ts";
 import { LARGEST_AMONG } from "../../assignment/queue/tenants.ts";
 import {
   claimsOf,

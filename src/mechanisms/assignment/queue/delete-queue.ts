@@ -2,15 +2,23 @@
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import { type Deleted, notFound } from "../../kit/results.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { type SweepStep, type Swept, SWEPT_RANGES } from "./deletion.ts";
+import { keys } from "./layout.ts";
 import { queueSteps } from "./procedures.ts";
 
 const PAGING = { limit: 64, isSnapshot: false, keysOnly: true };
+
+/** Reports whether a queue or an outbox has any key besides the tombstone of a deletion. */
+export async function queueExists(on: PrimitiveObject, call: CallOptions): Promise<boolean> {
+  const tombstone = on.withNamespace(on.key(keys.tombstone));
+  for await (const { kvs } of readPages(on, "", call, { ...PAGING, limit: 2 }))
+    if (kvs.some(({ key }) => key !== tombstone)) return true;
+  return false;
+}
 
 export async function deleteQueue(on: PrimitiveObject, call: CallOptions): Promise<Deleted> {
   if (typeof call !== "object" || call === null || Array.isArray(call) || "id" in call) {
@@ -19,7 +27,7 @@ export async function deleteQueue(on: PrimitiveObject, call: CallOptions): Promi
   }
   requireCallOptions(on.object, call, {});
   // Only this request waits for staged calls. Jobs that are staged later may outlive the deletion.
-  if ((await on.count(on.prefix, prefixEnd(on.prefix), call)) === 0) return notFound(on.object);
+  if (!(await queueExists(on, call))) return notFound(on.object);
   for (;;) if (await sweepAll(on.unordered, call)) return { ok: true };
 }
 

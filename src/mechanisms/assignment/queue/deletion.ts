@@ -8,6 +8,8 @@
  * - I3 No call is refused for a deletion. The jobs that are added after its mark stay.
  * - I4 Other keys are deleted only while no job was added. The counters, the history and the policy go last.
  * - I5 A pause or a policy that is set meanwhile stays. Its key is appended to the mark, after a `/`.
+ * - I6 A deleted queue keeps one key for `TOMBSTONE_MS`. A new queue with its name continues its job
+ *   numbers, so a late call with an old number reaches no new job.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
@@ -36,6 +38,7 @@ export interface Swept {
 }
 
 export const QUEUE_DELETED = "its queue was deleted";
+const TOMBSTONE_MS = 14 * 86_400_000;
 const TENANTS = keys.usage("");
 const COUNTERS: readonly string[] = [keys.lastNumber, keys.lastDeleted, keys.waiting];
 
@@ -76,7 +79,7 @@ export function sweep(jobs: Jobs, { mark, range, rest = "" }: SweepStep, remove:
   else if (!isUnused) return { is: "swept", next: "range" };
   else if (rest.startsWith(ranges.workers)) dropWorker(jobs, rest.slice(ranges.workers.length));
   else if (
-    ![keys.paused, keys.policy, ...COUNTERS].includes(rest) &&
+    ![keys.paused, keys.policy, keys.tombstone, ...COUNTERS].includes(rest) &&
     !rest.startsWith(ranges.history)
   )
     jobs.delete(rest);
@@ -111,6 +114,7 @@ function endWithoutMark(jobs: Jobs, mark: string): Swept {
 }
 
 function finish(jobs: Jobs, isUnused: boolean, kept: readonly string[]): void {
+  if (isUnused && jobs.lastNumber > 0) putTombstone(jobs);
   for (const key of [keys.paused, ...(isUnused ? COUNTERS : [])]) jobs.delete(key);
   if (isUnused) jobs.history.delete();
   if (kept.includes(keys.paused)) jobs.put(keys.paused, "");
@@ -119,6 +123,20 @@ function finish(jobs: Jobs, isUnused: boolean, kept: readonly string[]): void {
   if (isUnused && !kept.includes(keys.policy) && !hasWorkers(jobs.tx, workers))
     jobs.delete(keys.policy);
   jobs.wakeIfReady();
+}
+
+function putTombstone(jobs: Jobs): void {
+  const { tx, prefix, deadlines, lastNumber } = jobs;
+  const [[, earlier], until] = [jobs.numbers(keys.tombstone), Math.ceil(tx.now) + TOMBSTONE_MS];
+  if (earlier !== undefined) tx.cancelDeadline(earlier, prefix + keys.tombstone);
+  jobs.put(keys.tombstone, `${lastNumber} ${until}`);
+  tx.setDeadline(until, prefix + keys.tombstone, deadlines.ripen, { prefix, isTombstone: true });
+}
+
+/** A queue that has got new jobs keeps the key, so that `explain` counts only those as added. */
+export function expireTombstone(jobs: Jobs): void {
+  const [, until = 0] = jobs.numbers(keys.tombstone);
+  if (until <= jobs.tx.now && jobs.get(keys.lastNumber) === undefined) jobs.delete(keys.tombstone);
 }
 
 function sweepJob(jobs: Jobs, upTo: number, range: string, rest: string, remove: Remove): Next {

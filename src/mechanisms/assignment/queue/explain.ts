@@ -107,7 +107,7 @@ const READS = {
   pausedTenants: [ranges.pausedTenants, { limit: 100, skipCount: true }],
   pause: [keys.paused, { limit: 1 }],
   policy: [keys.policy, { limit: 1, skipCount: true }],
-  lastNumber: [keys.lastNumber, { limit: 1 }],
+  numbers: [keys.lastNumber, { limit: 2 }],
   workers: [ranges.workers, { limit: WORKERS_MAX, skipCount: true }],
 } as const satisfies Record<string, readonly [part: string, Range]>;
 
@@ -183,7 +183,7 @@ export async function explainQueue<Kind extends string>(
     ...explanationOf(kind, on, summary, trouble),
     holders,
     ...counts,
-    added: count.read(Number(found.lastNumber.entries[0]?.value)) ?? 0,
+    added: countAdded(found.numbers),
     ...(unreadable > 0 && { unreadable }),
     ...(refused > 0 && { refused }),
     ...(oldest && { oldest: summaryOf(oldest) }),
@@ -193,6 +193,15 @@ export async function explainQueue<Kind extends string>(
     ...(pausedTenants.length > 0 && { pausedTenants }),
     ...withoutUndefined({ policy, override, activity, wait }),
   };
+}
+
+function countAdded({ entries }: Found): number {
+  const [last = 0, before = 0] = [keys.lastNumber, keys.tombstone].map((key) =>
+    count.read(
+      Number.parseFloat(entries.find(({ rest }) => keys.lastNumber + rest === key)?.value ?? ""),
+    ),
+  );
+  return Math.max(0, last - before);
 }
 
 /** Makes all `READS` and reads the activity, at one revision. */

@@ -18,6 +18,7 @@ import type { QueueExplanation } from "./explain.ts";
 import { END_STATES } from "./history.ts";
 import type { JobInfo } from "./job-info.ts";
 import { type JobState, STATE_LETTERS } from "./layout.ts";
+import { ONLY } from "./procedures.ts";
 import type { QueueHandle, Retried, RetryJobOptions } from "./queue.ts";
 import { override, queuePolicy, tenantFilter, tenants } from "./policy-methods.ts";
 
@@ -216,12 +217,19 @@ function repairMethods({ item, handle, retryAll }: Jobs): Api["methods"] {
       positional: ["id"],
       destructive: true,
       preview: "get",
-      input: { id, reason: is.text.optional().describe("the text that its worker gets") },
+      input: {
+        id,
+        reason: is.text.optional().describe("the text that its worker gets"),
+        only: z
+          .enum(ONLY)
+          .optional()
+          .describe("refuse in any other state; waiting means ready, delayed, parked or blocked"),
+      },
       result: z.union([
         is.accepted.extend({ started: z.boolean().describe("a worker had claimed it") }),
-        is.refused(["not-found", ...(item === "job" ? ["done" as const] : [])]),
+        is.refused(["not-found", "other-state", ...(item === "job" ? ["done" as const] : [])]),
       ]),
-      call: (at, { id, reason }) => handle(at).cancel(id, { reason, ...at.options }),
+      call: (at, { id, ...given }) => handle(at).cancel(id, { ...given, ...at.options }),
     }),
     delete: deletion(
       `delete the ${item === "job" ? "queue" : "outbox"} with all its ${item}s`,

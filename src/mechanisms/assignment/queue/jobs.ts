@@ -140,6 +140,8 @@ export interface RipenArgs extends QueueArgs {
   readonly reviewed?: string | undefined;
   /** If set, the deadline deletes the payload of this deleted job instead. */
   readonly orphan?: string | undefined;
+  /** If set, the deadline deletes the tombstone of a deleted queue instead. */
+  readonly isTombstone?: boolean | undefined;
 }
 
 export interface SettleArgs extends QueueArgs {
@@ -410,7 +412,7 @@ export class Jobs {
 
   /** The number of the latest job. Not a valid number if its key is damaged. */
   get lastNumber(): number {
-    return Number(this.get(keys.lastNumber)?.value ?? 0);
+    return Number(this.get(keys.lastNumber)?.value ?? this.numbers(keys.tombstone)[0] ?? 0);
   }
 
   /**

@@ -17,6 +17,7 @@
  * - `N<job>`: how many notices share the payload of a deleted job, if there are several.
  * - `C<worker>/<job>`: an outcome that waits for another client to apply it. See `hand-over.ts`.
  * - `n`: the last job number assigned.
+ * - `nb`: the last job number before the queue was deleted, and until when a deleted queue keeps it.
  * - `nr`: the number of claimed jobs. It exists only once `concurrency` needs it, and while it is not 0.
  * - `nd`: the highest job number that a deletion of the queue has reached.
  * - `nw`: the number of waiting jobs, if the queue has `maxWaiting`. See `backlog.ts`.
@@ -144,6 +145,7 @@ export const keys = {
   claim: (worker: string, job: string): string => ranges.claims(worker) + job,
   handedOver: (worker: string, job: string): string => `C${worker}/${job}`,
   lastNumber: "n",
+  tombstone: "nb",
   running: "nr",
   waiting: "nw",
   salt: "ns",

@@ -19,6 +19,7 @@ import {
   type Taken,
 } from "./claim-steps.ts";
 import {
+  expireTombstone,
   isToBeDeleted,
   keepThroughDeletion,
   numberedSince,
@@ -28,7 +29,7 @@ import {
   type Swept,
 } from "./deletion.ts";
 import { editJob } from "./edit.ts";
-import { deleteEnding, type Ending, endingOf, type HowEnded } from "./endings.ts";
+import { deleteEnding, type Ending, type HowEnded } from "./endings.ts";
 import { countFailed, replaceFailed, replacementOf } from "./failed-ids.ts";
 import {
   addParts,
@@ -44,6 +45,7 @@ import {
   type FlowPart,
 } from "./flows.ts";
 import { handOver, type HandOver, handOverSchema } from "./hand-over.ts";
+import { inspect } from "./inspect.ts";
 import {
   type End,
   Jobs,
@@ -55,22 +57,20 @@ import {
   type RipenArgs,
   type SettleArgs,
 } from "./jobs.ts";
-import { expireKeyUsage, slotHolder } from "./key-slots.ts";
+import { expireKeyUsage } from "./key-slots.ts";
 import {
   addFields,
   afterInstant,
   dueAtOf,
   endedAtOf,
-  holderOf,
   instantOf,
-  isCaller,
   type Job,
   jobRecord,
   type JobRef,
   type JobRequest,
+  type JobState,
   keys,
   newJobSchema,
-  notesSchema,
   payloadRecord,
   ranges,
   refFields,
@@ -79,8 +79,6 @@ import {
   TIMED_KINDS,
   type Tries,
   triesOf,
-  workerOf,
-  WORKERS_MAX,
 } from "./layout.ts";
 import * as is from "../../kit/schema.ts";
 import { readJson } from "../../kit/record.ts";
@@ -129,6 +127,10 @@ export type PolicyStep =
 const namedFields = { name: is.bytes, listedAt: is.optional(is.count) };
 export type NamedJob = is.Shape<typeof namedFields>;
 
+/** The states to which a cancellation can be limited. */
+export const ONLY = ["waiting", "failed"] as const;
+type Only = (typeof ONLY)[number];
+
 export type QueueStep = QueueArgs &
   (
     | WorkerStep
@@ -147,7 +149,11 @@ export type QueueStep = QueueArgs &
         readonly parts: readonly FlowPart[];
         readonly sizes?: AddStep["sizes"];
       }
-    | ({ readonly do: "cancel"; readonly reason: string } & NamedJob)
+    | ({
+        readonly do: "cancel";
+        readonly reason: string;
+        readonly only?: Only | undefined;
+      } & NamedJob)
     /** With `childrenFirst`, it refuses a parent unless all of its descendants are done. */
     | ({
         readonly do: "retry";
@@ -181,7 +187,7 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
       parts: is.list(partSchema),
       sizes: sizesField,
     },
-    cancel: { ...namedFields, reason: is.text },
+    cancel: { ...namedFields, reason: is.text, only: is.optional(is.oneOf(...ONLY)) },
     retry: { ...namedFields, edit: is.optional(newJobSchema), childrenFirst: is.optional(is.flag) },
     delete: { ...namedFields, state: is.optional(is.oneOf("done", "failed")) },
     setPolicy: { policy: policySchema },
@@ -219,6 +225,7 @@ type StepReply =
    * never added.
    */
   | { readonly is: "children"; readonly why: string }
+  | { readonly is: "other-state"; readonly state: JobState }
   /** Another job has the id. */
   | { readonly is: "taken"; readonly name: string }
   | TurnResult
@@ -245,9 +252,15 @@ const PAGE = 8;
 /** Releases jobs whose delay has passed, and deletes expired job records and rate-limit state. */
 export const ripen: Procedure<RipenArgs, void> = deadlineProcedure(
   "assignment/queue/ripen@3",
-  is.shape({ prefix: is.prefix, reviewed: is.optional(is.bytes), orphan: is.optional(is.bytes) }),
-  (tx, { prefix, reviewed, orphan }) => {
+  is.shape({
+    prefix: is.prefix,
+    reviewed: is.optional(is.bytes),
+    orphan: is.optional(is.bytes),
+    isTombstone: is.optional(is.flag),
+  }),
+  (tx, { prefix, reviewed, orphan, isTombstone }) => {
     const jobs = jobsOf(tx, prefix);
+    if (isTombstone === true) return expireTombstone(jobs);
     if (orphan !== undefined) {
       // After a deletion of the queue, a new job can have this number.
       if (jobs.get(keys.job(orphan)) === undefined) jobs.delete(keys.payload(orphan));
@@ -387,7 +400,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "claims":
         return claimsOf(jobs, step);
       case "cancel":
-        return cancelNamed(jobs, step.name, step.reason);
+        return cancelNamed(jobs, step.name, step.reason, step.only);
       case "delete":
         return deleteEnded(jobs, nameOf(jobs, step.name), step.state);
       case "retry":
@@ -567,41 +580,12 @@ function nameOf(jobs: Jobs, given: string): string {
   return earlier !== undefined && jobs.get(keys.job(latest)) === undefined ? earlier : latest;
 }
 
-export function inspect(jobs: Jobs, name: string, omitsPayload = false): QueueReply {
-  const found = jobs.find(name);
-  if (found === undefined) {
-    const ending = endingOf(jobs, name);
-    return { is: "none", ending: ending && { ...ending, name }, policy: jobs.stored.policy };
-  }
-  const { job, state } = found;
-  const notes = job.hasNotes === true ? jobs.getJson(keys.notes(name), notesSchema) : undefined;
-  const ahead =
-    state === "parked" ? (jobs.holdersOf(job.id)[1] ?? slotHolder(jobs, job.key ?? "")) : undefined;
-  const running = state === "running" ? runningAttempt(jobs, name) : undefined;
-  const shown = omitsPayload ? { ...job, payload: undefined } : jobs.withPayload(name, job);
-  return { is: "found", found: { ...found, job: shown, notes, ahead, ...running } };
-}
-
-/** Finds the worker that has claimed a job. */
-function runningAttempt(jobs: Jobs, name: string): Pick<FoundJob, "by" | "tries"> | undefined {
-  const attemptOf = (worker: string): Pick<FoundJob, "by" | "tries"> | undefined => {
-    const entry = jobs.get(keys.claim(worker, name));
-    return (
-      entry && { by: workerOf(jobs.get(keys.worker(worker)))?.by, tries: triesOf(entry.value) }
-    );
-  };
-  let attempt = attemptOf(holderOf(name));
-  for (const { rest } of attempt === undefined ? jobs.scan(ranges.workers, WORKERS_MAX) : [])
-    if (!isCaller(rest)) attempt ??= attemptOf(rest);
-  return attempt;
-}
-
 /** Cancels the job with a number, or both jobs with an id. */
-function cancelNamed(jobs: Jobs, given: string, reason: string): QueueReply {
+function cancelNamed(jobs: Jobs, given: string, reason: string, only?: Only): QueueReply {
   const [latest = "", earlier] = given.startsWith("#") ? [given.slice(1)] : jobs.holdersOf(given);
-  const reply = cancel(jobs, latest, reason);
-  const other = earlier === undefined ? undefined : cancel(jobs, earlier, reason);
-  if (other?.is !== "ok") return reply;
+  const reply = cancel(jobs, latest, reason, only);
+  const other = earlier === undefined ? undefined : cancel(jobs, earlier, reason, only);
+  if (other?.is !== "ok") return reply.is === "none" ? (other ?? reply) : reply;
   return { ...other, duplicate: other.duplicate === true && reply.is !== "ok" };
 }
 
@@ -619,13 +603,18 @@ function deleteEnded(jobs: Jobs, name: string, state: Ended | undefined): QueueR
   return { is: "ok" };
 }
 
-export function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
+export function cancel(jobs: Jobs, name: string, reason: string, only?: Only): QueueReply {
   const found = jobs.find(name);
   const phase = phaseOf(jobs, found);
   const action = ACTIONS[phase].cancel;
   if (found === undefined || action === "refuse")
     return { is: "none", exists: found !== undefined };
-  const { job, tries } = found;
+  const { job, tries, state } = found;
+  if (
+    only !== undefined &&
+    only !== (state === "running" || state === "failed" ? state : "waiting")
+  )
+    return { is: "other-state", state };
   if (action === "abort") {
     jobs.markCancelled(name, reason);
     if (job.isParent === true) detachChildren(jobs, name, true);

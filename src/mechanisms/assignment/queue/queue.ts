@@ -75,7 +75,7 @@ import { deleteQueue } from "./delete-queue.ts";
 import { type Ending, ENDING_MS } from "./endings.ts";
 import { explainQueue, type QueueExplanation } from "./explain.ts";
 import type { FoundJob, JobToAdd } from "./jobs.ts";
-import { type NamedJob, type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
+import { type NamedJob, ONLY, type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
 import {
   asEnded,
   CHILD_STATES,
@@ -133,9 +133,11 @@ export type Added = Accepted & { readonly id: string };
 
 /**
  * `started` is true if a worker has claimed the job, now or earlier, so its handler may have had an
- * effect. "done": the job has already succeeded.
+ * effect. "done": the job has already succeeded. "other-state": `only` does not match the job's state.
  */
-export type Cancelled = (Accepted & { readonly started: boolean }) | Refused<"not-found" | "done">;
+export type Cancelled =
+  | (Accepted & { readonly started: boolean })
+  | Refused<"not-found" | "done" | "other-state">;
 
 /** The jobs of a page are read at once, and each may have a large payload. */
 const LIST_PAGING = { limit: 16, isSnapshot: false, keysOnly: true };
@@ -145,6 +147,11 @@ const ADD_OPTIONS = { ...JOB_OPTIONS, id: 0, replace: 0, children: 0, tx: 0 };
 export type CancelOptions = CallOptions & {
   /** Says why, in the error that aborts a running job. Default: "no reason given". */
   readonly reason?: string | undefined;
+  /**
+   * Cancels the job only if it is in this state, which the same transaction checks. "waiting" means
+   * ready, delayed, parked or blocked. Children are cancelled in any state. Default: any state.
+   */
+  readonly only?: "waiting" | "failed" | undefined;
 };
 
 export interface ChildrenOptions<Result = unknown> extends ListOptions<ChildInfo["state"]> {
@@ -454,10 +461,16 @@ export class Queue<K extends string> extends Claims<unknown> {
   }
 
   async cancel(id: string, options: CancelOptions = {}): Promise<Cancelled> {
-    requireCallOptions(this.#on.object, options, { reason: true });
-    const { reason = NO_REASON, signal, timeoutMs } = options;
-    const step = { do: "cancel", name: this.#nameOf(id), reason: errorText(reason) } as const;
+    requireCallOptions(this.#on.object, options, { reason: true, only: true });
+    const { reason = NO_REASON, only, signal, timeoutMs } = options;
+    if (only !== undefined && !ONLY.includes(only))
+      throw this.#on.invalidValue("only", only, `Use ${ONLY.join(" or ")}.`);
+    const step = { do: "cancel", name: this.#nameOf(id), reason: errorText(reason), only } as const;
     const reply = await this.#step(step, { signal, timeoutMs });
+    if (reply.is === "other-state") {
+      const why = `${this.#on.itemName} ${id} is ${reply.state}, not ${only}, so it was left alone`;
+      return { ok: false, reason: "other-state", why };
+    }
     if (reply.is !== "none")
       return { ...toAccepted(reply), started: reply.is === "ok" && reply.started === true };
     if (reply.exists !== true) return notFound(`${this.#on.itemName} ${id}`);

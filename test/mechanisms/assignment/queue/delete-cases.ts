@@ -26,6 +26,39 @@ export function deleteCases(test: QueueTest): void {
     assert.equal(again.ok || again.reason, "not-found");
   });
 
+  test("[QUE-129] an old job number reaches no job of a new queue with the same name", async (make) => {
+    const { jobs } = make<string>();
+    const old = await jobs.add("old");
+    await jobs.delete();
+    const { id } = await jobs.add("new");
+    const reply = await jobs.cancel(old.id);
+    assert.equal(reply.ok || reply.reason, "not-found");
+    assert.equal((await jobs.get(id))?.state, "ready");
+    assert.equal((await jobs.explain()).added, 1);
+  });
+
+  test("[QUE-130] cancel with only spares a job in another state", async (make) => {
+    const { jobs } = make<string>();
+    const cancel = async (id: string, only: "waiting" | "failed"): Promise<unknown> => {
+      const reply = await jobs.cancel(id, { only });
+      return reply.ok || reply.reason;
+    };
+    await jobs.add("first", { id: "x" });
+    assert.equal(await cancel("x", "failed"), "other-state");
+    const [job] = (await jobs.claim()).jobs;
+    assert.equal(await cancel("x", "waiting"), "other-state");
+    await jobs.add("second", { id: "x", replace: true });
+    assert.equal(await cancel("x", "waiting"), true);
+    assert.equal(await jobs.get("#2"), undefined);
+    assert.equal(await cancel("x", "waiting"), "other-state");
+    assert.equal((await jobs.complete(job?.claimId ?? "")).ok, true);
+    await jobs.add("third", { id: "x" });
+    await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "no", { final: true });
+    assert.equal(await cancel("x", "waiting"), "other-state");
+    assert.equal(await cancel("x", "failed"), true);
+    await assert.rejects(cancel("x", "ready" as never), { code: "INVALID" });
+  });
+
   test("[QUE-113] delete aborts a running handler, and its worker takes the next job", async (make) => {
     const queue = make<string>();
     let code: unknown;

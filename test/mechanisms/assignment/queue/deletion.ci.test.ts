@@ -9,8 +9,11 @@ import { observed } from "../../handlers/observed.ts";
 import { gate, HOUR_MS } from "./fixture.ts";
 import { checkQueue } from "./invariants.ts";
 
-const keysOf = async (q: Quorate): Promise<string[]> =>
+const TOMBSTONE = "q/a/nb";
+const allKeysOf = async (q: Quorate): Promise<string[]> =>
   (await q.kv.range({ prefix: "q/a/" })).entries.map(({ key }) => key);
+const keysOf = async (q: Quorate): Promise<string[]> =>
+  (await allKeysOf(q)).filter((key) => key !== TOMBSTONE);
 const payloadsOf = async (q: Quorate, name: string): Promise<unknown[]> =>
   (await take(q.queue(name).list())).map(({ payload }) => payload);
 
@@ -97,6 +100,7 @@ test("[QUE-113] a hung handler's late success does not end the new job with its 
   const following = assert.rejects(take(jobs.follow("#1")), { code: "CANCELLED" });
   await world.clock.advance(0);
   await jobs.delete();
+  await world.q.kv.delete(TOMBSTONE);
   assert.equal((await jobs.add("new")).id, "#1");
   await world.clock.advance(5_000);
   open();
@@ -121,6 +125,20 @@ test("[QUE-113] a rollback of the policy still works after a deletion under traf
   assert.equal((await q.queue("a").explain()).policy?.concurrency, 1);
 });
 
+test("[QUE-129] a deleted queue is not listed, and its last key expires 14 days after its last deletion", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, DAY_MS] = [world, 24 * HOUR_MS];
+  for (const number of ["#1", "#2"]) {
+    assert.equal((await q.queue("a").add(0)).id, number);
+    await q.queue("a").delete();
+    await clock.advance(13 * DAY_MS);
+    assert.deepEqual(await allKeysOf(q), [TOMBSTONE]);
+    assert.deepEqual([await take(q.list()), await q.explain("a")], [[], []]);
+  }
+  await clock.advance(2 * DAY_MS);
+  assert.deepEqual(await allKeysOf(q), []);
+});
+
 test("[QUE-115] delete refuses a job's id, also one that is undefined", async () => {
   await using world = await virtual();
   await world.q.queue("a").add(1);
@@ -140,7 +158,7 @@ test("[QUE-113] a cancelled parent does not stop the child of a deleted job with
   await below.cancel("#1");
   await jobs.complete((await jobs.claim()).jobs[0]?.claimId ?? "");
   await jobs.delete();
-  await world.clock.advance(1_000);
+  await world.clock.advance(15 * 24 * HOUR_MS);
   await jobs.add("new", { children: upTo(100).map((payload) => ({ payload })) });
   await jobs.cancel("#1");
   assert.equal((await below.claim({ waitMs: 0 })).jobs.length, 1);
@@ -208,7 +226,8 @@ test("[QUE-124] a call for one tenant that spans a deletion reaches no new job w
   const listing = jobs.list({ tenant: "old", state: "delayed" });
   await listing.next();
   let once: Promise<unknown> | undefined;
-  state.around = (_args, call) => (once ??= jobs.delete().then(() => add("new"))).then(call);
+  const forget = () => jobs.delete().then(() => world.q.kv.delete(TOMBSTONE));
+  state.around = (_args, call) => (once ??= forget().then(() => add("new"))).then(call);
   assert.equal(await queue(on, "a").cancelAll("delayed", { tenant: "old" }), 0);
   for await (const job of listing) assert.equal(job.tenant, "old");
 });
