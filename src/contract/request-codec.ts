@@ -58,6 +58,7 @@ import {
   type TxnOperationResponse,
   type TxnRequest,
   type TxnResponse,
+  PURPOSES,
 } from "./requests.ts";
 
 export const requestKindCodec: Codec<Request["kind"]> = oneOf<Request["kind"]>([
@@ -316,6 +317,7 @@ export const responseCodecs: { readonly [K in keyof ResponseOf]: Codec<ResponseO
     time: numberCodec,
     procedures: listOf(textCodec),
     tokenBase: uintCodec,
+    fullFor: optional(oneOf(PURPOSES)),
   }),
   callerOpen: revisionOnly,
   callerClose: revisionOnly,

@@ -239,8 +239,13 @@ export interface HashResponse {
   readonly compactRevision: number;
 }
 
+/** The purposes of writes, in the order in which a store refuses them as it fills. */
+export const PURPOSES = ["data", "work", "locks", "deadlines"] as const;
+
 export interface StatusRequest {
   readonly kind: "status";
+  /** Lets a backend report 0 for `keys` and `bytes`, if it would have to visit every key. */
+  readonly isBrief?: boolean | undefined;
 }
 export interface StatusResponse {
   readonly revision: number;
@@ -257,6 +262,8 @@ export interface StatusResponse {
   readonly leases: number;
   readonly watchers: number;
   readonly alarms: readonly AlarmKind[];
+  /** On a full Quorate store or etcd: the last of `PURPOSES` that has next to no room. */
+  readonly fullFor?: (typeof PURPOSES)[number] | undefined;
   /** The backend's current time, in ms since 1970. */
   readonly time: number;
   /** The names of the procedures that the backend can run. */

@@ -484,16 +484,19 @@ class Etcd implements Keyspace {
         return { ...headerOnly(hashed), hash, compactRevision };
       }
       case "status":
-        return await this.#status(signal);
+        return await this.#status(request, signal);
     }
   }
 
-  async #status(signal: AbortSignal): Promise<contract.StatusResponse> {
+  async #status(
+    { isBrief }: contract.StatusRequest,
+    signal: AbortSignal,
+  ): Promise<contract.StatusResponse> {
     const everything = { key: OPEN_END, rangeEnd: OPEN_END, countOnly: true };
     const nothing: Init<Empty> = {};
     const [status, range, leases, alarms] = await Promise.all([
       this.#unary(METHODS.status, nothing, signal),
-      this.#unary(METHODS.range, everything, signal),
+      isBrief === true ? { count: 0 } : this.#unary(METHODS.range, everything, signal),
       this.#unary(METHODS.leaseLeases, nothing, signal),
       this.#unary(METHODS.alarm, {}, signal),
     ]);
@@ -512,6 +515,7 @@ class Etcd implements Keyspace {
       leases: leases.leases.length,
       watchers: this.#watches.size,
       alarms: convert.alarmKinds(alarms),
+      ...(convert.alarmKinds(alarms).includes("NOSPACE") && { fullFor: "deadlines" }),
       time: this.#options.clock.wallMs(),
       procedures: [],
       tokenBase: this.#tokenBase,

@@ -48,7 +48,7 @@ export async function execute(
       return { revision: rows.revision, hash, compactRevision: rows.compactRevision };
     }
     case "status":
-      return await status(rows);
+      return await status(rows, request);
     default:
       throw fail("GUARANTEE", {
         object: `request ${request.kind}`,
@@ -199,9 +199,12 @@ export async function expireLease(rows: Rows, id: bigint): Promise<void> {
   if (lease !== undefined && lease.expiresMs < rows.nowMs) await rows.revoke(id);
 }
 
-/** Reads every key, because the storage keeps no totals. */
-async function status(rows: Rows): Promise<contract.StatusResponse> {
-  const kvs = await rows.keys(EVERYTHING);
+/** Reads every key unless `isBrief` is set, because the storage keeps no totals. */
+async function status(
+  rows: Rows,
+  { isBrief }: contract.StatusRequest,
+): Promise<contract.StatusResponse> {
+  const kvs = isBrief === true ? [] : await rows.keys(EVERYTHING);
   const { revision, compactRevision, tokenBase, nowMs: time } = rows;
   return {
     ...{ revision, compactRevision, tokenBase, time, version: "", alarms: [], procedures: [] },

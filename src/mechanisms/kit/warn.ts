@@ -29,6 +29,21 @@ export function warn(
   }
 }
 
+const FULL_REPEAT_MS = 600_000;
+const fullWarnedAt = new WeakMap<PrimitiveObject, Map<string, number>>();
+
+/**
+ * Warns that the store has no room for the work of `who`, at most every 10 minutes. Without a logger
+ * it uses standard error, because the wait may last until the user makes room.
+ */
+export function warnOfFullStore(on: PrimitiveObject, who: string, error: QuorateError): void {
+  const { clock, logger = on.layer.standardError } = on.layer;
+  const [warnedAt, now] = [fullWarnedAt.get(on) ?? new Map<string, number>(), clock.monotonicMs()];
+  if (now < (warnedAt.get(who) ?? -Infinity) + FULL_REPEAT_MS) return;
+  fullWarnedAt.set(on, warnedAt.set(who, now));
+  warn(on, `${who} is waiting for room in the store`, error.message, logger);
+}
+
 /**
  * Returns a function that warns why a loop waits for the backend, each time the reason changes.
  * Without a logger, a store that is gone is reported on standard error, because only the user can
@@ -37,6 +52,7 @@ export function warn(
 export function waitWarner(on: PrimitiveObject, who: string): (error?: QuorateError) => void {
   let last: string | undefined;
   return (error) => {
+    if (error?.code === "QUOTA") return warnOfFullStore(on, who, error);
     const isGone = isStoreGone(error);
     const reason = isGone ? error.failure.what : error?.code;
     const logger = on.layer.logger ?? (isGone ? on.layer.standardError : undefined);

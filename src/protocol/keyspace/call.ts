@@ -140,9 +140,19 @@ export class ConfinedCall {
   }
 
   async #status(): Promise<contract.StatusResponse> {
-    const status = await this.#grant.commitment.keyspace.call({ kind: "status" }, this.#options);
-    const { revision, compactRevision, time, tokenBase } = status;
-    return { ...HIDDEN_STATUS, revision, compactRevision, time, tokenBase };
+    const status = await this.#grant.commitment.keyspace.call(
+      { kind: "status", isBrief: true },
+      this.#options,
+    );
+    const { revision, compactRevision, time, tokenBase, fullFor } = status;
+    return {
+      ...HIDDEN_STATUS,
+      revision,
+      compactRevision,
+      time,
+      tokenBase,
+      ...(fullFor && { fullFor }),
+    };
   }
 }
 

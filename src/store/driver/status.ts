@@ -1,6 +1,6 @@
 /** Builds a driver's status for clients and for the peer network. */
 import type { AlarmKind, StatusResponse } from "../../contract/requests.ts";
-import { isFull, type QuotaOptions } from "../keyspace/quota.ts";
+import { fullFor, isFull, type QuotaOptions } from "../keyspace/quota.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { MemberState } from "./api.ts";
 import { VERSION } from "./version.ts";
@@ -16,6 +16,7 @@ export function statusOf(
   nowMs: number,
 ): StatusResponse {
   const { base, raft } = replica;
+  const purpose = fullFor(base, of.quota);
   return {
     revision: base.revision,
     compactRevision: base.compactRevision,
@@ -30,6 +31,7 @@ export function statusOf(
     leases: base.leases.count,
     watchers: of.watchers,
     alarms: alarmsOf(replica, of.quota),
+    ...(purpose && { fullFor: purpose }),
     time: Math.max(base.time, nowMs),
     procedures: replica.procedureNames,
     tokenBase: base.tokenBase,

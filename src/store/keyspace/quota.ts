@@ -15,6 +15,7 @@ import { fail } from "../../base/errors.ts";
 import { type Tx, WRITE_BYTES_MAX } from "../../contract/procedure.ts";
 import type { Purpose, Room } from "../../contract/quota-tx.ts";
 import type { RangeSource } from "../../contract/range.ts";
+import { PURPOSES } from "../../contract/requests.ts";
 import type { Base } from "./base.ts";
 import { changeBytes, liveBytes, type Overlay } from "./overlay.ts";
 
@@ -35,6 +36,8 @@ const REFUSED: Readonly<Record<Purpose, string>> = {
 const ALARM_SHARE = 0.84;
 /** Room is scarce from the alarm on, and at least this early. That covers what one step adds to stored counts. */
 const SCARCE_BYTES_MIN: number = 32 << 10;
+/** A write of this size registers a worker, and claims a job. */
+const SMALL_WRITE_BYTES: number = 2 << 10;
 /** History is trimmed when it brings the store above this share. */
 const TRIM_SHARE = 0.98;
 /** This share is always available for caller ids. Without an id, a client cannot even delete. */
@@ -70,6 +73,14 @@ export function resultBytesMax({ quotaBytes }: QuotaOptions): number {
 /** Reports whether the committed state leaves next to no room for new data. */
 export function isFull(base: Base, options: QuotaOptions): boolean {
   return usedBytes(base, options) >= ALARM_SHARE * options.quotaBytes;
+}
+
+/** Returns the last purpose for which the committed state leaves next to no room. */
+export function fullFor(base: Base, options: QuotaOptions): Purpose | undefined {
+  if (new Set(base.alarms).has("NOSPACE")) return "deadlines";
+  const needed = usedBytes(base, options) + SMALL_WRITE_BYTES;
+  const last = PURPOSES.findLast((purpose) => needed > SHARES[purpose] * options.quotaBytes);
+  return last ?? (isFull(base, options) ? "data" : undefined);
 }
 
 /** Applies the quota to the leader's latest state, including uncommitted changes. */

@@ -2,6 +2,9 @@
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { findWorkersWithoutRoom, WORKERS_MAX } from "../../assignment/queue/no-room.ts";
+import { prefixEnd } from "../../kit/name.ts";
 import { ranges, STATE_LETTERS } from "../../assignment/queue/layout.ts";
 import {
   describeFull,
@@ -85,12 +88,15 @@ export async function explainSaga(
   );
   // A run that waits for children needs a worker to start them, and to fetch their results.
   const active = runs.running + runs.compensating || Math.min(runs.waiting, ready);
-  const [largest, longest, locked] = await Promise.all([
+  const [largest, longest, locked, records] = await Promise.all([
     largestTenants(on, surveyed.largest, call),
     findLongestWait(on, { ready }, surveyed.largest, policy, call),
     locking > 0 ? findLockWait(on, policy?.slowMs, call) : undefined,
+    workers > 0 && active + runs.waiting > 0 ? readWorkers(on, call) : [],
   ]);
+  const waitedMs = workers === 0 && active > 0 ? Infinity : (longest?.wait.longestMs ?? 0);
   const trouble = joinFacts(
+    await findWorkersWithoutRoom(on, records, waitedMs, call),
     stuck && describeStuck(stuck, needsAttention - 1),
     workers === 0 && active > 0 && `${plural(active, "run has", "runs have")} no worker`,
     refused && `workers refuse a step of run ${refused.id}: ${refused.why}`,
@@ -112,6 +118,12 @@ export async function explainSaga(
     }),
   };
   return { ...shared, ...runs, needsAttention, ...(refused && { refused }), workers, versions };
+}
+
+async function readWorkers(on: PrimitiveObject, call: CallOptions): Promise<readonly KeyValue[]> {
+  const key = on.withNamespace(on.key(ranges.workers));
+  const range = { key, end: prefixEnd(key), limit: WORKERS_MAX, skipCount: true };
+  return (await on.unordered.call({ kind: "range", ...range }, call)).kvs;
 }
 
 function describeStuck({ id, why }: NonNullable<Survey["stuck"]>, others: number): string {

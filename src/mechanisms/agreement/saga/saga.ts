@@ -253,7 +253,7 @@ export interface SagaHandle<
    * compensation. A run that needs attention has not ended. A nearly full store drops the counts.
    */
   stats(options?: StatsOptions): Promise<PeriodStats[]>;
-  /** Counts the runs in each state, and the workers. Cost: two round trips, and up to seven with a backlog. */
+  /** Counts the runs in each state, and the workers. Cost: two round trips, and up to nine with a backlog. */
   explain(options?: CallOptions): Promise<SagaExplanation>;
   /** Yields the explanation now and after each change, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<SagaExplanation, void>;

@@ -2,7 +2,8 @@
  * Explains a queue or an outbox. It writes nothing.
  *
  * Cost: two round trips. The first counts the state entries and reads a bounded sample of them. The
- * second reads the oldest job and the largest tenants. If jobs are due, see `findLongestWait`.
+ * second reads the oldest job and the largest tenants. If jobs are due, see `findLongestWait`
+ * and `findWorkersWithoutRoom`.
  */
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
@@ -35,6 +36,7 @@ import { slowWaitMs } from "../../kit/slowness.ts";
 import type { PolicyInfo } from "./policy-calls.ts";
 import { overrideSchema, policySchema } from "./policy.ts";
 import { describeWait, findLongestWait } from "./longest-wait.ts";
+import { findWorkersWithoutRoom, WORKERS_MAX } from "./no-room.ts";
 
 /** A process that runs jobs. */
 export interface JobHolder extends Party {
@@ -82,7 +84,6 @@ export interface QueueExplanation<Kind extends string = "queue">
 }
 
 const OLDEST_AMONG = 256;
-const WORKERS_MAX = 1_000;
 const HOLDERS_MAX = 100;
 /** The number of delayed jobs that are checked for repeated failures. */
 const DELAYED_MAX = 8;
@@ -167,7 +168,10 @@ export async function explainQueue<Kind extends string>(
     paused && "paused",
     override && "limits overridden",
   );
+  const oldestMs = oldest ? on.layer.clock.wallMs() - Number(oldest.dueAt ?? oldest.addedAt) : 0;
+  const waitedMs = !oldest || paused ? 0 : workers === 0 ? Infinity : oldestMs;
   const failures = joinFacts(
+    await findWorkersWithoutRoom(on, found.workers.entries, waitedMs, call),
     Boolean(found.pause.entries[0]?.value) &&
       "partly deleted (if that has stopped, delete it again)",
     counts.failed > 0 && `${counts.failed} failed`,

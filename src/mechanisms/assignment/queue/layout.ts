@@ -512,6 +512,8 @@ const workerSchema = is.shape({
   awaits: is.optional(is.key),
   /** See `ClaimResult`. */
   passedTo: is.optional(is.key),
+  /** 1 while the store refuses its outcomes, or else 0. Setting it takes no room, so a full store allows that. */
+  lacksRoom: is.optional(is.count),
 });
 export type WorkerRecord = is.Read<typeof workerSchema>;
 /** The `turn` of a record that stands for no worker. It only keeps a late first turn from registering one. */

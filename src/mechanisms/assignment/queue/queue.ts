@@ -290,7 +290,7 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
   stats(options?: StatsOptions): Promise<PeriodStats[]>;
   /** Returns up to 50 jobs that have ended last, newest first, even if they are not kept. Cost: one round trip. */
   lastEnded(options?: CallOptions): Promise<EndedJob[]>;
-  /** Counts the jobs in each state, and the workers. Cost: one round trip, and up to six with a backlog. */
+  /** Counts the jobs in each state, and the workers. Cost: one round trip, and up to seven with a backlog. */
   explain(options?: CallOptions): Promise<QueueExplanation>;
   /** Yields the explanation now and after each change, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<QueueExplanation, void>;

@@ -50,6 +50,8 @@ export interface Turn {
   readonly stopsAtId?: boolean | undefined;
   /** If set, the worker stops claiming at the first payload with more bulk. See `ClaimRoom`. */
   readonly payloadMax?: number | undefined;
+  /** True if the store has refused outcomes of this worker for lack of room. `explain` reports it. */
+  readonly lacksRoom?: boolean | undefined;
   /** Stored in the worker's record. */
   readonly version?: string | undefined;
 }
@@ -101,6 +103,7 @@ const turnFields: is.FieldsOf<Turn> = {
   priority: is.optional(is.integerBetween(-PRIORITY_MAX, PRIORITY_MAX)),
   stopsAtId: is.optional(is.flag),
   payloadMax: is.optional(is.count),
+  lacksRoom: is.optional(is.flag),
   version: is.optional(is.shortText),
 };
 
@@ -195,7 +198,8 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
     const until = Math.max(promised, Math.ceil(tx.now + (claims === 0 ? idleMs : claimMs)));
     const graceMs = outageGraceMs(claimMs);
     const record = { by, turn, claims, until, graceMs, version, definition, awaits, passedTo };
-    storeWorker(jobs, worker, record, before?.dueAt);
+    const lacksRoom = Number(step.lacksRoom === true);
+    storeWorker(jobs, worker, { ...record, lacksRoom }, before?.dueAt);
   }
   const isIdle = want > taken.length && !isCutShort && leaves !== true;
   if (!isIdle) jobs.idle.remove(worker);

@@ -28,6 +28,7 @@ import { RENEW_SHARE } from "../../kit/claim.ts";
 import { followRange } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
+import { warnOfFullStore } from "../../kit/warn.ts";
 import type * as kit from "../../kit/work-source.ts";
 import { ClaimRoom } from "./claim-room.ts";
 import type { ClaimedJob } from "./claiming.ts";
@@ -78,6 +79,10 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   /** When each outcome was first sent in a turn that lost, by the monotonic clock. */
   readonly #reportedAt = new WeakMap<JobTask, number>();
   readonly #handedOver = new WeakSet<JobTask>();
+  /** The tasks whose outcomes were in a turn that a full store refused. */
+  readonly #withoutRoom = new WeakSet<JobTask>();
+  /** False while no held task is in `#withoutRoom`, so that a usual turn need not look. */
+  #wasRefused = false;
   /** All names of this worker start with its id, so that one watch covers them. */
   readonly #id: string;
   #names = 0;
@@ -151,6 +156,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       return this.#send(fitted, false, payloadMax).catch((error: unknown) => {
         if (!QuorateError.is(error, "QUOTA")) throw error;
         full = error;
+        for (const { task } of request.reports) this.#withoutRoom.add(task);
+        this.#wasRefused = true;
         return this.#send(fitted, true, payloadMax);
       });
     };
@@ -162,6 +169,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       if (full !== undefined && request.held().length === 0) throw full;
       return { is: "lost" };
     }
+    if (full !== undefined) warnOfFullStore(this.#on, "a worker", full);
     // Turns must also renew the claims that the worker has yet to fetch.
     const idleTurnMs = this.#isReplyLost
       ? this.claimMs * RENEW_SHARE
@@ -226,7 +234,19 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const want = this.#isReplyLost || isFull ? 0 : request.want;
     const [by, policy, restMs] = [processName(on), this.#ownPolicy, this.#restMs];
     const isPassing = request.spare && true;
-    const step = { worker, by, policy, restMs, want, bulkMax, busyMs, leaves, isPassing };
+    const lacksRoom = this.#lacksRoom(request, isFull) || undefined;
+    const step = {
+      worker,
+      by,
+      policy,
+      restMs,
+      want,
+      bulkMax,
+      busyMs,
+      leaves,
+      isPassing,
+      lacksRoom,
+    };
     const notices = { told: request.told, wantsFailures: request.wantsFailures && !isFull };
     const [turn, reports] = [++this.#turn, [...progress, ...outcomes]];
     const order = { turn, mayPassFirst: turn > 1 && !this.#isRegistered ? true : undefined };
@@ -261,6 +281,15 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const claims = await this.call({ do: "claims", ...known }, call);
     const { failures, paused, hasRate, mustDrain } = reply;
     return claims.is === "claimed" ? { ...claims, failures, paused, hasRate, mustDrain } : claims;
+  }
+
+  /** Reports whether refused outcomes remain after this turn, or the turn releases their jobs (I3). */
+  #lacksRoom({ held, reports }: Request, isFull: boolean): boolean {
+    const refused = this.#wasRefused ? held().filter((task) => this.#withoutRoom.has(task)) : [];
+    this.#wasRefused = refused.length > 0;
+    const isStored = (task: JobTask): boolean =>
+      !isFull && reports.some((end) => end.task === task);
+    return !refused.every(isStored);
   }
 
   /** Returns true if it has handed over any outcome. Never rejects. See `hand-over.ts`. */

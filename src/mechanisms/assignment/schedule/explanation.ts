@@ -1,4 +1,5 @@
 /** Explains a schedule: its times, its runs, and what needs a person. */
+import type { CallOptions } from "../../../contract/keyspace.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import {
   type Explanation,
@@ -6,6 +7,7 @@ import {
   formatDuration,
   joinFacts,
 } from "../../kit/explanation.ts";
+import { findNoRoom } from "../../kit/full-store.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { policyOf, type SchedulePolicy } from "./plan.ts";
 import type { ScheduleReply } from "./procedures.ts";
@@ -36,6 +38,7 @@ type Details = Omit<ScheduleExplanation, keyof Explanation>;
 export async function explainSchedule(
   on: PrimitiveObject,
   { state, now, lacks }: ScheduleReply,
+  call: CallOptions | undefined,
 ): Promise<ScheduleExplanation> {
   const status = statusOf(state);
   if (state === undefined)
@@ -50,9 +53,11 @@ export async function explainSchedule(
   const details = { policy: policyOf(plan, state.since), queue: target?.queue, next, ...status };
   const lateMs = now - dueSince(state, (await loadOwedTimes(state)).regular);
   const cause = target === undefined ? "no worker has started the run" : "no job was added";
+  const [purpose, what] = target ? (["data", "its job"] as const) : (["work", "its run"] as const);
   const hasLaterJob = (state.added?.addedAt ?? 0) > (state.ended?.endedAt ?? 0);
   const trouble = joinFacts(
     lateMs > LATE_MS && `overdue by ${formatDuration(lateMs)}: ${cause}`,
+    lateMs > LATE_MS && (await findNoRoom(on, purpose, what, call)),
     lacks !== undefined &&
       `its jobs lack the ${lacks} that queue ${target?.queue} needs: call addTo with the queue's current definition`,
     formerJobTrouble(on.name, state),

@@ -168,7 +168,7 @@ export interface ScheduleHandle {
   delete(options?: CallOptions): Promise<Deleted>;
   /**
    * Returns the next planned times, the last run and the most recently skipped times. Cost: one
-   * round trip.
+   * round trip, or two if it is overdue.
    */
   explain(options?: CallOptions): Promise<ScheduleExplanation>;
   /**
@@ -261,7 +261,7 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
       Declaration.forget(object);
       return deleteResult(object.object, ok);
     },
-    explain: async (call) => await explainSchedule(object, await step("look", call)),
+    explain: async (call) => await explainSchedule(object, await step("look", call), call),
     lastEnded: (call = {}) => readLastRuns(object, call),
     watch: (call) =>
       watchKey(object, key, call, ({ kv }) => statusOf(kv && scheduleState.decode(kv))),

@@ -96,7 +96,7 @@ export interface OutboxHandle<In = unknown, Out = In>
    * by page, so it is not atomic.
    */
   retryAll(options?: BulkOptions): Promise<number>;
-  /** Counts the messages in each state. Cost: one round trip, and up to six with a backlog. */
+  /** Counts the messages in each state. Cost: one round trip, and up to seven with a backlog. */
   explain(options?: CallOptions): Promise<OutboxExplanation>;
   /** Yields the explanation now and after each change, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<OutboxExplanation, void>;

@@ -14,7 +14,7 @@ import { Backoff } from "../../../../base/ports/backoff.ts";
 import { idle } from "../../../../base/ports/clock.ts";
 import { epochOf } from "../../../../contract/epoch.ts";
 import { isStoreReplaced } from "../../../../contract/gone.ts";
-import { warn } from "../../../kit/warn.ts";
+import { warn, warnOfFullStore } from "../../../kit/warn.ts";
 import { follow } from "../../../kit/follow.ts";
 import { isTemporary } from "../../../kit/retry-waiting.ts";
 import { keepWatching } from "../../../kit/run-loop.ts";
@@ -22,7 +22,14 @@ import type { FencingToken } from "../../../kit/token.ts";
 import type { StoredEvent } from "../segment.ts";
 import { Feed } from "./feed.ts";
 import type { Failing, OwnerStep, Standing } from "./owner-steps.ts";
-import { type Effort, type Fence, groupKey, groupRecord, NO_EFFORT } from "./positions.ts";
+import {
+  type Effort,
+  type Fence,
+  groupKey,
+  groupRecord,
+  NO_EFFORT,
+  type Stall,
+} from "./positions.ts";
 import { consume } from "./procedures.ts";
 import { openPartition, type Subscription } from "./start.ts";
 import type { OwnerOptions } from "./api.ts";
@@ -66,6 +73,8 @@ export class Cursor {
   #opened: Standing["opened"];
   #feed: Feed | undefined;
   #missedUntil = 0;
+  #stall: Stall | undefined;
+  #lacksRoom = false;
   #steps: Promise<unknown> = Promise.resolve();
   #wake: (() => void) | undefined;
 
@@ -186,6 +195,31 @@ export class Cursor {
     return sent;
   }
 
+  /** Stores for `explain` that an event is slow, or that none is. A wait for room takes precedence. */
+  reportStall(stall: Stall | undefined): void {
+    this.#stall = stall;
+    // The next step that the worker awaits meets the same error.
+    if (!this.#lacksRoom) this.step({ do: "stall", stall }).catch(() => {});
+  }
+
+  /** Logs and stores that a full store has refused a write of this partition. Never rejects. */
+  async beginWaitForRoom(error: QuorateError): Promise<void> {
+    const { on, group } = this.#subscription;
+    warnOfFullStore(on, `group ${group}`, error);
+    if (this.#lacksRoom || !this.isOpen) return;
+    this.#lacksRoom = true;
+    // This passes the refused step. If it fails too, `explain` finds the reserve for work used up.
+    const stall = { position: this.next, hasBegun: true, lacksRoom: true };
+    const step = { do: "stall", ...this.fence, position: 0, stall } as const;
+    await on.unordered.urgent.step(consume, step).catch(() => {});
+  }
+
+  endWaitForRoom(): void {
+    if (!this.#lacksRoom) return;
+    this.#lacksRoom = false;
+    this.reportStall(this.#stall);
+  }
+
   /** Records why a commit with `fence` was refused. */
   refused(reason: string, { generation }: Fence): void {
     if (reason === "stale-token") this.isFenced = true;
@@ -227,19 +261,26 @@ export class Cursor {
   async #retry<T>(attempt: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
     const { on, group } = this.#subscription;
     let [backoff, warnedOf] = [undefined as Backoff | undefined, ""];
-    for (;;)
-      try {
-        return await attempt();
-      } catch (error) {
-        if (!QuorateError.is(error) || signal?.aborted === true) throw error;
-        if (error.code === "CLOSED" || error.code === "INVALID" || isStoreReplaced(error))
-          throw error;
-        // The connection logs an outage once for all of its workers.
-        if ((!isTemporary(error) || error.code === "QUOTA") && warnedOf !== error.code)
-          warn(on, `group ${group} is waiting for the backend`, error.message);
-        warnedOf = error.code;
-        backoff ??= new Backoff({ clock: idle(on.layer.clock), entropy: on.layer.entropy });
-        await backoff.pause(signal);
-      }
+    let hasWaitedForRoom = false;
+    try {
+      for (;;)
+        try {
+          return await attempt();
+        } catch (error) {
+          if (!QuorateError.is(error) || signal?.aborted === true) throw error;
+          const { code, message } = error;
+          if (code === "CLOSED" || code === "INVALID" || isStoreReplaced(error)) throw error;
+          hasWaitedForRoom ||= code === "QUOTA";
+          if (code === "QUOTA") await this.beginWaitForRoom(error);
+          // The connection logs an outage once for all of its workers.
+          if (!isTemporary(error) && warnedOf !== code)
+            warn(on, `group ${group} is waiting for the backend`, message);
+          warnedOf = code;
+          backoff ??= new Backoff({ clock: idle(on.layer.clock), entropy: on.layer.entropy });
+          await backoff.pause(signal);
+        }
+    } finally {
+      if (hasWaitedForRoom) this.endWaitForRoom();
+    }
   }
 }

@@ -8,6 +8,7 @@ import { survey } from "../../../assignment/group/procedures.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../../kit/attempt-history.ts";
 import { dateOf } from "../../../kit/date-of.ts";
 import { formatDuration, joinFacts } from "../../../kit/explanation.ts";
+import { describeNoRoom, findNoRoom, SUSPECT_MS } from "../../../kit/full-store.ts";
 import type { Metric } from "../../../kit/metric.ts";
 import { decodeKeyPart, prefixEnd } from "../../../kit/name.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
@@ -47,8 +48,14 @@ export interface PartitionLag {
   /** Such as `billing@pod-7 (pid 12)`. */
   readonly owner?: string | undefined;
   readonly failing?: FailingEvent | undefined;
-  /** The event that has run, or has waited for a free handler, for over 10 minutes. */
-  readonly stalled?: { readonly position: number; readonly hasBegun: boolean } | undefined;
+  /** The event that has run, or has waited for a free handler, for over 10 minutes. With `lacksRoom`, it waits for room in the store. */
+  readonly stalled?:
+    | {
+        readonly position: number;
+        readonly hasBegun: boolean;
+        readonly lacksRoom?: boolean | undefined;
+      }
+    | undefined;
 }
 
 export interface GroupLag {
@@ -84,7 +91,7 @@ const OLDEST_AMONG = 16;
 const GROUPS_MAX = 256;
 const GROUP_PARTITIONS_MAX = 16_384;
 
-/** Adds the groups to the explanation of a log. Cost: one round trip, and up to three per group. */
+/** Adds the groups to the explanation of a log. Cost: one or two round trips, and up to three per group. */
 export async function withGroups(
   on: PrimitiveObject,
   log: LogExplanation,
@@ -118,7 +125,12 @@ export async function withGroups(
       wait.longestMs >= 1_000 &&
       `the oldest event of ${slowest?.group} waits ${formatDuration(wait.longestMs)}`,
   );
+  const isSuspect = (wait?.longestMs ?? 0) >= SUSPECT_MS;
+  const noRoom = isSuspect
+    ? await findNoRoom(on, "work", "the work of its groups", call)
+    : undefined;
   const trouble = [
+    ...(noRoom === undefined ? [] : [noRoom]),
     ...(log.trouble === undefined ? [] : [log.trouble]),
     ...groups.flatMap(troubleOf),
     ...unreadable.map((group) => `group ${group} cannot be read`),
@@ -241,6 +253,9 @@ function troubleOf({
 /** Prefers a running handler, because it may be what the other partitions wait for. */
 function describeStall(partitions: readonly PartitionLag[]): string | false {
   const all = partitions.filter(({ stalled }) => stalled !== undefined);
+  const full = all.find(({ stalled }) => stalled?.lacksRoom);
+  if (full !== undefined)
+    return `waits because ${describeNoRoom(`the outcome of an event of partition ${full.partition}`)}`;
   const { partition, stalled } = all.find((each) => each.stalled?.hasBegun) ?? all[0] ?? {};
   if (stalled === undefined) return false;
   const what = stalled.hasBegun ? "has been handling" : "has had no free handler for";

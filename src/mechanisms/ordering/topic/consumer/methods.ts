@@ -62,10 +62,10 @@ export const groupsSchema: z.ZodType<readonly GroupLag[]> = z.array(
         owner: z.string().optional(),
         failing: failing.optional().describe("the event at which the partition waits"),
         stalled: is
-          .object({ position, hasBegun: z.boolean() })
+          .object({ position, hasBegun: z.boolean(), lacksRoom: z.boolean().optional() })
           .optional()
           .describe(
-            "the event that has run, or has waited for a free handler, for over 10 minutes",
+            "the event that has run, or has waited for a free handler, for over 10 minutes; with lacksRoom, it waits for room in the store",
           ),
       }),
     ),

@@ -96,7 +96,11 @@ const suspectSchema = is.shape({
 export type Suspect = is.Read<typeof suspectSchema>;
 
 /** An event that has run, or has waited for a free handler, for over `SLOW_MS.handler`. */
-export const stallSchema = is.shape({ position: is.count, hasBegun: is.flag });
+export const stallSchema = is.shape({
+  position: is.count,
+  hasBegun: is.flag,
+  lacksRoom: is.optional(is.flag),
+});
 export type Stall = is.Read<typeof stallSchema>;
 
 export const positionRecord = record(

@@ -11,7 +11,6 @@
 import { fail, QuorateError } from "../../../../base/errors.ts";
 import { retry } from "../../../../base/ports/backoff.ts";
 import { requireCallback, requireCallOptions } from "../../../../contract/call-options.ts";
-import { warn } from "../../../kit/warn.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import type { TopicEvent } from "../events.ts";
 import type {
@@ -95,8 +94,9 @@ export class Span {
       return await commit();
     } catch (error) {
       if (!isFull(error)) throw error;
-      warn(this.#on, `group ${this.#fence.group} is waiting for room in the store`, error);
-      return await retry(this.#on.layer, commit, { canRetry: isFull, signal: signal() });
+      await this.#cursor.beginWaitForRoom(error);
+      const retried = retry(this.#on.layer, commit, { canRetry: isFull, signal: signal() });
+      return await retried.finally(() => this.#cursor.endWaitForRoom());
     }
   }
 
@@ -110,6 +110,6 @@ export class Span {
   }
 }
 
-function isFull(error: unknown): boolean {
+function isFull(error: unknown): error is QuorateError {
   return QuorateError.is(error, "QUOTA");
 }

@@ -46,7 +46,6 @@ export class StallWatch {
 
   #report(): void {
     this.#isReported = this.#current !== undefined;
-    // The next step that the worker awaits meets the same error.
-    this.#cursor.step({ do: "stall", stall: this.#current }).catch(() => {});
+    this.#cursor.reportStall(this.#current);
   }
 }
