@@ -11,6 +11,7 @@ import { noDeadEnds } from "./no-dead-ends.ts";
 import { onCall } from "./on-call.ts";
 import { overlaps } from "./overlaps.ts";
 import { proxies } from "./proxies.ts";
+import { questions } from "./questions.ts";
 import { repeats } from "./repeats.ts";
 import { runPage } from "./run-page.ts";
 import { searchPage } from "./search-page.ts";
@@ -28,6 +29,6 @@ describe("the console in a browser", { skip }, () => {
   // The other suites would do the same as in the CI tier.
   if (isLong) return;
   for (const suite of [hostileValues, mounts, proxies, meshPage, runPage, searchPage]) suite(open);
-  for (const suite of [repeats, overlaps]) suite(open);
+  for (const suite of [repeats, overlaps, questions]) suite(open);
   guest(() => browser.newContext());
 });

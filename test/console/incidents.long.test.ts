@@ -98,7 +98,8 @@ describe("in a browser", { skip: !findProgram("chromium") && "install chromium" 
       await openIncident("saga order");
       await tab.link("order-42").click();
       await tab.sees("the bank is down");
-      await tab.button("Retry").click();
+      await tab.button("Compensate").waitFor();
+      for (const _ of [1, 2]) await tab.button("Retry").click();
       await tab.sees("all steps are done");
 
       await openIncident("lock ledger");

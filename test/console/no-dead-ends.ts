@@ -12,7 +12,7 @@ import { times } from "../support/shorthands.ts";
 import type { OpenTab } from "./browser.ts";
 import { assertAccessible } from "./on-call.ts";
 
-async function serve(redact = ["card"]) {
+export async function serve(redact = ["card"]) {
   const q = await connect("memory:", { service: "billing", logger: { warn: () => {} } });
   const { node } = consoleHandler(q, { authorize: () => ({ access: "write" }), redact });
   const server = createServer(node).listen(0, "127.0.0.1");

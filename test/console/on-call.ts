@@ -86,24 +86,30 @@ export function onCall(open: OpenTab): void {
       }
     });
 
-    test("[CONSOLE-4] two clicks show why a job failed, and the third retries it", async () => {
+    test("[CONSOLE-4] one click shows why a job failed, and two more retry it", async () => {
       await using tab = await firstPage();
       await tab.link(/emails 12 failed/).click();
-      await tab.link("reminder/order-981").click();
+      const row = tab.page.locator("tr", { hasText: "reminder/order-981" });
+      await row.getByText("connect ETIMEDOUT").waitFor();
+      await using details = await open();
+      await details.show(base, VIEWS.job);
       for (const text of ["connect ETIMEDOUT", "at sendEmail", "rendered the template"])
-        await tab.sees(text);
+        await details.sees(text);
+      await row.getByRole("button", { name: "Retry" }).click();
       await tab.button("Retry").click();
-      await tab.sees("Attempt 1 succeeded");
+      await details.sees("Attempt 1 succeeded");
       assert.equal((await q.queue("emails").get("reminder/order-981"))?.state, "done");
     });
 
-    test("[CONSOLE-4] two clicks show the stuck saga, and the third repairs it", async () => {
+    test("[CONSOLE-4] one click shows the stuck saga, and two more repair it", async () => {
       await using tab = await firstPage();
       await tab.link(/place-order run order-1003: /).click();
-      await tab.link("order-1003").click();
-      await tab.sees("accounting: 503");
+      const row = tab.page.locator("tr", { hasText: "order-1003" });
+      await row.getByText("accounting: 503").waitFor();
+      await row.getByRole("button", { name: "Retry" }).click();
       await tab.button("Retry").click();
-      await tab.sees("all steps are done");
+      await tab.sees("Retry: done");
+      await tab.show(base, [VIEWS.stuck[0], "all steps are done"]);
       assert.equal((await q.saga("place-order").result("order-1003")).ok, true);
     });
 
@@ -177,7 +183,7 @@ export function onCall(open: OpenTab): void {
       await tab.button("Override").click();
       await tab.sees("7/min");
       assert.deepEqual((await q.queue("imports").explain()).override, { rate: "7/min" });
-      await tab.button("Clear override").click();
+      for (const _ of [1, 2]) await tab.button("Clear override").click();
       await tab.sees("Clear override: done");
       assert.equal((await q.queue("imports").explain()).override, undefined);
     });

@@ -27,6 +27,11 @@ export const instant: z.ZodCodec<z.ZodString, z.ZodDate> = z.codec(
 );
 
 export const count: z.ZodNumber = z.int().min(0);
+export const ifMatch: z.ZodOptional<z.ZodString> = z
+  .string()
+  .max(256)
+  .optional()
+  .describe("act only if the item still has this etag, which get and list show");
 export const positive: z.ZodNumber = z.int().min(1);
 export const durationMs: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
 /** Names and ids become parts of keys, which indexes, caches and deadlines repeat. */

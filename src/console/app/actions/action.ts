@@ -33,16 +33,31 @@ export interface Action {
   readonly ids?: readonly string[] | undefined;
   /** The jobs as the page showed them. The action is refused for one that has changed since. */
   readonly seen?: readonly SeenJob[] | undefined;
-  /** What the action changes, such as `312 failed jobs`. If it is set, the console asks first. */
+  /** The `etag` that the page showed for each of `ids`. */
+  readonly etags?: ReadonlyMap<string, string> | undefined;
+  /** What the action changes, such as `312 failed jobs`. If it is set, even a pause asks first. */
   readonly affects?: string | undefined;
 }
 
 export const StartAction = createContext<(action: Action, session: Session) => void>(() => {});
 
+/** The conditions on the object that the page shows, such as the `ifRevision` of a config. */
+export const ShownObject = createContext<Fields>({});
+
+/** Returns those of `conditions` that the method takes. */
+export function conditionsFor({ input }: Method, conditions: Fields): Fields {
+  const taken = ([field, value]: [string, unknown]): boolean =>
+    value !== undefined && input.properties?.[field] !== undefined;
+  return Object.fromEntries(Object.entries(conditions).filter(taken));
+}
+
 /** Starts an action: at once if it is harmless and needs no input, and otherwise with a dialog. */
 export function useStart(): (action: Action) => void {
-  const [start, session] = [use(StartAction), useSession()];
-  return (action) => start(action, session);
+  const [start, session, shown] = [use(StartAction), useSession(), use(ShownObject)];
+  return (action) => {
+    const given = { ...conditionsFor(action.method, shown), ...action.given };
+    start({ ...action, given }, session);
+  };
 }
 
 export function titleOf({ title, method }: Action): string {
@@ -124,7 +139,9 @@ export async function perform(
     for (let at = 0; at < ids.length; at += AT_ONCE) {
       const calls = ids
         .slice(at, at + AT_ONCE)
-        .map(async (id) => results.push(await post({ ...body, id })));
+        .map(async (id) =>
+          results.push(await post({ ...body, id, ifMatch: action.etags?.get(id) })),
+        );
       const problems = (await Promise.allSettled(calls)).flatMap((call) =>
         call.status === "rejected" ? [Problem.of(call.reason)] : [],
       );

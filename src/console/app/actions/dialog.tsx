@@ -24,6 +24,8 @@ const TOAST_MS = 6_000;
 const TYPING_MS = 300;
 /** A new question accepts no answer for this long. */
 const GESTURE_MS = 500;
+/** Each of these methods undoes the other. Every other write asks first. */
+const REVERSIBLE = ["pause", "resume"];
 
 interface Task {
   readonly id: number;
@@ -76,8 +78,8 @@ export function Actions({
   const working = tasks.filter(({ state }) => state === "toast");
   const start = (action: Action, session: Session): void => {
     const { isRefused, method, affects } = action;
-    const asks =
-      isRefused || method.destructive || affects !== undefined || openFields(action).length > 0;
+    const isHarmless = method.access === "read" || REVERSIBLE.includes(method.name);
+    const asks = isRefused || !isHarmless || affects !== undefined || openFields(action).length > 0;
     const state = asks ? "form" : "toast";
     const task: Task = { id: lastId + 1, action, session, scope, keys: new Map(), state };
     // An impatient second click must not call the method again.
@@ -277,12 +279,12 @@ function Warning(props: { readonly action: Action; readonly refusal: Refusal | u
         <b>This would be refused:</b> {refusal.why}
       </Notice>
     );
-  if (affects === undefined && !method.destructive) return null;
+  if (affects === undefined && !method.destructive && !method.bulk) return null;
   return (
     <Notice tone="warn">
       {affects !== undefined && <b>This affects {affects}. </b>}
       {method.destructive && "It cannot be undone."}
-      {method.destructive && method.bulk && <p>Items that arrive meanwhile can be affected too.</p>}
+      {method.bulk && <p>Items that arrive meanwhile can be affected too.</p>}
       {refusal && <p>At least one would be refused: {refusal.why}</p>}
     </Notice>
   );
@@ -294,13 +296,17 @@ function Preview(props: { readonly action: Action; readonly input: Fields | unde
   const { primitive, name } = subject;
   const { client } = useSession();
   const live = useLive([props.input], async (signal): Promise<Fields> => {
-    const preview = primitive.methods.find((each) => each.name === method.preview);
+    const input: Fields = { name, ...given, ...props.input };
+    // The summary of an object counts the items of all tenants.
+    const hasTenant = input["tenant"] !== undefined && method.preview === "explain";
+    const previewName = hasTenant && input["state"] !== undefined ? "list" : method.preview;
+    const preview = primitive.methods.find((each) => each.name === previewName);
     const path = `/${primitive.kind}`;
     if (preview === undefined) {
       const { object } = await client.get<{ object?: AnyObject }>(path, { name }, signal);
-      return { now: object?.summary ?? "does not exist" };
+      return { [hasTenant ? "allTenants" : "now"]: object?.summary ?? "does not exist" };
     }
-    const known = Object.entries({ name, ...given, ...props.input }).filter(
+    const known = Object.entries(input).filter(
       ([field]) => field === "name" || field in (preview.input.properties ?? {}),
     );
     const body = Object.fromEntries(known);

@@ -11,7 +11,7 @@ export interface Field {
   readonly initial: unknown;
 }
 
-const OF_ONE_ITEM = ["id", "payload", "key", "tenant"];
+const OF_ONE_ITEM = ["id", "payload", "key", "tenant", "ifMatch"];
 
 /** The fields that a person must or may fill in, because the page does not know them. */
 export function openFields({
@@ -32,7 +32,8 @@ export function openFields({
       name,
       schema,
       initial: initial?.[name],
-      isRequired: input.required?.includes(name) === true,
+      // An empty field is not sent, so emptying it would silently keep the stored value.
+      isRequired: input.required?.includes(name) === true || initial?.[name] !== undefined,
     }));
 }
 
@@ -94,6 +95,8 @@ function Input({ name, schema, isRequired, initial }: Field) {
           spellCheck={false}
           onInput={checkJson}
         />
+      ) : /[\r\n]/.test(text) ? (
+        <textarea {...common} rows={3} spellCheck={false} />
       ) : format === "date-time" ? (
         <input {...common} type="datetime-local" step={1} />
       ) : (
@@ -116,9 +119,12 @@ function checkJson({ currentTarget: area }: { readonly currentTarget: HTMLTextAr
 /** Returns the values of a valid form. Empty fields are left out. */
 export function readForm(form: HTMLFormElement, fields: readonly Field[]): Fields {
   const data = new FormData(form);
-  const entries = fields.flatMap(({ name, schema: { type, format } }) => {
+  const entries = fields.flatMap(({ name, initial, schema: { type, format } }) => {
     const text = data.get(name);
     if (typeof text !== "string" || text === "") return [];
+    // A text area turns each line break into "\n".
+    if (type === "string" && text === (initial as string | undefined)?.replace(/\r\n?/g, "\n"))
+      return [[name, initial]];
     if (format === "date-time") return [[name, new Date(text).toISOString()]];
     if (type === "integer" || type === "number") return [[name, Number(text)]];
     return [[name, type === "string" ? text : JSON.parse(text)]];

@@ -34,7 +34,11 @@ export function useRefusal(action: Action, input?: Fields, isOn = true): Refusal
   const { data = [], problem } = useLive([path, body, checked], (signal) =>
     Promise.all(
       checked.map((id) =>
-        client.read<Result>("/check", { method: path, input: { id, ...body } }, signal),
+        client.read<Result>(
+          "/check",
+          { method: path, input: { id, ifMatch: id && action.etags?.get(id), ...body } },
+          signal,
+        ),
       ),
     ),
   );

@@ -1,5 +1,6 @@
 /** Lists the items of any method that returns pages. Each row has the methods that take its id. */
 import { useState } from "react";
+import { conditionsFor } from "../actions/action.ts";
 import { ActionButton } from "../actions/buttons.tsx";
 import { scan } from "../client.ts";
 import { capitalize, label } from "../format.ts";
@@ -75,23 +76,25 @@ export function Listing(props: Props) {
 }
 
 function columnsOf({ subject, writes }: Props, rows: readonly Fields[]): readonly Column<Fields>[] {
-  const fields = [...new Set(rows.flatMap(Object.keys))].filter((field) => field !== "cut");
+  const fields = [...new Set(rows.flatMap(Object.keys))].filter(
+    (field) => !/^(cut|etag)$/.test(field),
+  );
   const columns = fields.map((field) => columnOf(field));
   // The first required field of a method names the item that it acts on, unless it is a list.
-  const methods = writes.flatMap(({ name, input: { required: [field = ""] = [], properties } }) =>
-    fields.includes(field) && /string|integer/.test(properties?.[field]?.type ?? "")
-      ? [{ name, field }]
-      : [],
-  );
+  const methods = writes.flatMap((method) => {
+    const { required: [field = ""] = [], properties } = method.input;
+    const isName = /string|integer/.test(properties?.[field]?.type ?? "");
+    return fields.includes(field) && isName ? [{ method, field }] : [];
+  });
   if (methods.length === 0) return columns;
   const cell = (row: Fields) => (
     <div className="row">
-      {methods.map(({ name, field }) => (
+      {methods.map(({ method, field }) => (
         <ActionButton
-          key={name}
+          key={method.name}
           subject={subject}
-          method={name}
-          given={{ [field]: row[field] }}
+          method={method.name}
+          given={{ [field]: row[field], ...conditionsFor(method, { ifMatch: row["etag"] }) }}
           affects="1 item"
         />
       ))}

@@ -1,4 +1,5 @@
 /** The page of an object of any kind. It is made from the explanation and the methods alone. */
+import { ShownObject } from "../actions/action.ts";
 import { ActionButton, isForPrograms, useAllowedMethods } from "../actions/buttons.tsx";
 import type { AnyObject } from "../messages.ts";
 import { linkTo, useRoute } from "../route.ts";
@@ -31,22 +32,34 @@ export function ObjectPage({ subject }: { readonly subject: Subject }) {
     )
     .slice(0, 3)
     .map(({ name }) => <ActionButton key={name} subject={subject} method={name} />);
+  const live = useObject(subject);
   return (
-    <ObjectFrame subject={subject} live={useObject(subject)} buttons={buttons}>
-      {(object) => (
-        <>
-          {object.waiters.length > 0 && <DeadlockNotice {...object} />}
-          {id !== undefined && <Item subject={subject} id={id} />}
-          <Parties title="Holders" parties={object.holders} />
-          <Parties title="Waiters" parties={object.waiters} />
-          <Details object={object} />
-          {listings.map((method) => (
-            <Listing key={method.name} subject={subject} method={method} writes={writes} />
-          ))}
-        </>
-      )}
-    </ObjectFrame>
+    <ShownObject value={conditionsOf(live.data)}>
+      <ObjectFrame subject={subject} live={live} buttons={buttons}>
+        {(object) => (
+          <>
+            {object.waiters.length > 0 && <DeadlockNotice {...object} />}
+            {id !== undefined && <Item subject={subject} id={id} />}
+            <Parties title="Holders" parties={object.holders} />
+            <Parties title="Waiters" parties={object.waiters} />
+            <Details object={object} />
+            {listings.map((method) => (
+              <Listing key={method.name} subject={subject} method={method} writes={writes} />
+            ))}
+          </>
+        )}
+      </ObjectFrame>
+    </ShownObject>
   );
+}
+
+/** No holder has the token 0, and no stored value has the revision 0. */
+function conditionsOf(
+  object: (AnyObject & { readonly revision?: number }) | null | undefined,
+): Fields {
+  if (object === undefined) return {};
+  const [holder] = (object?.holders ?? []) as readonly object[] as readonly Fields[];
+  return { ifToken: holder?.["token"] ?? 0, ifRevision: object?.revision ?? 0 };
 }
 
 /** The key or hold that a search has found. */
@@ -56,7 +69,11 @@ function Item({ subject, id }: { readonly subject: Subject; readonly id: string 
       <Loaded live={useItem<Fields>(subject, id)}>
         {(item) => (
           <div className="padded">
-            {item ? <Facts facts={{ ...item, ok: undefined }} /> : "It is no longer stored."}
+            {item ? (
+              <Facts facts={{ ...item, ok: undefined, etag: undefined }} />
+            ) : (
+              "It is no longer stored."
+            )}
           </div>
         )}
       </Loaded>

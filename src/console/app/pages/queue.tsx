@@ -100,6 +100,15 @@ function statsOf(queue: Queue): readonly Stat[] {
 
 function columnsOf(subject: Subject, state: string): readonly Column<Job>[] {
   const page = { page: subject.primitive.kind, name: subject.name };
+  const retry = ({ id, number }: Job) => (
+    <ActionButton
+      subject={subject}
+      method="retry"
+      item={id}
+      ids={[number]}
+      affects={`1 ${nounOf(subject)}`}
+    />
+  );
   return [
     { label: "Id", cell: ({ id, number }) => <a href={linkTo({ ...page, id: number })}>{id}</a> },
     { label: "State", fits: true, cell: (job) => <Badge state={job.state} /> },
@@ -126,6 +135,7 @@ function columnsOf(subject: Subject, state: string): readonly Column<Job>[] {
         />
       ),
     },
+    ...(state === "failed" ? [{ label: "Actions", isPlain: true, fits: true, cell: retry }] : []),
   ];
 }
 

@@ -18,6 +18,7 @@ type Item = Wire<ItemInfo>;
 interface Props {
   readonly subject: Subject;
   readonly id: string;
+  readonly etag: string;
   readonly step: Wire<StepInfo>;
   readonly isStuck?: boolean;
 }
@@ -76,7 +77,7 @@ export function ItemsCard(props: Props) {
 }
 
 /** Skips a step, or one of its items. */
-export function SkipButton({ subject, id, step, item }: Props & { readonly item?: Item }) {
+export function SkipButton({ subject, id, etag, step, item }: Props & { readonly item?: Item }) {
   const isUndo = step.state === "compensation-failed";
   const isList = item === undefined && step.items !== undefined;
   const summary = isList
@@ -86,7 +87,7 @@ export function SkipButton({ subject, id, step, item }: Props & { readonly item?
       : item && `continue without ${isUndo ? "compensating " : ""}this item of ${step.name}`;
   const title = item ? `Skip item ${item.index}` : `Skip ${step.name}`;
   const unasked = (isUndo || isList) && { result: undefined };
-  const given = { id, step: step.name, item: item?.index, ...unasked };
+  const given = { id, ifMatch: etag, step: step.name, item: item?.index, ...unasked };
   const affects = item ? "1 item" : "1 run";
   return <ActionButton method="skip" {...{ subject, title, summary, given, affects }} />;
 }

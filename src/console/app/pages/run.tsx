@@ -64,8 +64,8 @@ export function RunPage({ subject, id }: { readonly subject: Subject; readonly i
 }
 
 function Buttons({ subject, run }: { readonly subject: Subject; readonly run: Run }) {
-  const { id, state, steps, cause } = run;
-  const action = { subject, given: { id } };
+  const { id, etag, state, steps, cause } = run;
+  const action = { subject, given: { id, ifMatch: etag } };
   const ask = (method: string): ReactNode => (
     <ActionButton {...action} method={method} affects="1 run" />
   );
@@ -83,9 +83,9 @@ function Buttons({ subject, run }: { readonly subject: Subject; readonly run: Ru
     <div className="row">
       {state === "needs-attention" && (
         <>
-          <ActionButton {...action} method="retry" isPrimary />
+          <ActionButton {...action} method="retry" affects="1 run" isPrimary />
           {stuckSteps(run).map((step) => (
-            <SkipButton key={step.name} {...{ subject, id, step }} />
+            <SkipButton key={step.name} {...{ subject, id, etag, step }} />
           ))}
           {cause === undefined && ask("compensate")}
         </>
@@ -95,7 +95,7 @@ function Buttons({ subject, run }: { readonly subject: Subject; readonly run: Ru
           subject={subject}
           method="signal"
           title={`Send ${awaited.name}`}
-          given={{ id, signal: awaited.name }}
+          given={{ ...action.given, signal: awaited.name }}
         />
       )}
       {(state === "running" || state === "waiting") && ask("cancel")}
@@ -110,7 +110,7 @@ function stuckSteps({ state, steps, cause }: Run): readonly Step[] {
 }
 
 function Details({ subject, run }: { readonly subject: Subject; readonly run: Run }) {
-  const { id, state, why, cause, input, startedAt, endedAt, signals, parent } = run;
+  const { id, etag, state, why, cause, input, startedAt, endedAt, signals, parent } = run;
   const phases = phasesOf(run);
   const tookMs = endedAt === undefined ? undefined : msBetween(startedAt, endedAt);
   const turnedBack = cause && [cause.step, cause.error].filter(Boolean).join(": ");
@@ -147,7 +147,7 @@ function Details({ subject, run }: { readonly subject: Subject; readonly run: Ru
         .map((step) => (
           <ItemsCard
             key={step.name}
-            {...{ subject, id, step }}
+            {...{ subject, id, etag, step }}
             isStuck={stuckSteps(run).includes(step)}
           />
         ))}

@@ -55,14 +55,9 @@ export function SagaPage({ subject }: { readonly subject: Subject }) {
               states={states}
               first={needsAttention > 0 ? "needs-attention" : "all"}
               idOf={({ id }) => id}
-              columns={() => columnsOf(name)}
+              columns={(state) => columnsOf(subject, state)}
               actions={(state, runs) => (
-                <BulkButtons
-                  subject={subject}
-                  saga={saga}
-                  state={state}
-                  ids={runs.map(({ id }) => id)}
-                />
+                <BulkButtons subject={subject} saga={saga} state={state} runs={runs} />
               )}
             />
             {saga.versions.length > 0 && (
@@ -80,7 +75,11 @@ export function SagaPage({ subject }: { readonly subject: Subject }) {
   );
 }
 
-function columnsOf(name: string): readonly Column<Run>[] {
+function columnsOf(subject: Subject, state: string): readonly Column<Run>[] {
+  const { name } = subject;
+  const retry = ({ id, etag }: Run) => (
+    <ActionButton subject={subject} method="retry" given={{ id, ifMatch: etag }} affects="1 run" />
+  );
   return [
     { label: "Id", cell: ({ id }) => <a href={linkTo({ page: "saga", name, id })}>{id}</a> },
     { label: "State", fits: true, cell: ({ state }) => <Badge state={state} /> },
@@ -98,6 +97,9 @@ function columnsOf(name: string): readonly Column<Run>[] {
       fits: true,
       cell: ({ startedAt, endedAt }) => endedAt && formatMs(msBetween(startedAt, endedAt)),
     },
+    ...(state === "needs-attention"
+      ? [{ label: "Actions", isPlain: true, fits: true, cell: retry }]
+      : []),
   ];
 }
 
@@ -105,9 +107,10 @@ function BulkButtons(props: {
   readonly subject: Subject;
   readonly saga: Saga;
   readonly state: string;
-  readonly ids: readonly string[];
+  readonly runs: readonly Run[];
 }) {
-  const { subject, saga, state, ids } = props;
+  const { subject, saga, state, runs } = props;
+  const ids = runs.map(({ id }) => id);
   const { tenant, step } = useRoute();
   // The methods for all runs would also change those that this filter hides.
   if (ids.length === 0 && step) return null;
@@ -136,6 +139,7 @@ function BulkButtons(props: {
       method={method}
       title={`${label(method)} ${ids.length}`}
       ids={ids}
+      etags={new Map(runs.map(({ id, etag }) => [id, etag]))}
       affects={countOf(ids.length, "run")}
     />
   ));

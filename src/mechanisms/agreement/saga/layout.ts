@@ -496,6 +496,16 @@ export function stuckSteps({ steps, cause }: Run): readonly Step[] {
   return steps.filter(({ state }) => state === (cause ? "compensation-failed" : "failed"));
 }
 
+/** Identifies a run and, if it needs attention, its present failure. Healthy progress does not change it. */
+export function etagOf(run: Run): string {
+  const stuck = run.state === "needs-attention" ? stuckSteps(run) : [];
+  const [first] = stuck;
+  if (first === undefined) return run.nonce;
+  const at = Math.max(...stuck.map((step) => step.compensationEndedAt ?? step.endedAt ?? 0));
+  const action = run.cause === undefined ? "run" : "undo";
+  return [run.nonce, action, run.steps.indexOf(first), stuck.length, at].join("-");
+}
+
 /** Says why a run needs attention. */
 export function failuresOf(run: Run): string {
   const action = run.cause === undefined ? "run" : "compensate";

@@ -83,6 +83,7 @@ const stepError = { step: z.string().optional(), error: z.string() };
 const runOutline = {
   id: z.string(),
   state: z.enum(RUN_STATES),
+  etag: z.string().describe("identifies the run, and its failure if it needs attention"),
   tenant: z.string().optional(),
   why: z.string().describe("what the run is doing or waiting for, or how it ended"),
   input: is.userValue.optional(),
@@ -140,7 +141,8 @@ const stepName = z
   .max(64)
   .regex(/^[a-zA-Z][\w-]{0,63}$/);
 const reason = is.text.optional().describe("the reason, for the run's record");
-const resolved = z.union([is.accepted, is.refused(["not-found", "not-stuck"])]);
+const resolved = z.union([is.accepted, is.refused(["not-found", "not-stuck", "changed"])]);
+const { ifMatch } = is;
 const one = { positional: ["id"] } as const;
 /** These methods change a run for good, so the CLI and the console show it first. */
 const decisive = { ...one, destructive: true, preview: "get" } as const;
@@ -237,24 +239,29 @@ export const sagaApi: Api = {
         id,
         signal: stepName.describe("the name of the step that waits for it"),
         value: is.userValue,
+        ifMatch,
       },
-      result: z.union([is.accepted, is.refused(["not-found", "conflict", "late", "no-step"])]),
-      call: (at, { id, signal, value }) => handle(at).signal(id, signal, value, at.options),
+      result: z.union([
+        is.accepted,
+        is.refused(["not-found", "conflict", "late", "no-step", "changed"]),
+      ]),
+      call: (at, { id, signal, value, ifMatch }) =>
+        handle(at).signal(id, signal, value, { ifMatch, ...at.options }),
     }),
     cancel: write({
       ...decisive,
       summary: "compensate a run that has not reached its pivot",
       idempotent: true,
-      input: { id, reason },
-      result: z.union([is.accepted, is.refused(["not-found", "done", "pivot"])]),
-      call: (at, { id, reason }) => handle(at).cancel(id, { reason, ...at.options }),
+      input: { id, reason, ifMatch },
+      result: z.union([is.accepted, is.refused(["not-found", "done", "pivot", "changed"])]),
+      call: (at, { id, ...options }) => handle(at).cancel(id, { ...options, ...at.options }),
     }),
     retry: write({
       ...one,
       summary: "repeat the failed step of a run that needs attention",
-      input: { id },
+      input: { id, ifMatch },
       result: resolved,
-      call: (at, { id }) => handle(at).retry(id, at.options),
+      call: (at, { id, ifMatch }) => handle(at).retry(id, { ifMatch, ...at.options }),
     }),
     retryAll: write({
       summary: "retry all runs that need attention",
@@ -279,6 +286,7 @@ export const sagaApi: Api = {
           .optional()
           .describe("skip only this item; default: each item that has failed or will fail"),
         result: is.userValue.optional().describe("the result that later steps see"),
+        ifMatch,
       },
       result: resolved,
       call: (at, { id, step, ...options }) =>
@@ -287,16 +295,17 @@ export const sagaApi: Api = {
     compensate: write({
       ...decisive,
       summary: "undo a run that needs attention, even after its pivot",
-      input: { id, reason },
+      input: { id, reason, ifMatch },
       result: resolved,
-      call: (at, { id, reason }) => handle(at).compensate(id, { reason, ...at.options }),
+      call: (at, { id, ...options }) => handle(at).compensate(id, { ...options, ...at.options }),
     }),
     delete: write({
       ...one,
       ...itemDeletion,
       summary: "delete a run that has finished or needs attention, without compensating it",
-      input: { id },
-      call: (at, { id }) => handle(at).delete(id, at.options),
+      input: { id, ifMatch },
+      result: z.union([is.accepted, is.refused(["not-found", "open", "changed"])]),
+      call: (at, { id, ifMatch }) => handle(at).delete(id, { ifMatch, ...at.options }),
     }),
     stats: statsMethod(handle),
     ...policyMethods(policy, handle),

@@ -6,6 +6,7 @@ import { keys, tenantFields } from "../../assignment/queue/layout.ts";
 import { type DefinedPolicy, policySchema } from "../../assignment/queue/policy.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
 import { canonicalJson } from "../../kit/fingerprint.ts";
+import { HAS_CHANGED } from "../../kit/if-match.ts";
 import * as is from "../../kit/schema.ts";
 import { type FanOut, hasFailedAgain } from "./fan-out.ts";
 import { type Item, OPEN_RANKS } from "./item-layout.ts";
@@ -13,6 +14,7 @@ import {
   actionOf,
   actionText,
   entryOf,
+  etagOf,
   isActive,
   jsonBytes,
   LACKS_CODE,
@@ -44,7 +46,7 @@ const startFields = {
   ...tenantFields,
 };
 
-export type RunRequest =
+export type RunRequest = { readonly ifMatch?: string | undefined } & (
   | ({ readonly do: "start" } & is.Shape<typeof startFields>)
   /** `replaces` is an earlier value that the sender's schema refuses. */
   | {
@@ -62,7 +64,8 @@ export type RunRequest =
     }
   | { readonly do: "delete"; readonly ifFinished?: boolean | undefined }
   | { readonly do: "retry"; readonly tenant?: string | undefined }
-  | { readonly do: "look" };
+  | { readonly do: "look" }
+);
 
 /** Set when a request is sent again because it was too large. It then leaves wake-ups to deadlines. */
 export interface Deferring {
@@ -72,10 +75,10 @@ export interface Deferring {
 export const requestSchema = is.variants<
   RunRef & Deferring & RunRequest,
   "do",
-  "prefix" | "id" | "defers"
+  "prefix" | "id" | "defers" | "ifMatch"
 >(
   "do",
-  { prefix: is.prefix, id: runId, defers: is.optional(is.flag) },
+  { prefix: is.prefix, id: runId, defers: is.optional(is.flag), ifMatch: is.optional(is.text) },
   {
     start: startFields,
     signal: { name: stepName, value: is.optional(is.json), replaces: is.optional(is.json) },
@@ -112,7 +115,7 @@ interface Unsettled {
 
 export function applyRequest(runs: Runs, request: RunRef & RunRequest): RunReply {
   const { id } = request;
-  if (request.do === "delete") return remove(runs, id, request.ifFinished);
+  if (request.do === "delete") return remove(runs, id, request);
   const run = runs.decode(id);
   if (request.do === "start") {
     if (run !== undefined && !(hasExpired(run, runs.jobs.tx.now) && remove(runs, id).is === "ok")) {
@@ -135,6 +138,7 @@ export function applyRequest(runs: Runs, request: RunRef & RunRequest): RunReply
   return runs.change(id, run, (machine) => {
     // A timeout that has passed counts, even if its deadline has not fired yet.
     machine.advance();
+    if (!matches(run, request.ifMatch)) return refuse("changed", HAS_CHANGED);
     if (request.do === "signal") return signal(runs, machine, request);
     if (request.do === "cancel") return cancelRun(runs, machine, request.reason);
     return resolve(runs, machine, request);
@@ -154,6 +158,10 @@ export function requireSameInput(
 
 function refuse(reason: string, why: string): RunReply {
   return { is: "refused", reason, why };
+}
+
+function matches(run: Run | undefined, ifMatch: string | undefined): boolean {
+  return ifMatch === undefined || (run !== undefined && etagOf(run) === ifMatch);
 }
 
 function signal(
@@ -450,9 +458,14 @@ function hasExpired({ endedAt = Infinity, keepMs }: Run, now: number): boolean {
   return endedAt + keepMs <= now;
 }
 
-function remove(runs: Runs, id: string, ifFinished = false): RunReply {
+function remove(
+  runs: Runs,
+  id: string,
+  { ifFinished, ifMatch }: Partial<RunRequest & { readonly do: "delete" }> = {},
+): RunReply {
   const [{ jobs }, run] = [runs, runs.read(id)];
   if (!runs.has(id)) return { is: "none" };
+  if (!matches(run, ifMatch)) return refuse("changed", HAS_CHANGED);
   if (
     run !== undefined &&
     run.endedAt === undefined &&

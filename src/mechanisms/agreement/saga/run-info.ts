@@ -11,6 +11,7 @@ import type { OutputOf } from "../../kit/standard-schema.ts";
 import type { Mismatch } from "../../kit/typed-values.ts";
 import {
   actionOf,
+  etagOf,
   actionText,
   failuresOf,
   isActive,
@@ -94,6 +95,11 @@ export interface ItemInfo extends WorkInfo {
 export interface RunInfo<T = unknown> {
   readonly id: string;
   readonly state: RunState;
+  /**
+   * Pass it as `ifMatch`. It differs for another run with this id, and for each time that the run
+   * needs attention. Healthy progress does not change it.
+   */
+  readonly etag: string;
   readonly tenant?: string | undefined;
   /** One line that says what the run is doing or waiting for, or how it ended. */
   readonly why: string;
@@ -160,6 +166,7 @@ export function infoOf(id: string, found: FoundRun): RunInfo {
   return withoutUndefined({
     id,
     state,
+    etag: etagOf(run),
     tenant: partText(run.tenant),
     why: whyOf(found),
     input,

@@ -27,6 +27,7 @@ import { currentTraceparent, traceSend } from "../../kit/diagnostics.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { warn } from "../../kit/warn.ts";
 import { canonicalJson } from "../../kit/fingerprint.ts";
+import { type IfMatchOptions, splitIfMatch } from "../../kit/if-match.ts";
 import { waitForKey, type WaitOptions, watchKey } from "../../kit/follow.ts";
 import {
   isReadable,
@@ -120,17 +121,19 @@ export interface StartedRun<Results = Readonly<Record<string, unknown>>> extends
  * "conflict": the signal has arrived before, with another value. "late": the run no longer waits
  * for it. "no-step": none of the run's steps takes it.
  */
-export type Signalled = Accepted | Refused<"not-found" | "conflict" | "late" | "no-step">;
+export type Signalled =
+  | Accepted
+  | Refused<"not-found" | "conflict" | "late" | "no-step" | "changed">;
 /** "pivot": the pivot may have happened. `duplicate` is true if the run had begun to compensate before. */
-export type RunCancelled = Accepted | Refused<"not-found" | "done" | "pivot">;
-export type RunResolved = Accepted | Refused<"not-found" | "not-stuck">;
+export type RunCancelled = Accepted | Refused<"not-found" | "done" | "pivot" | "changed">;
+export type RunResolved = Accepted | Refused<"not-found" | "not-stuck" | "changed">;
 
 type DeclaredInput<S extends NamedSchemas, N> = N extends keyof S ? InputOf<S[N]> : unknown;
 
 export interface SkipStepOptions<
   Result = unknown,
   Index extends number = number,
-> extends CallOptions {
+> extends IfMatchOptions {
   /** What later steps see as the step's result or signal. Default: `undefined`. */
   readonly result?: Result | undefined;
   /**
@@ -148,7 +151,7 @@ export interface RunListOptions extends ListOptions<RunState>, TenantOptions {
   readonly step?: string | undefined;
 }
 
-export type ReasonOptions = CallOptions & {
+export type ReasonOptions = IfMatchOptions & {
   /** Says why, for people who inspect the run. Default: "no reason given". */
   readonly reason?: string | undefined;
 };
@@ -190,7 +193,7 @@ export interface SagaHandle<
     id: string,
     name: N,
     value: InputOf<S[N]>,
-    options?: CallOptions,
+    options?: IfMatchOptions,
   ): Promise<Signalled>;
   /** Aborts the running steps, waits for them to end, and then compensates the run. */
   cancel(id: string, options?: ReasonOptions): Promise<RunCancelled>;
@@ -199,7 +202,7 @@ export interface SagaHandle<
    * `skip` and `compensate`, it also applies to a run whose step the workers refuse, or whose
    * child needs attention. While a worker checks a refused step again, these calls wait for up to 2 s.
    */
-  retry(id: string, options?: CallOptions): Promise<RunResolved>;
+  retry(id: string, options?: IfMatchOptions): Promise<RunResolved>;
   /**
    * Retries every run that needs attention, and returns their count. It is not atomic. Cost: two
    * round trips and one flush per 32 runs.
@@ -226,7 +229,10 @@ export interface SagaHandle<
    */
   compensate(id: string, options?: ReasonOptions): Promise<RunResolved>;
   /** Deletes a run that has finished, needs attention or is unreadable. It compensates nothing. A child stays while an ancestor is open. */
-  delete(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
+  delete(
+    id: string,
+    options?: IfMatchOptions,
+  ): Promise<Accepted | Refused<"not-found" | "open" | "changed">>;
   /** Deletes the runs that are done or compensated, and returns their count. It is not atomic. */
   deleteAll(options?: BulkOptions): Promise<number>;
   /** Throws LAYOUT (definite) if this version cannot read the run. */
@@ -402,7 +408,12 @@ class Saga extends PolicyCalls implements SagaHandle {
     };
   }
 
-  async signal(id: string, name: string, given: unknown, call?: CallOptions): Promise<Signalled> {
+  async signal(
+    id: string,
+    name: string,
+    given: unknown,
+    call?: IfMatchOptions,
+  ): Promise<Signalled> {
     const { signals } = this.#definition;
     const schema = schemaOf(signals, name);
     if (stepName.read(name) === undefined || (signals !== undefined && schema === undefined))
@@ -441,7 +452,7 @@ class Saga extends PolicyCalls implements SagaHandle {
     return this.#turnBack("compensate", id, options);
   }
 
-  async retry(id: string, options?: CallOptions): Promise<RunResolved> {
+  async retry(id: string, options?: IfMatchOptions): Promise<RunResolved> {
     return await this.#decide(id, { do: "retry" }, options);
   }
 
@@ -477,7 +488,7 @@ class Saga extends PolicyCalls implements SagaHandle {
   async skip(id: string, step: string, options: SkipStepOptions = {}): Promise<RunResolved> {
     if (stepName.read(step) === undefined)
       throw this.#on.invalidValue("step", step, "Give the name of the step that has failed.");
-    requireCallOptions(this.#on.object, options, { result: true, item: true });
+    requireCallOptions(this.#on.object, options, { result: true, item: true, ifMatch: true });
     const { result: given, item, ...call } = options;
     if (item !== undefined && !(Number.isSafeInteger(item) && item >= 0))
       throw this.#on.invalidValue("item", item, "Give the index of an item, from 0.");
@@ -492,7 +503,7 @@ class Saga extends PolicyCalls implements SagaHandle {
     return await this.#decide(id, { do: "skip", step, item, result }, call);
   }
 
-  async delete(id: string, options?: CallOptions): ReturnType<SagaHandle["delete"]> {
+  async delete(id: string, options?: IfMatchOptions): ReturnType<SagaHandle["delete"]> {
     return toResult(id, await this.#send(id, { do: "delete" }, options));
   }
 
@@ -604,7 +615,7 @@ class Saga extends PolicyCalls implements SagaHandle {
     id: string,
     options: ReasonOptions = {},
   ): Promise<Accepted | Refused<R>> {
-    requireCallOptions(this.#on.object, options, { reason: true });
+    requireCallOptions(this.#on.object, options, { reason: true, ifMatch: true });
     const { reason = "no reason given", ...call } = options;
     return await this.#decide(id, { do: action, reason: errorText(reason) }, call);
   }
@@ -612,7 +623,7 @@ class Saga extends PolicyCalls implements SagaHandle {
   async #decide<R extends string>(
     id: string,
     request: RunRequest,
-    call: CallOptions | undefined,
+    call: IfMatchOptions | undefined,
   ): Promise<Accepted | Refused<R>> {
     return toResult(id, await this.#outwaitCheck(call, () => this.#send(id, request, call)));
   }
@@ -654,8 +665,10 @@ class Saga extends PolicyCalls implements SagaHandle {
     return (this.#on.prefix + runPart(this.#idOf(id))) as Bytes;
   }
 
-  #send(id: string, request: RunRequest, options: CallOptions | undefined): Promise<RunReply> {
-    const step = { ...request, prefix: this.#on.prefix, id: this.#idOf(id) };
+  #send(id: string, request: RunRequest, given: IfMatchOptions | undefined): Promise<RunReply> {
+    const [ifMatch, options] = splitIfMatch(this.#on, given);
+    const condition = ifMatch !== undefined && { ifMatch };
+    const step = { ...request, ...condition, prefix: this.#on.prefix, id: this.#idOf(id) };
     const items = step.do === "look" ? undefined : [step];
     return this.#on.step(sagaRequests, step, options, items).catch((error: unknown) => {
       if (!exceedsLimit(error)) throw error;

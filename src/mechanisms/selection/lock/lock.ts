@@ -52,6 +52,8 @@ export interface LockOptions extends ContenderOptions {
 export interface RevokeOptions extends CallOptions {
   /** Shown to the holder. */
   readonly reason: string;
+  /** Asks only the holder with this fencing token. Another holder gives "changed". Default: any holder. */
+  readonly ifToken?: number | undefined;
 }
 
 /**
@@ -60,7 +62,7 @@ export interface RevokeOptions extends CallOptions {
  */
 export type Revoked =
   | { readonly ok: true; readonly holder: string }
-  | (Refused<"free" | "not-revocable"> & { readonly holder: string | undefined });
+  | (Refused<"free" | "not-revocable" | "changed"> & { readonly holder: string | undefined });
 
 export interface LockHandle extends Acquirable<HeldExclusive, LockClaim>, Leasable {
   readonly name: string;
@@ -100,14 +102,18 @@ export function lock(on: OnCommitment, name: Name, options: LockOptions = {}): L
 }
 
 async function revoke(on: LockObject, options: RevokeOptions): Promise<Revoked> {
-  requireCallOptions(on.object, options, { reason: true });
-  const { reason, signal, timeoutMs } = { ...options };
+  requireCallOptions(on.object, options, { reason: true, ifToken: true });
+  const { reason, ifToken, signal, timeoutMs } = { ...options };
   if (typeof reason !== "string")
     throw on.invalid(`reason is ${String(reason)}`, "Give the reason as a string.");
+  if (ifToken !== undefined && !(Number.isSafeInteger(ifToken) && ifToken >= 0))
+    throw on.invalidValue("ifToken", ifToken, "Give the holder's token, which explain shows.");
   const { service, host } = on.layer.identity;
-  const args = { prefix: on.prefix, reason, by: `${service}@${host}` };
+  const args = { prefix: on.prefix, reason, ifToken, by: `${service}@${host}` };
   const { state, holder, leftMs, others } = await on.run(markRevoked, args, { signal, timeoutMs });
   if (state === "asked") return { ok: true, holder: holder ?? "" };
+  if (state === "changed")
+    return { ok: false, reason: state, why: `${holder} holds it now, with another token`, holder };
   const remedy =
     leftMs === undefined
       ? "restart that process, and the lock is free when its session ends"

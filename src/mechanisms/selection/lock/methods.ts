@@ -26,12 +26,15 @@ export const lockApi: Api = {
     }),
     revoke: write({
       summary: "ask the holder to release it",
-      input: { reason: z.string().max(1_000).describe("what the holder is told") },
+      input: {
+        reason: z.string().max(1_000).describe("what the holder is told"),
+        ifToken: is.count.optional().describe("ask only the holder with this fencing token"),
+      },
       result: z.union([
         is.ok({ holder: z.string() }),
-        is.refused(["free", "not-revocable"], { holder: z.string().optional() }),
+        is.refused(["free", "not-revocable", "changed"], { holder: z.string().optional() }),
       ]),
-      call: (at, { reason }) => handle(at).revoke({ reason, ...at.options }),
+      call: (at, options) => handle(at).revoke({ ...options, ...at.options }),
     }),
   },
   streams: { watch: watchStream("show the holder and waiters, then each change", handle) },

@@ -17,7 +17,7 @@ import {
 } from "../contention/layout.ts";
 
 export interface RevokeResult {
-  readonly state: "asked" | "free" | "not-revocable";
+  readonly state: "asked" | "free" | "not-revocable" | "changed";
   readonly holder?: string | undefined;
   /** Set for a holder with a deadline, which outlasts its process. */
   readonly leftMs?: number | undefined;
@@ -33,8 +33,9 @@ export const markRevoked = lockProcedure(
     reason: is.text,
     /** The caller, as `service@host`. */
     by: is.text,
+    ifToken: is.optional(is.count),
   }),
-  (tx, { prefix, reason, by }): RevokeResult => {
+  (tx, { prefix, reason, by, ifToken }): RevokeResult => {
     const from = prefix as Bytes;
     const front = tx.byAge(from, prefixEnd(from), { limit: READ_LIMIT });
     const owner = front.find((kv) => isContender(from, kv.key));
@@ -44,6 +45,8 @@ export const markRevoked = lockProcedure(
     const leftMs = record.expiresAt && record.expiresAt - tx.now;
     const others = describeOtherLocks(record, owner.key) || undefined;
     if (record.revocable !== true) return { state: "not-revocable", holder, leftMs, others };
+    if (ifToken !== undefined && ifToken !== tx.tokenBase + owner.createRevision)
+      return { state: "changed", holder };
     tx.put(owner.key, updateRecord(owner, { revoked: { reason, by } }), { lease: owner.lease });
     return { state: "asked", holder };
   },

@@ -12,7 +12,15 @@ import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/
 import { isPart, prefixEnd } from "../../kit/name.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
 import { withRefusals } from "../../kit/sql-transaction.ts";
-import { COUNTERS, deleteTimeOf, effectKeyOf, INDEX, type OnceState, onceState } from "./layout.ts";
+import {
+  COUNTERS,
+  deleteTimeOf,
+  effectKeyOf,
+  etagOf,
+  INDEX,
+  type OnceState,
+  onceState,
+} from "./layout.ts";
 
 /** The current state of one key. */
 export interface OnceRecord {
@@ -20,6 +28,8 @@ export interface OnceRecord {
   readonly state: "running" | "unknown" | "done";
   readonly attempt: number;
   readonly effectKey: string;
+  /** Pass it as `ifMatch`. It changes with each attempt, and when the key is done or resolved. */
+  readonly etag: string;
   /** The deadline of the claim. Absent once the key is done. */
   readonly claimExpiresAt?: Date | undefined;
   /** When the record expires. Absent if an unknown outcome would keep it until `resolve`. */
@@ -139,6 +149,7 @@ function toRecord(on: PrimitiveObject, key: string, stored: OnceState, time: num
     state: done === true ? "done" : until > time ? "running" : "unknown",
     attempt,
     effectKey: effectKeyOf(on.key(key), stored, on.layer.sha256),
+    etag: etagOf(stored, on.layer.sha256),
     ...(done !== true && { claimExpiresAt: dateOf(until) }),
     ...(deleteAt < Infinity && { deleteAt: dateOf(deleteAt) }),
     result,

@@ -156,3 +156,8 @@ export function effectKeyOf(
 ): string {
   return fingerprint([salt, key, counter], sha256);
 }
+
+/** Identifies an attempt, and whether it is done. The claim's id is hashed, because it lets a caller finish the work. */
+export function etagOf({ claim, attempt, done, until }: OnceState, sha256: Sha256): string {
+  return fingerprint([claim, attempt, done === true && until], sha256);
+}

@@ -34,6 +34,7 @@ const record = {
   state,
   attempt: z.int(),
   effectKey,
+  etag: z.string().describe("changes with each attempt, and when the key is done or resolved"),
   claimExpiresAt: is.instant.optional().describe("the deadline of the claim, until it is done"),
   deleteAt: is.instant.optional().describe("absent while the key waits for resolve"),
   result: is.userValue.optional(),
@@ -158,17 +159,20 @@ export const onceApi: Api = {
         decision: z
           .union([z.literal("rerun"), is.object({ result: is.userValue })])
           .describe('"rerun" lets the work run again; {"result": …} stores its result'),
+        ifMatch: is.ifMatch,
       },
-      result: z.union([is.accepted, is.refused(["not-found", "conflict"])]),
-      call: (at, { key, decision }) => handle(at).resolve(key, decision, at.options),
+      result: z.union([is.accepted, is.refused(["not-found", "conflict", "changed"])]),
+      call: (at, { key, decision, ifMatch }) =>
+        handle(at).resolve(key, decision, { ifMatch, ...at.options }),
     }),
     delete: write({
       ...itemDeletion,
       summary: "delete a key that is done, so that its work can run again",
       cost: "2 round trips, 1 flush",
       positional: ["key"],
-      input: { key },
-      call: (at, { key }) => handle(at).delete(key, at.options),
+      input: { key, ifMatch: is.ifMatch },
+      result: z.union([is.accepted, is.refused(["not-found", "open", "changed"])]),
+      call: (at, { key, ifMatch }) => handle(at).delete(key, { ifMatch, ...at.options }),
     }),
     deleteAll: bulkDeletion("delete all keys that are done", "3 round trips for 32 keys", handle),
   },

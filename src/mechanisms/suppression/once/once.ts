@@ -16,8 +16,10 @@ import { requireCallback, requireCallOptions } from "../../../contract/call-opti
 import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
 import { type BulkOptions, deleteAllEnded, deleteEnded } from "../../kit/bulk.ts";
 import { canonicalJson } from "../../kit/fingerprint.ts";
+import { changed, type IfMatchOptions, splitIfMatch } from "../../kit/if-match.ts";
 import type { Listed, ListOptions } from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
@@ -47,7 +49,7 @@ import {
   type OnceRecord,
   recordKey,
 } from "./inspect.ts";
-import { keysBeside, onceState } from "./layout.ts";
+import { etagOf, keysBeside, onceState } from "./layout.ts";
 import { type OnceOptions, requireOptions } from "./options.ts";
 import { GROWTH_MAX, type OnceAttempt, perform, type Performed, releaseClaim } from "./perform.ts";
 
@@ -72,7 +74,7 @@ export type OnceResult<T> =
   | OnceRefusal;
 
 /** "conflict" means that the work is running again, or the key already has a different result. */
-export type Resolved = Accepted | Refused<"not-found" | "conflict">;
+export type Resolved = Accepted | Refused<"not-found" | "conflict" | "changed">;
 
 export interface OnceHandle extends OnceClaimMethods {
   readonly name: string;
@@ -117,10 +119,13 @@ export interface OnceHandle extends OnceClaimMethods {
   resolve(
     key: string,
     decision: { readonly result: unknown } | "rerun",
-    options?: CallOptions,
+    options?: IfMatchOptions,
   ): Promise<Resolved>;
   /** Deletes a key that is done, as if `keepMs` had passed. The next call runs its work again. */
-  delete(key: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
+  delete(
+    key: string,
+    options?: IfMatchOptions,
+  ): Promise<Accepted | Refused<"not-found" | "open" | "changed">>;
   /** Deletes all keys that are done, and returns their count. It is not atomic. */
   deleteAll(options?: BulkOptions): Promise<number>;
   /** Counts all keys, and those that wait for `resolve`. Cost: two round trips. */
@@ -157,14 +162,7 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
     get: (key, given) => get(object, key, given),
     list: (given) => list(object, given),
     resolve: (key, decision, given) => resolve(object, key, decision, given),
-    delete: async (key, given) =>
-      await deleteEnded(
-        object,
-        recordKey(object, key),
-        `key ${key}`,
-        { hasEnded: (kv) => onceState.decode(kv).done === true, keysBeside },
-        given,
-      ),
+    delete: (key, given) => deleteKey(object, key, given),
     deleteAll: (given) =>
       deleteAllEnded(
         object,
@@ -278,12 +276,30 @@ function untilInterrupted<T>(
   });
 }
 
+async function deleteKey(
+  on: PrimitiveObject,
+  name: string,
+  given: IfMatchOptions | undefined,
+): ReturnType<OnceHandle["delete"]> {
+  const [ifMatch, options] = splitIfMatch(on, given);
+  let hasChanged = false;
+  const hasEnded = (kv: KeyValue): boolean => {
+    const state = onceState.decode(kv);
+    hasChanged = ifMatch !== undefined && ifMatch !== etagOf(state, on.layer.sha256);
+    return state.done === true && !hasChanged;
+  };
+  const [key, item] = [recordKey(on, name), `key ${name}`];
+  const result = await deleteEnded(on, key, item, { hasEnded, keysBeside }, options);
+  return hasChanged ? changed(item) : result;
+}
+
 async function resolve(
   on: PrimitiveObject,
   name: string,
   decision: { readonly result: unknown } | "rerun",
-  options: CallOptions = {},
+  given: IfMatchOptions | undefined,
 ): Promise<Resolved> {
+  const [ifMatch, options = {}] = splitIfMatch(on, given);
   const key = recordKey(on, name);
   if (decision !== "rerun" && !Object.hasOwn(Object(decision) as object, "result"))
     throw on.invalid("the decision has no result", 'Pass "rerun" or { result }.');
@@ -291,12 +307,16 @@ async function resolve(
   if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
   const { kv } = await on.read(key, options);
   if (kv === undefined) return notFound(`key ${name}`);
-  const { claim, done = false, rerun = false, result } = onceState.decode(kv);
+  const state = onceState.decode(kv);
+  const { claim, done = false, rerun = false, result } = state;
   const isSame =
     decision === "rerun"
       ? rerun && !done
       : done && canonicalJson(result) === canonicalJson(decision.result);
   if (isSame) return { ok: true, duplicate: true };
+  // The step applies only to this claim, so no other attempt can come between.
+  if (ifMatch !== undefined && ifMatch !== etagOf(state, on.layer.sha256))
+    return changed(`key ${name}`);
   const decided = decision === "rerun" ? { done: false } : { done: true, result: decision.result };
   const step = { do: "decide", key, claim, ...decided } as const;
   const { is } = await sendStep(on, step, 0, options);

@@ -209,6 +209,8 @@ class Operator {
       : {
           "not-found": this.#expires(before),
           "not-stuck": !isStuck,
+          // No call here has `ifMatch`.
+          changed: false,
           // "Deletes a run that has finished, needs attention or is unreadable."
           open: !isStuck && before.endedAt === undefined,
           done: (after ?? before).state === "done",
