@@ -31,6 +31,13 @@ describe("locks, semaphores and elections from a shell", () => {
     assert.equal(ran.code, 7, ran.stderr);
   });
 
+  test("[SEL-38] `lock NAME revoke` takes --if-token, and checks its value", async () => {
+    await shell.run("quorate lock leased --hold 1h");
+    const revoke = "quorate lock leased revoke --reason x --if-token";
+    assert.match((await shell.run(`${revoke} 1`)).stderr, /revocable/);
+    assert.match((await shell.run(`${revoke} one`)).stderr, /INVALID.*--if-token/);
+  });
+
   test("[CLI-13] lock exits with 1 and names the holder if the lock is taken", async () => {
     const holder = shell.start("quorate lock busy --label nightly");
     await holder.until(/holding busy/);

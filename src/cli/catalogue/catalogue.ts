@@ -246,6 +246,7 @@ extend-lease ID TTL-MS or release-lease ID. explain shows the id of a lease. quo
       HOLD,
       TTL,
       { usage: "--reason <text>", meaning: "with revoke: the reason that the holder sees" },
+      { usage: "--if-token <n>", meaning: "with revoke: ask only the holder with this token" },
       ...LIST_FLAGS,
       NAMESPACE,
     ],
