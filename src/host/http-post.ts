@@ -8,6 +8,7 @@
  * - I2 An abort ends the request at once, even while a proxy's tunnel is still opening.
  * - I3 Of the global agent's settings, only the proxy applies. Its limit on sockets would make
  *   heartbeats wait behind watches, and its TLS options may be meant for another service.
+ * - I4 A proxy agent that a package has made global is used as it is. Only it knows the proxy.
  */
 import http, { type IncomingMessage } from "node:http";
 import https from "node:https";
@@ -18,6 +19,7 @@ import { onAbort } from "../base/ports/on-abort.ts";
 import { hostClock } from "./clock.ts";
 import { fetchPost } from "./fetch-post.ts";
 import { httpFault } from "./http-fault.ts";
+import { proxyError } from "./proxy-error.ts";
 
 const CONNECT_MS = 10_000;
 
@@ -37,30 +39,37 @@ function agentOf({ Agent, globalAgent }: typeof http | typeof https): http.Agent
   return agent;
 }
 
-function proxyEnvOf(agent: http.Agent): http.ProxyEnv | undefined {
-  return (agent as { options?: http.AgentOptions }).options?.proxyEnv;
+/**
+ * Reports whether a package has made `agent` to reach a proxy. Agents that extend `agent-base` have
+ * a `connect` method. That of `global-agent` does not extend Node's, and so has no `getName`.
+ */
+function isProxyAgent(agent: object): boolean {
+  return "connect" in agent || !("getName" in agent);
 }
 
-/** Node ignores a proxy of another kind, such as SOCKS, and would connect to the server directly. */
-function proxyError(url: string, env: http.ProxyEnv | undefined): Error | undefined {
+/** `global-agent` passes the requests that it does not proxy to its `fallbackAgent`. */
+function proxyEnvOf(agent: object): http.ProxyEnv | undefined {
+  const { options, fallbackAgent } = agent as {
+    options?: http.AgentOptions;
+    fallbackAgent?: object;
+  };
+  return fallbackAgent === undefined ? options?.proxyEnv : proxyEnvOf(fallbackAgent);
+}
+
+/** Node ignores a proxy of another kind, such as SOCKS. */
+function nodeProxyError(url: string, env: http.ProxyEnv | undefined): Error | undefined {
   if (env === undefined) return undefined;
-  const { protocol, hostname, port } = new URL(url);
-  const [name, defaultPort] = protocol === "https:" ? ["HTTPS_PROXY", 443] : ["HTTP_PROXY", 80];
-  const read = (key: string): string => env[key.toLowerCase()] || env[key] || "";
-  const direct = ["*", hostname, `${hostname}:${port || defaultPort}`];
-  const isDirect = (entry: string): boolean => direct.includes(entry.trim().toLowerCase());
-  if (/^(https?:\/\/|$)/.test(read(name)) || read("NO_PROXY").split(",").some(isDirect))
-    return undefined;
-  return fail("CONFIG", {
-    object: `url ${url}`,
-    what: `cannot use the proxy in ${name}, whose URL does not begin with http:// or https://`,
-    remedy: `Use an HTTP proxy. To connect directly, add ${hostname} to NO_PROXY.`,
+  return proxyError(url, {
+    names: [url.startsWith("https:") ? "HTTPS_PROXY" : "HTTP_PROXY"],
+    read: (name) => env[name.toLowerCase()] || env[name],
+    usable: /^https?:\/\//,
+    problem: "does not begin with http:// or https://",
   });
 }
 
 /**
  * `url` must not contain credentials, because an error may quote it. Throws CONFIG on an old Bun,
- * or if the application's proxy is not an HTTP proxy.
+ * or if the application's proxy is of a kind that the runtime would ignore.
  */
 export function httpPost(url: string, given: Readonly<Record<string, string>>): HttpPost {
   // Deno's `node:http` repeats a POST whose connection breaks.
@@ -73,17 +82,19 @@ export function httpPost(url: string, given: Readonly<Record<string, string>>): 
       remedy: "Use Bun 1.5 or later.",
     });
   const client = url.startsWith("https:") ? https : http;
-  const atStart = proxyError(url, proxyEnvOf(client.globalAgent));
+  const atStart = nodeProxyError(url, proxyEnvOf(client.globalAgent));
   if (atStart !== undefined) throw atStart;
   // Some firewalls refuse a request without a user agent.
   const headers = { ...given, "accept-encoding": "identity", "user-agent": "quorate" };
   return (body, signal) =>
     new Promise((resolve, reject) => {
       // The application can set a proxy at any time.
-      const unusable = proxyError(url, proxyEnvOf(client.globalAgent));
+      const unusable = nodeProxyError(url, proxyEnvOf(client.globalAgent));
       if (unusable !== undefined) return reject(httpFault(unusable, true));
+      const usesProxyAgent = isProxyAgent(client.globalAgent);
+      const agent = usesProxyAgent ? client.globalAgent : agentOf(client);
       // This timeout replaces the agent's shorter one while a tunnel opens.
-      const options = { method: "POST", headers, agent: agentOf(client), timeout: CONNECT_MS };
+      const options = { method: "POST", headers, agent, timeout: CONNECT_MS };
       newSocket = undefined;
       const request = client.request(url, options, (response) => {
         onConnected();
@@ -107,7 +118,10 @@ export function httpPost(url: string, given: Readonly<Record<string, string>>): 
       };
       const stopListening = onAbort(signal, () => end(signal.reason));
       request.on("socket", (socket) => {
-        if (!socket.connecting) return onConnected();
+        // A proxy agent hands over its tunnel before the TLS handshake has ended.
+        const isInHandshake =
+          usesProxyAgent && client === https && Reflect.get(socket, "secureConnecting") === true;
+        if (request.reusedSocket || !(socket.connecting || isInHandshake)) return onConnected();
         socket.once(client === https ? "secureConnect" : "connect", onConnected);
       });
       request.on("error", end).on("close", () => {

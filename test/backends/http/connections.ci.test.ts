@@ -16,7 +16,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text as readText } from "node:stream/consumers";
 import { after, describe, test, type TestContext } from "node:test";
-import { setDefaultCACertificates } from "node:tls";
+import { connect as dialTls, setDefaultCACertificates } from "node:tls";
 import { failsWith } from "../../../src/conformance/keyspace/fixture.ts";
 import { protocolHandler } from "../../../src/protocol/handler.ts";
 import { connect } from "../../../src/sdk/index.ts";
@@ -126,9 +126,10 @@ describe("over TLS", { skip: noOpenssl(), timeout: 120_000 }, () => {
     const pass = (socket: Socket): void => relay(socket, port);
     const route = { accept: pass, beforeReply: (): void => {} };
     const balancer = createServer((socket) => (open.push(socket), route.accept(socket)));
-    const q = await connect(`https://${TOKEN}@127.0.0.1:${await portOf(t, balancer)}`);
+    const front = await portOf(t, balancer);
+    const q = await connect(`https://${TOKEN}@127.0.0.1:${front}`);
     t.after(() => q.close());
-    return { q, open, route, pass };
+    return { q, open, route, pass, port: front };
   }
 
   test("[HTB-3] a dead connection is replaced, even if the application has wrapped fetch", async (t) => {
@@ -219,6 +220,42 @@ describe("over TLS", { skip: noOpenssl(), timeout: 120_000 }, () => {
     await failsWith(put.finally(restore), "TIMEOUT", "definite");
     assert.equal(await q.kv.get("late-proxy"), undefined);
   });
+
+  /** Like the agents of `global-agent` and `agent-base`, these hand over a socket before its handshake. */
+  const PROXY_AGENTS: Readonly<Record<string, (tunnel: () => Promise<Socket>) => object>> = {
+    "has only addRequest": (tunnel) => ({
+      protocol: "https:",
+      addRequest: (request: http.ClientRequest) =>
+        void tunnel().then((socket) => request.onSocket(socket)),
+    }),
+    "has a connect method": (tunnel) =>
+      Object.assign(new https.Agent(), {
+        connect: tunnel,
+        createConnection: (_: unknown, done: (error: null, socket: Socket) => void) =>
+          void tunnel().then((socket) => done(null, socket)),
+      }),
+  };
+  for (const [name, create] of Object.entries(PROXY_AGENTS))
+    test(`[HTB-1] [HTB-5] a global proxy agent that ${name} is used, and only unsent writes are repeated`, async (t) => {
+      const { open, route, pass, port } = await behindBalancer(t);
+      const { globalAgent } = https;
+      t.after(() => (https.globalAgent = globalAgent));
+      https.globalAgent = create(async () => {
+        const socket = dial(port, "127.0.0.1");
+        await once(socket, "connect");
+        return dialTls({ socket, host: "127.0.0.1" });
+      }) as https.Agent;
+      // Only the agent can reach this port.
+      await using q = await connect(`https://${TOKEN}@127.0.0.1:1`);
+      route.accept = (socket) => (HANDSHAKES["is reset"]?.(socket), (route.accept = pass));
+      assert.deepEqual(
+        [await q.counter(name).add(1), route.accept],
+        [{ ok: true, value: 1 }, pass],
+      );
+      route.beforeReply = () => open.at(-1)?.resetAndDestroy();
+      await failsWith(q.counter(name).add(1), "UNAVAILABLE", "indefinite");
+      assert.equal(await store.namespace("a").counter(name).get(), 2);
+    });
 
   test("[HTB-5] the global agent cannot make the client trust a wrong certificate", async (t) => {
     const port = await startGateway(t);

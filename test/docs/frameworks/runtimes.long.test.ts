@@ -57,6 +57,8 @@ const STUBS = {
       console.log(await q.counter("n").add(1).then(() => "ok", ({ outcome }) => outcome));
     }
     await q.close();`,
+  "open.mjs": `import { connect } from "quorate";
+    console.log(await connect(process.argv[2]).then((q) => q.close()).then(() => "direct", ({ code }) => code));`,
   "member.mjs": `import { setTimeout } from "node:timers/promises";
     import { mesh } from "quorate/mesh";
     const [name, listen, seed] = process.argv.slice(2);
@@ -116,6 +118,33 @@ describe("Bun and Deno", { timeout: 900_000 }, () => {
       const output = await project.start(RUNTIMES[runtime][0], ["-v"], QUIET).waitForExit();
       assert.ok(page.includes(`| ${runtime} ${/[\d.]+/.exec(output)?.[0]} |`), output);
     }
+  });
+
+  test("[HTB-5] Deno does not bypass a proxy that it cannot use", async (t) => {
+    await using store = await connect("memory:");
+    const gateway = await listen(handling(store));
+    t.after(() => gateway.close());
+    const names = ["HTTP_PROXY", "ALL_PROXY", "NO_PROXY"].flatMap((each) => [
+      each,
+      each.toLowerCase(),
+    ]);
+    const unset = Object.fromEntries(names.map((name) => [name, ""]));
+    const expect = async (expected: string, env: object, ...flags: string[]): Promise<void> => {
+      const args = [...flags, "open.mjs", gateway.url("write.a")];
+      const printed = await run("Deno", args, { ...unset, ...env }).waitForExit();
+      assert.equal(printed.trim(), expected, JSON.stringify(env));
+    };
+    // Nothing listens there, so a client that uses the proxy fails with UNAVAILABLE.
+    const proxy = "127.0.0.1:1";
+    for (const start of ["socks://", "socks4://", "ftp://", "//", " http://", "http://a:b c@"])
+      await expect("CONFIG", { HTTP_PROXY: start + proxy });
+    for (const start of ["", "ann:pw@", "http://", "https://", "socks5://", "socks5h://"])
+      await expect("UNAVAILABLE", { HTTP_PROXY: start + proxy });
+    const HTTP_PROXY = `socks4://${proxy}`;
+    await expect("CONFIG", { all_proxy: HTTP_PROXY });
+    await expect("UNAVAILABLE", { HTTP_PROXY, ALL_PROXY: proxy });
+    await expect("direct", { HTTP_PROXY, NO_PROXY: "127.0.0.1" });
+    await expect("direct", { HTTP_PROXY }, `--deny-env=${names.join()}`);
   });
 
   const backends = {
