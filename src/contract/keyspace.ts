@@ -15,6 +15,7 @@ import type { Failure, QuorateError } from "../base/errors.ts";
 import type { Lineage } from "./epoch.ts";
 import type { Guarantee, Shortfall } from "./guarantee.ts";
 import type { Procedure } from "./procedure.ts";
+import type { RECALL, Recallable } from "./recall.ts";
 import type { KeyValue, Request, ResponseOf } from "./requests.ts";
 import type { SqlSupport } from "./sql.ts";
 
@@ -205,6 +206,8 @@ export interface RunOptions extends CallOptions {
   readonly [HEARTBEAT]?: CallHeartbeat | undefined;
   /** Makes a primitive send the call on this result of `Keyspace.spare`. */
   readonly [SPARE]?: Keyspace | undefined;
+  /** Lets the sender take the request back while it is unsent. */
+  readonly [RECALL]?: Recallable | undefined;
 }
 /**
  * A worker's `turn` also takes new work. The other two are short. The library sends an `automatic`

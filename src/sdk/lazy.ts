@@ -7,7 +7,15 @@ import { must } from "../base/assert.ts";
 import { fail } from "../base/errors.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import type { Guarantee } from "../contract/guarantee.ts";
-import type { CallOptions, Keyspace, Watch, WatchBatch, WireState } from "../contract/keyspace.ts";
+import type {
+  CallOptions,
+  Keyspace,
+  RunOptions,
+  Watch,
+  WatchBatch,
+  WireState,
+} from "../contract/keyspace.ts";
+import { offerRecall, RECALL } from "../contract/recall.ts";
 import type { GuardTable, Join, SqlSupport } from "../contract/sql.ts";
 import { hostClock } from "../host/clock.ts";
 import type { JoinEarly } from "./backend.ts";
@@ -173,7 +181,7 @@ function deferSql(whenOpen: WhenOpen, join: Join): SqlSupport {
 function withinLimits(
   opening: Promise<Keyspace>,
   object: string,
-  { signal, timeoutMs = Infinity }: CallOptions,
+  { signal, timeoutMs = Infinity, [RECALL]: recallable }: RunOptions,
 ): Promise<Keyspace> {
   return new Promise((resolve, reject) => {
     const giveUp = (code: "ABORTED" | "TIMEOUT", what: string): void => {
@@ -185,7 +193,9 @@ function withinLimits(
     const abort = (): void => giveUp("ABORTED", "was still opening when the call was aborted");
     const stopListening = signal?.aborted === true ? undefined : onAbort(signal, abort);
     const stop = (): void => (cancel?.(), stopListening?.());
-    opening.finally(stop).then(resolve, reject);
+    let hasOpened = false;
+    offerRecall(recallable, () => !hasOpened && (abort(), true));
+    opening.finally(() => ((hasOpened = true), stop())).then(resolve, reject);
     if (signal?.aborted === true) abort();
   });
 }

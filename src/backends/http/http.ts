@@ -26,6 +26,7 @@ import type { Guarantee } from "../../contract/guarantee.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import type * as keyspace from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
+import { RECALL } from "../../contract/recall.ts";
 import type { Command, Reply, Request, ResponseOf } from "../../contract/requests.ts";
 import type { SqlSupport } from "../../contract/sql.ts";
 import { validateRequest } from "../../contract/validate.ts";
@@ -128,7 +129,7 @@ class Http implements keyspace.Keyspace {
   /** Sends `request`. `like` decides whether it counts as a write, for retries and errors. */
   async #call<R extends Request>(
     request: R,
-    options: keyspace.CallOptions | undefined,
+    options: keyspace.RunOptions | undefined,
     like: Request,
   ): Promise<ResponseOf[R["kind"]]> {
     const isWrite = changesState(like);
@@ -138,6 +139,8 @@ class Http implements keyspace.Keyspace {
       ? closedError(label).failure
       : validateRequest(request as Command);
     if (refused !== undefined) throw new QuorateError(refused);
+    const recallable = options?.[RECALL];
+    if (recallable !== undefined) recallable.isUnordered = true;
     const abandoned = new AbortController();
     const abandon = (): QuorateError | undefined => {
       abandoned.abort();

@@ -54,6 +54,7 @@ export class Link {
   readonly #options: LinkOptions;
   readonly #backoff: Backoff;
   readonly #observers = new Set<(state: WireState) => void>();
+  readonly #closing = new AbortController();
   #state: WireState = "connected";
   #error: QuorateError | undefined;
   #nextHelloAt = 0;
@@ -77,6 +78,7 @@ export class Link {
 
   close(): void {
     this.#setState("closed");
+    this.#closing.abort();
   }
 
   /**
@@ -149,7 +151,11 @@ export class Link {
         continue;
       }
       this.#planHello();
-      await this.hello(signal);
+      // The probe outlives its caller. Otherwise callers that keep giving up would prolong the outage.
+      await new Promise((resolve) => {
+        const stopListening = onAbort(signal, () => resolve(undefined));
+        void this.hello(this.#closing.signal).finally(stopListening).then(resolve);
+      });
     }
   }
 

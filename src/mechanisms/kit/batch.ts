@@ -27,6 +27,7 @@ import {
 } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { BATCH_KEYS_MAX, type Procedure, type Tx } from "../../contract/procedure.ts";
+import { RECALL } from "../../contract/recall.ts";
 import { bulkOf, SLOW_UPLOAD_BYTES, totalBulk } from "../../contract/send-window.ts";
 import { bypassesBatch, renewalsBefore } from "../../contract/shedding.ts";
 import { whileBlocked } from "../../contract/spare.ts";
@@ -287,7 +288,7 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     try {
       const steps = calls.map(({ item }) => item);
       const args = this.#procedure.folding?.fold(steps) ?? steps;
-      const options = { signal, timeoutMs, prefix, isUrgent };
+      const options = { signal, timeoutMs, prefix, isUrgent, [RECALL]: batch };
       const { result } = await keyspace.run(this.#procedure, args, options);
       this.#hasFailed = false;
       if (this.#handingOut !== undefined) await this.#handingOut;

@@ -138,6 +138,17 @@ test("a call is definite while its batch has had no effect, and is not put back"
   assert.deepEqual(pairs.sent, ["ab", "b"]);
 });
 
+test("while the connection works, only the last call of an unsent batch recalls it", async () => {
+  const pairs = new Pairs();
+  const calls = [5, 10].map((timeoutMs) => pairs.call("a", { timeoutMs }));
+  await settle();
+  pairs.last.recall = () => true;
+  pairs.clock.advance(5);
+  assert.deepEqual([await calls[0], pairs.last.isRecalled], ["TIMEOUT indefinite", false]);
+  pairs.clock.advance(5);
+  assert.deepEqual([await calls[1], pairs.last.isRecalled], ["TIMEOUT definite", true]);
+});
+
 test("every error of a call that is partly applied is indefinite", async () => {
   const pairs = new Pairs();
   const call = pairs.call("a");

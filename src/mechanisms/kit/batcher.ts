@@ -9,6 +9,8 @@
  *   It joins no later batch.
  * - I3 A batch whose callers have all given up is aborted or times out, so it is not sent later.
  * - I4 All calls share one timer, set to the earliest of their timeouts.
+ * - I5 If a call gives up while its batch is unsent, the batch is recalled. Its other calls return to
+ *   the front of the queue. While the connection works, they keep their batch instead.
  */
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
@@ -21,6 +23,7 @@ import {
   TIMEOUT_MS,
 } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
+import { offerRecall, RECALL, type Recallable } from "../../contract/recall.ts";
 import { BatchLimit, totalBulk } from "../../contract/send-window.ts";
 import { Shedding, shedFailure, toFront, urgentFirst } from "../../contract/shedding.ts";
 import { asIndefinite } from "./retry-waiting.ts";
@@ -76,7 +79,7 @@ export class Call<Item, Result> {
   }
 }
 
-export interface Batch<Item, Result> {
+export interface Batch<Item, Result> extends Recallable {
   readonly calls: readonly Call<Item, Result>[];
   /** The latest timeout of its calls, on the monotonic clock. */
   readonly deadline: number;
@@ -84,6 +87,7 @@ export interface Batch<Item, Result> {
   readonly aborting: AbortController;
   /** A sender clears this while it knows that its attempts have had no effect. */
   mayBeApplied: boolean;
+  isRecalled: boolean;
 }
 
 export abstract class Batcher<Item, Result> {
@@ -134,6 +138,11 @@ export abstract class Batcher<Item, Result> {
   /** Reports whether the first calls of `waiting` may be sent beside the batch in flight. */
   protected mayOverlap?(waiting: readonly Call<Item, Result>[]): boolean;
 
+  /** Reports whether the calls of `batch` may be sent after requests that were made later. */
+  protected mayRebuild(_batch: Batch<Item, Result>): boolean {
+    return true;
+  }
+
   /** Waits for more calls to join the next batch. By default, only calls of the same tick join. */
   protected gather(): Promise<void> | undefined {
     return undefined;
@@ -151,13 +160,14 @@ export abstract class Batcher<Item, Result> {
   /** Like `enqueue`, but sends nothing. Call `sendNow` after the last call. */
   protected add(
     item: Item,
-    { signal, timeoutMs = TIMEOUT_MS, isUrgent, renewal }: RunOptions,
+    { signal, timeoutMs = TIMEOUT_MS, isUrgent, renewal, [RECALL]: recallable }: RunOptions,
   ): Call<Item, Result> {
     const call = new Call<Item, Result>(item, timeoutMs, this.layer.clock.monotonicMs());
     if (signal !== undefined) this.#listen(call, signal);
     if (call.isSettled) return call;
     if (isUrgent === true) this.#hasUrgent = call.isUrgent = true;
     call.renewal = renewal;
+    if (recallable !== undefined) this.#offerRecall(call, recallable);
     if (call.isUrgent || this.#backlog.admits(this.#waiting.length, timeoutMs)) {
       this.#waiting.push(call);
       this.#setTimer(call.deadline);
@@ -175,7 +185,8 @@ export abstract class Batcher<Item, Result> {
     const calls = this.#waiting.splice(0, count);
     const deadline = calls.reduce((latest, call) => Math.max(latest, call.deadline), 0);
     const sentAt = this.layer.clock.monotonicMs();
-    const batch = { calls, deadline, sentAt, aborting: new AbortController(), mayBeApplied: true };
+    const aborting = new AbortController();
+    const batch = { calls, deadline, sentAt, aborting, mayBeApplied: true, isRecalled: false };
     for (const call of calls) call.batch = batch;
     this.inFlight = [...this.inFlight, batch];
     this.#overlap();
@@ -183,12 +194,13 @@ export abstract class Batcher<Item, Result> {
   }
 
   /** Returns the options of the request that carries `batch` (I3). */
-  protected optionsOf({ calls, deadline, aborting }: Batch<Item, Result>): RunOptions {
+  protected optionsOf(batch: Batch<Item, Result>): RunOptions {
+    const { calls, deadline, aborting } = batch;
     const timeoutMs = Math.max(1, deadline - this.layer.clock.monotonicMs());
     // A new signal is costly, and `timeoutMs` already ends a request whose callers have timed out.
     const first = calls[0]?.signal;
     const signal = calls.every((call) => call.signal === first) ? first : aborting.signal;
-    return { signal, timeoutMs, isUrgent: calls.some((call) => call.isUrgent) };
+    return { signal, timeoutMs, isUrgent: calls.some((call) => call.isUrgent), [RECALL]: batch };
   }
 
   /** Returns the unsettled calls to the front of the queue. The batch's outcome must be known. */
@@ -241,9 +253,11 @@ export abstract class Batcher<Item, Result> {
         // Urgent calls say nothing about how fast the backlog moves.
         this.#noteReplies(batch?.calls.filter((call) => call.isSettled && !call.isUrgent) ?? []);
       } catch (error) {
-        for (const call of batch?.calls ?? this.#waiting.splice(0)) call.reject(error);
+        if (batch?.isRecalled === true) this.putBack(batch);
+        else for (const call of batch?.calls ?? this.#waiting.splice(0)) call.reject(error);
       }
       this.#forget(batch);
+      if (batch?.isRecalled === true) continue;
       const tookMs = this.layer.clock.monotonicMs() - beganAt;
       this.#shedding.noteBatch(batch?.calls.length ?? 0, tookMs);
       if (batch !== undefined) this.limit.note(totalBulk(batch.calls), tookMs, hasReply);
@@ -281,13 +295,41 @@ export abstract class Batcher<Item, Result> {
     else call.stopListening = onAbort(signal, abort);
   }
 
+  /** Serves a sender whose own batch is one call of this batcher. */
+  #offerRecall(call: Call<Item, Result>, recallable: Recallable): void {
+    offerRecall(recallable, () => {
+      if (call.isSettled || !this.#takeOut(call)) return false;
+      this.#giveUp(call, "ABORTED", "was aborted", undefined);
+      return true;
+    });
+  }
+
+  /** Recalls the batch of `call` if it can (I5). Returns false if the call may take effect. */
+  #takeOut(call: Call<Item, Result>): boolean {
+    const { batch } = call;
+    if (call.isPartlyApplied) return false;
+    if (batch?.mayBeApplied !== true) return true;
+    const { clock, keyspace } = this.layer;
+    const now = clock.monotonicMs();
+    const goesOn = (each: Call<Item, Result>): boolean =>
+      each !== call && !each.isSettled && each.deadline > now && each.signal?.aborted !== true;
+    // A new batch waits behind other requests, so frequent timeouts could starve a busy backend's calls.
+    const mayRecall =
+      batch.calls.findLast(goesOn) === undefined ||
+      (keyspace.connectionError?.() !== undefined && this.mayRebuild(batch));
+    if (!mayRecall || batch.recall?.() !== true) return false;
+    [batch.mayBeApplied, batch.isRecalled] = [false, true];
+    batch.aborting.abort();
+    return true;
+  }
+
   #giveUp(
     call: Call<Item, Result>,
     code: "ABORTED" | "TIMEOUT",
     what: string,
     cause: unknown,
   ): void {
-    const isInDoubt = call.isPartlyApplied || call.batch?.mayBeApplied === true;
+    const isInDoubt = !this.#takeOut(call);
     const outcome = isInDoubt ? "indefinite" : "definite";
     const remedy = isInDoubt ? this.remedy : "Try again.";
     this.withdraw(call, fail(code, { object: this.#object, what, remedy, outcome }, cause));

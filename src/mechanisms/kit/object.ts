@@ -18,6 +18,7 @@ import {
 } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type { Procedure } from "../../contract/procedure.ts";
+import { offerRecall, RECALL } from "../../contract/recall.ts";
 import type { KeyValue, Request, ResponseOf } from "../../contract/requests.ts";
 import { type Item, type JoinOptions, scopeOf, type SqlSupport } from "../../contract/sql.ts";
 import { wasShed } from "../../contract/shedding.ts";
@@ -261,9 +262,22 @@ export async function waitForStaged(
   const { keyspace, clock } = on.layer;
   if (keyspace.sql === undefined) return call;
   const endsAt = clock.monotonicMs() + (call.timeoutMs ?? 0);
-  const sql = await sqlOf(on, call);
+  const { [RECALL]: recallable }: RunOptions = call;
+  // The requests of this wait are not the one that the sender may recall.
+  const wait = recallable === undefined ? call : { signal: call.signal, timeoutMs: call.timeoutMs };
+  let isRecalled = false;
+  offerRecall(recallable, () => (isRecalled = true));
+  const sql = await sqlOf(on, wait);
   if (sql !== undefined)
-    await withObjectName(on, Promise.all([of].flat().map((each) => sql.awaitStaged(call, each))));
+    await withObjectName(on, Promise.all([of].flat().map((each) => sql.awaitStaged(wait, each))));
+  if (isRecalled)
+    throw fail("ABORTED", {
+      object: on.object,
+      what: "was aborted",
+      remedy: "Try again.",
+      outcome: "definite",
+    });
+  offerRecall(recallable, undefined);
   if (call.timeoutMs === undefined) return call;
   return { ...call, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
 }
@@ -287,9 +301,9 @@ export async function runProcedure<A, R>(
   options: CallOptions = {},
 ): Promise<ProcedureResult<R>> {
   requireCallOptions(on.object, options, {});
-  const { signal, timeoutMs, [SPARE]: spare }: RunOptions = options;
+  const { signal, timeoutMs, [SPARE]: spare, [RECALL]: recallable }: RunOptions = options;
   const [keyspace, { prefix }] = [spare ?? on.layer.keyspace, on.layer];
-  const call = { signal, timeoutMs, prefix, isUrgent: on.isUrgent };
+  const call = { signal, timeoutMs, prefix, isUrgent: on.isUrgent, [RECALL]: recallable };
   return await withObjectName(on, keyspace.run(procedure, args, call));
 }
 

@@ -10,6 +10,7 @@ import { type Bytes, fromArray, text, toArray } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
+import { RECALL } from "../../../contract/recall.ts";
 import type { KeyValue, TxnOperation } from "../../../contract/requests.ts";
 import { isByteArray } from "../../../structures/arguments.ts";
 import { followRange } from "../../kit/follow.ts";
@@ -30,7 +31,7 @@ const sendInBatch = batched<Item, void>({
     const ids = new Set([first]);
     return ([id]) => ids.add(id).size <= IDS_PER_BATCH;
   },
-  send: async (on, items, signal) => {
+  send: async (on, items, signal, batch) => {
     for (let isFirst = true; ; isFirst = false) {
       const session = await withObjectName(on, on.layer.session(signal));
       const { lease } = session;
@@ -42,7 +43,8 @@ const sendInBatch = batched<Item, void>({
           : { kind: "put", key, value, lease };
       });
       try {
-        await commit(on, { success }, { signal });
+        batch.recall = undefined;
+        await commit(on, { success }, { signal, [RECALL]: batch });
         return [];
       } catch (error) {
         if (!isFirst || !QuorateError.is(error, "LEASE_NOT_FOUND")) throw error;

@@ -15,6 +15,7 @@ import { randomId } from "../../../base/ports/entropy.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import { epochOf, latestSkip } from "../../../contract/epoch.ts";
 import { type Keyspace, TIMEOUT_MS } from "../../../contract/keyspace.ts";
+import { RECALL, type Recallable, tooLate } from "../../../contract/recall.ts";
 import { isByteArray } from "../../../structures/arguments.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
@@ -73,11 +74,17 @@ const sendInBatch = batched<Item, Appended>({
       generation === first.generation &&
       (bytes += packed.length) <= layout.ENTRY_BYTES_MAX;
   },
-  send: async (on, items, signal) => {
+  send: async (on, items, signal, batch) => {
     const [{ packed, generation, ifPosition, epoch }] = items;
     const count = items.reduce((sum, item) => sum + item.count, 0);
     const send = (entry: AppendStep["entry"]): Promise<AppendOutcome> =>
-      sendInEpoch(on, epoch, { prefix: on.prefix, generation, ifPosition, count, entry }, signal);
+      sendInEpoch(
+        on,
+        epoch,
+        { prefix: on.prefix, generation, ifPosition, count, entry },
+        signal,
+        batch,
+      );
     const inline = (): Bytes => items.map((item) => fromArray(item.packed)).join("") as Bytes;
     const storing =
       packed.length <= layout.ENTRY_BYTES_MAX
@@ -109,13 +116,14 @@ async function sendInEpoch(
   epoch: number,
   entry: Omit<AppendStep, "writer" | "sequence">,
   signal: AbortSignal,
+  batch: Recallable,
 ): Promise<AppendOutcome> {
-  if (!entry.ifPosition) return await sendOnce(on, entry, signal);
+  if (!entry.ifPosition) return await sendOnce(on, entry, signal, batch);
   for (;;) {
     const skips = on.layer.keyspace.lineage?.()?.skips;
     const isLost = epoch !== epochOf(on.layer);
     const ifSkip = isLost ? NO_SUCH_SKIP : skips && latestSkip(skips);
-    const outcome = await sendOnce(on, { ...entry, ifSkip }, signal);
+    const outcome = await sendOnce(on, { ...entry, ifSkip }, signal, batch);
     if (isLost || outcome.refused !== "conflict" || outcome.position !== entry.ifPosition)
       return outcome;
     // A read shows whether the new skip has lost anything that this client has seen.
@@ -129,6 +137,7 @@ async function sendOnce(
   on: PrimitiveObject,
   entry: Omit<AppendStep, "writer" | "sequence">,
   signal: AbortSignal,
+  batch: Recallable,
 ): Promise<AppendOutcome> {
   const { keyspace, clock, entropy } = on.layer;
   const writer = WRITERS.get(keyspace) ?? { id: randomId(entropy), sequence: 0 };
@@ -139,14 +148,17 @@ async function sendOnce(
   let isInDoubt = false;
   let lastError: unknown;
   const isLate = (): boolean => clock.monotonicMs() >= endsAt;
-  const attempt = (): Promise<AppendOutcome> =>
+  const options = { signal, [RECALL]: batch };
+  const attempt = (): Promise<AppendOutcome> => {
     // The process may have been paused since the last attempt.
-    isLate()
-      ? Promise.reject(lastError)
-      : on.step(append, isInDoubt ? { ...step, isRepeat: true } : step, { signal });
+    if (isLate()) return Promise.reject(lastError);
+    batch.recall = isInDoubt ? tooLate : undefined;
+    return on.step(append, isInDoubt ? { ...step, isRepeat: true } : step, options);
+  };
   const canRetry = (error: unknown): boolean => {
     lastError = error;
     isInDoubt ||= !QuorateError.is(error) || error.outcome === "indefinite";
+    batch.recall = () => !isInDoubt;
     return isTransient(error) && !isLate();
   };
   try {

@@ -6,17 +6,22 @@
  */
 import { must } from "../../../base/assert.ts";
 import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
+import type { Recallable } from "../../../contract/recall.ts";
 import { Batcher, type Call } from "../../kit/batcher.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 
 export interface Sender<Item, Result> {
   /** Returns a function that says, for one item after another, whether it joins the batch. */
   joins(first: Item): (next: Item) => boolean;
-  /** Returns a result for each item. */
+  /**
+   * Returns a result for each item. It must unset `batch.recall` before the request that applies them.
+   * Until then, a recall only aborts `signal`.
+   */
   send(
     on: PrimitiveObject,
     items: readonly [Item, ...Item[]],
     signal: AbortSignal,
+    batch: Recallable,
   ): Promise<readonly Result[]>;
 }
 
@@ -67,9 +72,11 @@ class DocumentBatcher<Item, Result> extends Batcher<Item, Result> {
   protected override async sendNext(waiting: readonly Call<Item, Result>[]): Promise<void> {
     const joins = this.#sender.joins(must(waiting[0], "a call").item);
     const end = waiting.findIndex(({ item }, at) => at > 0 && !joins(item));
-    const { calls, aborting } = this.take(end < 0 ? waiting.length : end);
+    const batch = this.take(end < 0 ? waiting.length : end);
+    const { calls, aborting } = batch;
+    batch.recall = () => true;
     const items = calls.map(({ item }) => item) as [Item, ...Item[]];
-    const results = await this.#sender.send(this.#on, items, aborting.signal);
+    const results = await this.#sender.send(this.#on, items, aborting.signal, batch);
     calls.forEach((call, at) => call.resolve(results[at] as Result));
   }
 }

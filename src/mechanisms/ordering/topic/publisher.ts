@@ -15,6 +15,7 @@ import { must } from "../../../base/assert.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
+import { RECALL, tooLate } from "../../../contract/recall.ts";
 import { shouldSplit } from "../../kit/batch.ts";
 import { type Batch, Batcher, type Call } from "../../kit/batcher.ts";
 import { attemptMs } from "../../kit/call-time.ts";
@@ -143,11 +144,14 @@ export class Publisher extends Batcher<Item, Published[]> {
     for (let backoff: Backoff | undefined, isInDoubt = false; ;) {
       try {
         batch.mayBeApplied = true;
+        batch.recall = isInDoubt ? tooLate : undefined;
         const timeoutMs = Math.max(1, Math.min(limitMs, endsAt - clock.monotonicMs()));
-        const appended = await this.#on.run(publish, args, { signal: aborting.signal, timeoutMs });
+        const options = { signal: aborting.signal, timeoutMs, [RECALL]: batch };
+        const appended = await this.#on.run(publish, args, options);
         if (appended.retention) warnOfRetention(this.#on, topic, appended.retention);
         return this.#complete(request, appended, args.spread);
       } catch (error) {
+        if (batch.isRecalled) throw error;
         isInDoubt ||= !QuorateError.is(error) || error.outcome === "indefinite";
         batch.mayBeApplied = isInDoubt;
         if (!isInDoubt && request.events.length > 1 && shouldSplit(error)) {

@@ -14,8 +14,9 @@ import { QuorateError } from "../../../base/errors.ts";
 import { type Keyspace, type RunOptions, SPARE } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
+import { RECALL } from "../../../contract/recall.ts";
 import { shouldSplit } from "../../kit/batch.ts";
-import { Batcher, type Call } from "../../kit/batcher.ts";
+import { type Batch, Batcher, type Call } from "../../kit/batcher.ts";
 import { attachObjectName } from "../../kit/object.ts";
 import type { Queues } from "./lock-object.ts";
 import { LOCKS_MAX, type ManyLocks, type Step } from "./procedures.ts";
@@ -71,12 +72,13 @@ export function runInOrder<A, R>(
   on: Queues,
   procedure: Procedure<A, R>,
   args: A,
-  { signal, timeoutMs, isUrgent, [SPARE]: spare }: RunOptions = {},
+  { signal, timeoutMs, isUrgent, [SPARE]: spare, [RECALL]: recallable }: RunOptions = {},
 ): Promise<R> {
   const [keyspace, { prefix }] = [spare ?? on.layer.keyspace, on.layer];
   const traffic = trafficOf(on.layer);
   sendGathered(traffic.gathered);
-  const reply = keyspace.run(procedure, args, { signal, timeoutMs, prefix, isUrgent });
+  const options = { signal, timeoutMs, prefix, isUrgent, [RECALL]: recallable };
+  const reply = keyspace.run(procedure, args, options);
   traffic.inFlight++;
   return reply.then(
     ({ result }) => {
@@ -138,6 +140,11 @@ class LockBatch extends Batcher<Request, unknown> {
 
   protected override onBusy(): () => void {
     return () => {};
+  }
+
+  /** A later request for the same lock may be waiting, and must not pass (I1). */
+  protected override mayRebuild({ isUnordered }: Batch<Request, unknown>): boolean {
+    return isUnordered === true;
   }
 
   protected override async sendNext(waiting: readonly Call<Request, unknown>[]): Promise<void> {
