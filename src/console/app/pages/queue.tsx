@@ -100,12 +100,13 @@ function statsOf(queue: Queue): readonly Stat[] {
 
 function columnsOf(subject: Subject, state: string): readonly Column<Job>[] {
   const page = { page: subject.primitive.kind, name: subject.name };
-  const retry = ({ id, number }: Job) => (
+  const retry = (job: Job) => (
     <ActionButton
       subject={subject}
       method="retry"
-      item={id}
-      ids={[number]}
+      item={job.id}
+      ids={[job.number]}
+      seen={[job]}
       affects={`1 ${nounOf(subject)}`}
     />
   );
