@@ -244,7 +244,10 @@ export const PURPOSES = ["data", "work", "locks", "deadlines"] as const;
 
 export interface StatusRequest {
   readonly kind: "status";
-  /** Lets a backend report 0 for `keys` and `bytes`, if it would have to visit every key. */
+  /**
+   * Asks only for the revisions, `time`, `tokenBase`, `quotaBytes` and `fullFor`. The rest can need
+   * a visit to every key, or an administrator's permissions.
+   */
   readonly isBrief?: boolean | undefined;
 }
 export interface StatusResponse {

@@ -98,7 +98,7 @@ function withoutWrites(inner: Keyspace, end: () => never): Keyspace {
       responses.push({ ...(await simulate(each)), kind: each.kind });
     return { ...compared, responses };
   };
-  const reader = { status: () => call({ kind: "status" }), range: call };
+  const reader = { status: () => call({ kind: "status", isBrief: true }), range: call };
   return {
     ...{ guarantee: inner.guarantee, label: inner.label, call, watch: end, close: end },
     ...(inner.sql && { sql: async (options) => sqlWithoutWrites(await inner.sql?.(options), end) }),

@@ -137,7 +137,7 @@ export class Ledger {
   async #count(quota: () => number, how?: "without history"): Promise<void> {
     const { keyspace, prefix, clock } = this.#layer;
     const [beganAt, added] = [clock.monotonicMs(), this.#added];
-    const { quotaBytes } = await keyspace.call({ kind: "status" });
+    const { quotaBytes } = await keyspace.call({ kind: "status", isBrief: true });
     this.#defaultQuota = Math.ceil(quotaBytes / 16) || QUOTA_BYTES;
     if (how === "without history") await dropHistory(keyspace, prefix);
     let [bytes, history, idempotencyKeys] = [0, 0, 0];

@@ -271,7 +271,7 @@ async function list(
   }
   const range = { key: from, end: DEADLINE_END, limit, keysOnly: true, skipCount: true };
   const { kvs } = await keyspace.call({ kind: "range", ...range }, { signal });
-  const { time } = await keyspace.call({ kind: "status" }, { signal });
+  const { time } = await keyspace.call({ kind: "status", isBrief: true }, { signal });
   return kvs.map((kv) => listingOf(kv, time));
 }
 

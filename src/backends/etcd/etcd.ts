@@ -47,7 +47,7 @@ import { watchStream } from "../../contract/watch-stream.ts";
 import * as convert from "./convert.ts";
 import { failureOf, decodeReply } from "./errors.ts";
 import { GrpcStatus, type GrpcCallKind, type GrpcClient } from "../../base/ports/grpc.ts";
-import { CLOSED_KEY, Gate } from "./gate.ts";
+import { CLOSED_KEY, Gate, isDenied } from "./gate.ts";
 import { performMove, type Send } from "./moves.ts";
 import { isAboutTokenBase, readTokenBase } from "./token-base.ts";
 import { EtcdWatch } from "./watch.ts";
@@ -64,6 +64,7 @@ export const ETCD_GUARANTEE: Guarantee = {
   watch: "resumable",
 };
 
+const NO_STATUS = { leader: 0n, raftTerm: 0, raftIndex: 0, version: "", dbSize: 0 };
 const CONNECT_MS = 5_000;
 const PAUSES = { minMs: 20, maxMs: 1_000 };
 /** The maximum number of requests in flight. With many more, etcd and gRPC lose throughput. */
@@ -494,11 +495,17 @@ class Etcd implements Keyspace {
   ): Promise<contract.StatusResponse> {
     const everything = { key: OPEN_END, rangeEnd: OPEN_END, countOnly: true };
     const nothing: Init<Empty> = {};
+    // Some versions of etcd show their status, leases and alarms only to root.
     const [status, range, leases, alarms] = await Promise.all([
-      this.#unary(METHODS.status, nothing, signal),
+      isBrief === true
+        ? this.#unary(METHODS.txn, {}, signal).then(({ header }) => ({ ...NO_STATUS, header }))
+        : this.#unary(METHODS.status, nothing, signal),
       isBrief === true ? { count: 0 } : this.#unary(METHODS.range, everything, signal),
-      this.#unary(METHODS.leaseLeases, nothing, signal),
-      this.#unary(METHODS.alarm, {}, signal),
+      isBrief === true ? { leases: [] } : this.#unary(METHODS.leaseLeases, nothing, signal),
+      this.#unary(METHODS.alarm, {}, signal).then(convert.alarmKinds, (error: unknown) => {
+        if (isBrief === true && isDenied(error)) return [] as readonly contract.AlarmKind[];
+        throw error;
+      }),
     ]);
     return {
       revision: convert.revisionOf(status),
@@ -514,8 +521,8 @@ class Etcd implements Keyspace {
       quotaBytes: 0,
       leases: leases.leases.length,
       watchers: this.#watches.size,
-      alarms: convert.alarmKinds(alarms),
-      ...(convert.alarmKinds(alarms).includes("NOSPACE") && { fullFor: "deadlines" }),
+      alarms,
+      ...(alarms.includes("NOSPACE") && { fullFor: "deadlines" }),
       time: this.#options.clock.wallMs(),
       procedures: [],
       tokenBase: this.#tokenBase,

@@ -107,7 +107,7 @@ function isOperation(request: contract.Request): request is contract.TxnOperatio
   return !request.kind.startsWith("lease");
 }
 
-function isDenied(error: unknown): boolean {
+export function isDenied(error: unknown): boolean {
   return error instanceof GrpcStatus && error.message.includes("permission denied");
 }
 

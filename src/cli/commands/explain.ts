@@ -194,5 +194,6 @@ async function collect<T>(items: AsyncIterable<T>): Promise<readonly T[]> {
 
 /** Returns the backend's current time, against which deadlines are measured. */
 async function backendTime(context: Context, q: Primitives): Promise<number> {
-  return (await q.commitment.keyspace.call({ kind: "status" }, callOptions(context))).time;
+  return (await q.commitment.keyspace.call({ kind: "status", isBrief: true }, callOptions(context)))
+    .time;
 }

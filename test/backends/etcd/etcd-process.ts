@@ -39,14 +39,15 @@ export const QUORATE_ETCD: EtcdCommand = [process.execPath, CLI, "etcd"];
 export async function startEtcd(
   command: EtcdCommand = ETCD,
   parent: string = tmpdir(),
+  scheme: "http" | "https" = "http",
 ): Promise<EtcdProcess> {
   const directory = mkdtempSync(join(parent, "quorate-etcd-"));
   const [client = 0, peer = 0] = await freePorts(2);
   const endpoint = `127.0.0.1:${client}`;
   const flags = [
     `--data-dir=${directory}`,
-    `--listen-client-urls=http://${endpoint}`,
-    `--advertise-client-urls=http://${endpoint}`,
+    `--listen-client-urls=${scheme}://${endpoint}`,
+    `--advertise-client-urls=${scheme}://${endpoint}`,
     `--listen-peer-urls=http://127.0.0.1:${peer}`,
     `--initial-advertise-peer-urls=http://127.0.0.1:${peer}`,
     `--initial-cluster=default=http://127.0.0.1:${peer}`,

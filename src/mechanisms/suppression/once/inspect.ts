@@ -159,7 +159,7 @@ function toRecord(on: PrimitiveObject, key: string, stored: OnceState, time: num
 
 export async function backendTime(on: PrimitiveObject, options: CallOptions = {}): Promise<number> {
   const { signal, timeoutMs } = options;
-  const status = on.layer.keyspace.call({ kind: "status" }, { signal, timeoutMs });
+  const status = on.layer.keyspace.call({ kind: "status", isBrief: true }, { signal, timeoutMs });
   return (await withObjectName(on, status)).time;
 }
 

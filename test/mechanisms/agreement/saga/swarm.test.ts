@@ -42,6 +42,7 @@ class Operator {
   readonly #runs = new Map<string, Run>();
   /** The signals that have a valid value, by the number of the run and the name. */
   readonly #signalled = new Set<string>();
+  readonly #etags = new Map<string, string>();
   #values = 0;
   /** The states of the runs when all views were last compared. */
   #states = "";
@@ -174,14 +175,18 @@ class Operator {
     if (action.do === "skip" || action.do === "signal")
       run.given.set(name, [...(run.given.get(name) ?? []), value]);
     if (action.do === "repeat" && this.#expires(before, world.slackMs)) return;
+    // No etag, the present one, or the one that the last call saw.
+    const stale = this.#etags.get(id);
+    const ifMatch = [undefined, before.etag, stale][this.#values % 3];
+    this.#etags.set(id, before.etag);
     const reply = await {
       repeat: () => this.#typed.start(run.number, { id }),
-      cancel: () => saga.cancel(id),
-      retry: () => saga.retry(id),
-      compensate: () => saga.compensate(id),
-      delete: () => saga.delete(id),
-      signal: () => saga.signal(id, name, value),
-      skip: () => saga.skip(id, name, { result: hasResult ? value : undefined }),
+      cancel: () => saga.cancel(id, { ifMatch }),
+      retry: () => saga.retry(id, { ifMatch }),
+      compensate: () => saga.compensate(id, { ifMatch }),
+      delete: () => saga.delete(id, { ifMatch }),
+      signal: () => saga.signal(id, name, value, { ifMatch }),
+      skip: () => saga.skip(id, name, { result: hasResult ? value : undefined, ifMatch }),
     }
       [action.do]()
       .catch((error: unknown) => {
@@ -209,8 +214,7 @@ class Operator {
       : {
           "not-found": this.#expires(before),
           "not-stuck": !isStuck,
-          // No call here has `ifMatch`.
-          changed: false,
+          changed: ifMatch !== undefined && (ifMatch !== before.etag || ifMatch !== after?.etag),
           // "Deletes a run that has finished, needs attention or is unreadable."
           open: !isStuck && before.endedAt === undefined,
           done: (after ?? before).state === "done",
@@ -228,6 +232,13 @@ class Operator {
           // "Throws INVALID (definite) if another step needs attention".
           invalid: action.do === "skip" && !isStuck,
         }[reply.reason];
+    const isOldFailure = isStuck && ifMatch !== undefined && ifMatch !== before.etag;
+    const isRefused = !reply.ok || action.do === "repeat";
+    world.check(
+      "replies-are-true",
+      isRefused || !isOldFailure,
+      () => `${decision} with ${ifMatch}`,
+    );
     world.check("replies-are-true", isTrue, () => `${decision}: ${JSON.stringify(reply)}`);
   }
 

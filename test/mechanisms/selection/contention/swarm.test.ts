@@ -251,6 +251,9 @@ class Run {
     const call = this.calls.find((each) => each.objects.includes(object) && holds(world, each));
     const { hold } = call ?? {};
     const lock = world.q.lock(NAMES[object]);
+    // No holder has the token 0.
+    const stale = await world.wait("revoke", lock.revoke({ reason: "swarm", ifToken: 0 }));
+    world.check("revoke-aborts", !stale.ok, () => "it has asked a holder with another token");
     const { ok } = await world.wait("revoke", lock.revoke({ reason: "swarm" }));
     // "Works only if the holder acquired with `revocable`." Leases and `q.locks` lack that option.
     if (call?.revocable !== true || call.objects.length > 1 || hold === undefined) return;

@@ -186,6 +186,9 @@ class Run {
 
   async #resolve(key: string, isRerun: boolean): Promise<void> {
     const [world, history, result] = [this.#world, this.#historyOf(key), `v${++this.#values}`];
+    const stale = this.#operator.resolve(key, { result: "stale" }, { ifMatch: "of no attempt" });
+    const { ok } = await world.wait("resolve", stale);
+    world.check("resolve-keeps-a-result", !ok, () => "resolve accepts another etag");
     const [known, wasResolved] = [history.result, history.isResolved];
     history.isResolved = true;
     if (!isRerun) history.decided.add(result);
