@@ -8,7 +8,8 @@
  * - I2 An abort ends the request at once, even while a proxy's tunnel is still opening.
  * - I3 Of the global agent's settings, only the proxy applies. Its limit on sockets would make
  *   heartbeats wait behind watches, and its TLS options may be meant for another service.
- * - I4 A proxy agent that a package has made global is used as it is. Only it knows the proxy.
+ * - I4 The application's proxy is never bypassed without an error. A package's proxy agent is refused,
+ *   because I3 cannot hold for it. Only `global-agent`, which has no such settings, is used.
  */
 import http, { type IncomingMessage } from "node:http";
 import https from "node:https";
@@ -19,7 +20,7 @@ import { onAbort } from "../base/ports/on-abort.ts";
 import { hostClock } from "./clock.ts";
 import { fetchPost } from "./fetch-post.ts";
 import { httpFault } from "./http-fault.ts";
-import { proxyError } from "./proxy-error.ts";
+import { proxyError, unlessDirect } from "./proxy-error.ts";
 
 const CONNECT_MS = 10_000;
 
@@ -39,12 +40,9 @@ function agentOf({ Agent, globalAgent }: typeof http | typeof https): http.Agent
   return agent;
 }
 
-/**
- * Reports whether a package has made `agent` to reach a proxy. Agents that extend `agent-base` have
- * a `connect` method. That of `global-agent` does not extend Node's, and so has no `getName`.
- */
-function isProxyAgent(agent: object): boolean {
-  return "connect" in agent || !("getName" in agent);
+/** The agent of the package `global-agent` does not extend Node's, and so has no `getName`. */
+function isOfGlobalAgent(agent: object): boolean {
+  return !("getName" in agent);
 }
 
 /** `global-agent` passes the requests that it does not proxy to its `fallbackAgent`. */
@@ -57,7 +55,14 @@ function proxyEnvOf(agent: object): http.ProxyEnv | undefined {
 }
 
 /** Node ignores a proxy of another kind, such as SOCKS. */
-function nodeProxyError(url: string, env: http.ProxyEnv | undefined): Error | undefined {
+function nodeProxyError(url: string, agent: object): Error | undefined {
+  // Agents that extend `agent-base` have a `connect` method, and those of `hpagent` have a `proxy`.
+  if (!isOfGlobalAgent(agent) && ("connect" in agent || Reflect.get(agent, "proxy")))
+    return unlessDirect(url, (name) => process.env[name], {
+      what: "cannot use the proxy agent that a package has made the global agent",
+      remedy: "Set the proxy with HTTPS_PROXY and NODE_USE_ENV_PROXY=1 instead.",
+    });
+  const env = proxyEnvOf(agent);
   if (env === undefined) return undefined;
   return proxyError(url, {
     names: [url.startsWith("https:") ? "HTTPS_PROXY" : "HTTP_PROXY"],
@@ -69,7 +74,7 @@ function nodeProxyError(url: string, env: http.ProxyEnv | undefined): Error | un
 
 /**
  * `url` must not contain credentials, because an error may quote it. Throws CONFIG on an old Bun,
- * or if the application's proxy is of a kind that the runtime would ignore.
+ * or if the application's proxy is of a kind that it cannot use.
  */
 export function httpPost(url: string, given: Readonly<Record<string, string>>): HttpPost {
   // Deno's `node:http` repeats a POST whose connection breaks.
@@ -82,16 +87,16 @@ export function httpPost(url: string, given: Readonly<Record<string, string>>): 
       remedy: "Use Bun 1.5 or later.",
     });
   const client = url.startsWith("https:") ? https : http;
-  const atStart = nodeProxyError(url, proxyEnvOf(client.globalAgent));
+  const atStart = nodeProxyError(url, client.globalAgent);
   if (atStart !== undefined) throw atStart;
   // Some firewalls refuse a request without a user agent.
   const headers = { ...given, "accept-encoding": "identity", "user-agent": "quorate" };
   return (body, signal) =>
     new Promise((resolve, reject) => {
       // The application can set a proxy at any time.
-      const unusable = nodeProxyError(url, proxyEnvOf(client.globalAgent));
+      const unusable = nodeProxyError(url, client.globalAgent);
       if (unusable !== undefined) return reject(httpFault(unusable, true));
-      const usesProxyAgent = isProxyAgent(client.globalAgent);
+      const usesProxyAgent = isOfGlobalAgent(client.globalAgent);
       const agent = usesProxyAgent ? client.globalAgent : agentOf(client);
       // This timeout replaces the agent's shorter one while a tunnel opens.
       const options = { method: "POST", headers, agent, timeout: CONNECT_MS };

@@ -15,13 +15,20 @@ export function proxyError(url: string, settings: ProxySettings): Error | undefi
   const { names, read, usable, problem } = settings;
   const given = names.filter((name) => read(name));
   if (given.length === 0 || given.some((name) => usable.test(read(name) ?? ""))) return undefined;
+  const what = `cannot use the proxy in ${given[0]}, whose URL ${problem}`;
+  return unlessDirect(url, read, { what, remedy: "Use an HTTP proxy." });
+}
+
+/** Returns CONFIG, unless `NO_PROXY` names the host. */
+export function unlessDirect(
+  url: string,
+  read: ProxySettings["read"],
+  { what, remedy }: { readonly what: string; readonly remedy: string },
+): Error | undefined {
   const { protocol, hostname, port } = new URL(url);
   const direct = ["*", hostname, `${hostname}:${port || (protocol === "https:" ? 443 : 80)}`];
   const entries = (read("no_proxy") || read("NO_PROXY") || "").split(",");
   if (entries.some((entry) => direct.includes(entry.trim().toLowerCase()))) return undefined;
-  return fail("CONFIG", {
-    object: `url ${url}`,
-    what: `cannot use the proxy in ${given[0]}, whose URL ${problem}`,
-    remedy: `Use an HTTP proxy. To connect directly, add ${hostname} to NO_PROXY.`,
-  });
+  const both = `${remedy} To connect directly, add ${hostname} to NO_PROXY.`;
+  return fail("CONFIG", { object: `url ${url}`, what, remedy: both });
 }

@@ -221,41 +221,40 @@ describe("over TLS", { skip: noOpenssl(), timeout: 120_000 }, () => {
     assert.equal(await q.kv.get("late-proxy"), undefined);
   });
 
-  /** Like the agents of `global-agent` and `agent-base`, these hand over a socket before its handshake. */
-  const PROXY_AGENTS: Readonly<Record<string, (tunnel: () => Promise<Socket>) => object>> = {
-    "has only addRequest": (tunnel) => ({
-      protocol: "https:",
-      addRequest: (request: http.ClientRequest) =>
-        void tunnel().then((socket) => request.onSocket(socket)),
-    }),
-    "has a connect method": (tunnel) =>
-      Object.assign(new https.Agent(), {
-        connect: tunnel,
-        createConnection: (_: unknown, done: (error: null, socket: Socket) => void) =>
-          void tunnel().then((socket) => done(null, socket)),
-      }),
-  };
-  for (const [name, create] of Object.entries(PROXY_AGENTS))
-    test(`[HTB-1] [HTB-5] a global proxy agent that ${name} is used, and only unsent writes are repeated`, async (t) => {
-      const { open, route, pass, port } = await behindBalancer(t);
-      const { globalAgent } = https;
-      t.after(() => (https.globalAgent = globalAgent));
-      https.globalAgent = create(async () => {
-        const socket = dial(port, "127.0.0.1");
-        await once(socket, "connect");
-        return dialTls({ socket, host: "127.0.0.1" });
-      }) as https.Agent;
-      // Only the agent can reach this port.
-      await using q = await connect(`https://${TOKEN}@127.0.0.1:1`);
-      route.accept = (socket) => (HANDSHAKES["is reset"]?.(socket), (route.accept = pass));
-      assert.deepEqual(
-        [await q.counter(name).add(1), route.accept],
-        [{ ok: true, value: 1 }, pass],
+  test("[HTB-5] a package's global proxy agent is refused, unless NO_PROXY names the host", async (t) => {
+    const { port } = await behindBalancer(t);
+    const [{ globalAgent }, { env }] = [https, process];
+    t.after(() => ([https.globalAgent, process.env] = [globalAgent, env]));
+    for (const fields of [{ connect: dial }, { proxy: new URL("http://127.0.0.1:1") }]) {
+      https.globalAgent = Object.assign(new https.Agent(), fields);
+      process.env = { ...env, no_proxy: "other" };
+      await assert.rejects(connect(`https://${TOKEN}@127.0.0.1:${port}`), /CONFIG.*proxy agent/);
+      process.env = { ...env, no_proxy: "127.0.0.1" };
+      await using q = await connect(`https://${TOKEN}@127.0.0.1:${port}`);
+      assert.equal(await q.counter("unused").get(), 0);
+    }
+  });
+
+  test("[HTB-1] [HTB-5] the agent of global-agent is used, and only unsent writes are repeated", async (t) => {
+    const name = "through-agent";
+    const { open, route, pass, port } = await behindBalancer(t);
+    const { globalAgent } = https;
+    t.after(() => (https.globalAgent = globalAgent));
+    // Like that agent, this one hands over a socket before its handshake.
+    const addRequest = (request: http.ClientRequest): void => {
+      const socket = dial(port, "127.0.0.1", () =>
+        request.onSocket(dialTls({ socket, host: "127.0.0.1" })),
       );
-      route.beforeReply = () => open.at(-1)?.resetAndDestroy();
-      await failsWith(q.counter(name).add(1), "UNAVAILABLE", "indefinite");
-      assert.equal(await store.namespace("a").counter(name).get(), 2);
-    });
+    };
+    https.globalAgent = { protocol: "https:", addRequest } as unknown as https.Agent;
+    // Only the agent can reach this port.
+    await using q = await connect(`https://${TOKEN}@127.0.0.1:1`);
+    route.accept = (socket) => (HANDSHAKES["is reset"]?.(socket), (route.accept = pass));
+    assert.deepEqual([await q.counter(name).add(1), route.accept], [{ ok: true, value: 1 }, pass]);
+    route.beforeReply = () => open.at(-1)?.resetAndDestroy();
+    await failsWith(q.counter(name).add(1), "UNAVAILABLE", "indefinite");
+    assert.equal(await store.namespace("a").counter(name).get(), 2);
+  });
 
   test("[HTB-5] the global agent cannot make the client trust a wrong certificate", async (t) => {
     const port = await startGateway(t);

@@ -200,3 +200,12 @@ test("[FULL-11] a topic says that its groups have no room to take over a partiti
     const { lag, trouble } = await events.explain();
     assert.deepEqual([lag ?? 0, trouble], [0, undefined]);
   }));
+
+test("[QUE-129] deleted queues do not fill the store", () =>
+  withSmallStore(QUOTA / 4, async (store) => {
+    const { q } = await store.connect();
+    for (const name of upTo(600)) {
+      await q.queue(`export-${name}`).add(0);
+      await q.queue(`export-${name}`).delete();
+    }
+  }));

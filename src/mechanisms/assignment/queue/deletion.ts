@@ -9,7 +9,7 @@
  * - I4 Other keys are deleted only while no job was added. The counters, the history and the policy go last.
  * - I5 A pause or a policy that is set meanwhile stays. Its key is appended to the mark, after a `/`.
  * - I6 A deleted queue keeps one key for `TOMBSTONE_MS`. A new queue with its name continues its job
- *   numbers, so a late call with an old number reaches no new job.
+ *   numbers, so a late call with an old number reaches no new job. A nearly full store keeps none.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
@@ -38,7 +38,8 @@ export interface Swept {
 }
 
 export const QUEUE_DELETED = "its queue was deleted";
-const TOMBSTONE_MS = 14 * 86_400_000;
+/** Short, because a program may create and delete a queue for each request. */
+const TOMBSTONE_MS = 3_600_000;
 const TENANTS = keys.usage("");
 const COUNTERS: readonly string[] = [keys.lastNumber, keys.lastDeleted, keys.waiting];
 
@@ -129,6 +130,7 @@ function putTombstone(jobs: Jobs): void {
   const { tx, prefix, deadlines, lastNumber } = jobs;
   const [[, earlier], until] = [jobs.numbers(keys.tombstone), Math.ceil(tx.now) + TOMBSTONE_MS];
   if (earlier !== undefined) tx.cancelDeadline(earlier, prefix + keys.tombstone);
+  if (tx.room !== "ample") return jobs.delete(keys.tombstone);
   jobs.put(keys.tombstone, `${lastNumber} ${until}`);
   tx.setDeadline(until, prefix + keys.tombstone, deadlines.ripen, { prefix, isTombstone: true });
 }

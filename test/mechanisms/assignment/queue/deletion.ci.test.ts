@@ -125,17 +125,17 @@ test("[QUE-113] a rollback of the policy still works after a deletion under traf
   assert.equal((await q.queue("a").explain()).policy?.concurrency, 1);
 });
 
-test("[QUE-129] a deleted queue is not listed, and its last key expires 14 days after its last deletion", async () => {
+test("[QUE-129] a deleted queue is not listed, and its last key expires an hour after its last deletion", async () => {
   await using world = await virtual();
-  const [{ q, clock }, DAY_MS] = [world, 24 * HOUR_MS];
+  const { q, clock } = world;
   for (const number of ["#1", "#2"]) {
     assert.equal((await q.queue("a").add(0)).id, number);
     await q.queue("a").delete();
-    await clock.advance(13 * DAY_MS);
+    await clock.advance(0.9 * HOUR_MS);
     assert.deepEqual(await allKeysOf(q), [TOMBSTONE]);
     assert.deepEqual([await take(q.list()), await q.explain("a")], [[], []]);
   }
-  await clock.advance(2 * DAY_MS);
+  await clock.advance(0.2 * HOUR_MS);
   assert.deepEqual(await allKeysOf(q), []);
 });
 
@@ -158,7 +158,7 @@ test("[QUE-113] a cancelled parent does not stop the child of a deleted job with
   await below.cancel("#1");
   await jobs.complete((await jobs.claim()).jobs[0]?.claimId ?? "");
   await jobs.delete();
-  await world.clock.advance(15 * 24 * HOUR_MS);
+  await world.clock.advance(2 * HOUR_MS);
   await jobs.add("new", { children: upTo(100).map((payload) => ({ payload })) });
   await jobs.cancel("#1");
   assert.equal((await below.claim({ waitMs: 0 })).jobs.length, 1);
