@@ -79,9 +79,10 @@ export async function exists(
   const object = objectOf(on, descriptor, name);
   if (descriptor.exists !== undefined) return await descriptor.exists(on, name, options);
   const key = object.withNamespace(object.prefix);
-  const range = { key, end: prefixEnd(key), limit: 1, keysOnly: true, skipCount: true };
+  const range = { key, end: prefixEnd(key), limit: 2, keysOnly: true, skipCount: true };
   const reply = object.layer.keyspace.call({ kind: "range", ...range }, options);
-  return (await withObjectName(object, reply)).kvs.length > 0;
+  const tombstone = descriptor.tombstone && key + descriptor.tombstone;
+  return (await withObjectName(object, reply)).kvs.some((kv) => kv.key !== tombstone);
 }
 
 /** Explains an object without checking that it exists. */

@@ -105,7 +105,7 @@ export async function kindsInUse({ commitment }: OnCommitment): Promise<Primitiv
   return EXPLAINABLE.filter((_, at) => isUsed[at]).map(({ name }) => name as Primitive);
 }
 
-type Root = Pick<Descriptor, "name" | "keyPrefix">;
+type Root = Pick<Descriptor, "name" | "keyPrefix" | "tombstone">;
 
 /** Yields the names under each of `kinds` without explaining them. It does not apply `limit`. */
 export async function* scanNames<R extends Root>(
@@ -144,7 +144,10 @@ export async function* scanNames<R extends Root>(
       for (const kv of read.kvs) {
         if (kv.key < key) continue;
         const name = nameIn(kv.key.slice(namespace.length), root);
-        if (name === undefined) {
+        if (
+          name === undefined ||
+          (kind.tombstone && kv.key === namespace + prefixOf(root, name) + kind.tombstone)
+        ) {
           skipTo(after(kv.key));
           continue;
         }

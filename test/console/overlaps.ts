@@ -215,7 +215,7 @@ export function overlaps(open: OpenTab): void {
     await tab.button("Delete").click();
     await outbox.retry("m");
     await tab.button("Delete").click();
-    await tab.sees("is ready, not failed");
+    await tab.sees("has changed since");
     assert.equal((await outbox.get("m"))?.state, "ready");
   });
 

@@ -98,7 +98,7 @@ async function printMissing(
   const names: string[] = [];
   try {
     for await (const each of scanNames(q, selectKinds(name, kind), callOptions(context)))
-      if (each.name !== name && names.push(each.name) === CANDIDATES) break;
+      if (names.push(each.name) === CANDIDATES) break;
   } catch {
     // A user who may read only some keys cannot list all names.
   }

@@ -110,16 +110,17 @@ async function run(context: Context, q: Primitives, call: Call, flags: Flags): P
     return await printResult(terminal, subject, result);
   }
   if (flags.on("dry-run")) {
-    const code = await preview(context, q, call);
+    const { code } = await preview(context, q, call);
     // A missing object does not fail the dry run, because the call may create it. A missing item
     // does fail it.
     if (code !== EXIT.ok && previewOf(method) !== "explain") return code;
     terminal.note(`dry run: nothing was changed; ${line} would ${effectOf(call)}`);
     return EXIT.ok;
   }
-  if (previewOf(method) !== undefined && !flags.on("yes")) await confirm(context, q, call);
+  const asks = previewOf(method) !== undefined && !flags.on("yes");
+  const confirmed = { ...call, method, input: asks ? await confirm(context, q, call) : input };
   if (api.descriptor.name === "queue") await notePauses(context, q, call);
-  return await printResult(terminal, subject, await resultOf(context, q, { ...call, method }));
+  return await printResult(terminal, subject, await resultOf(context, q, confirmed));
 }
 
 function effectOf({ method, input: { tenant } }: Call): string {
@@ -197,23 +198,38 @@ async function resultOf(
 }
 
 /** Shows what a call would change. */
-async function preview(context: Context, q: Primitives, call: Call): Promise<ExitCode> {
+async function preview(
+  context: Context,
+  q: Primitives,
+  call: Call,
+): Promise<{ readonly code: ExitCode; readonly etag?: unknown }> {
   const { api, name } = call;
   const kind = api.descriptor.name as Primitive;
-  if (call.input["tenant"] && "bulk" in call.method) return await noteTenant(context, q, call);
+  if (call.input["tenant"] && "bulk" in call.method)
+    return { code: await noteTenant(context, q, call) };
   const shown = previewOf(call.method) ?? "explain";
-  if (shown === "explain") return await printByName(context, q, { kind, name });
+  if (shown === "explain") return { code: await printByName(context, q, { kind, name }) };
   const method = must(api.methods[shown], "a preview names a method");
   const shared = Object.entries(call.input).filter(([field]) => field in method.input.shape);
   const result = await resultOf(context, q, { ...call, method, input: Object.fromEntries(shared) });
-  return await printResult(context.terminal, `${kind} ${name}`, result);
+  const code = await printResult(context.terminal, `${kind} ${name}`, result);
+  // An item that appears after the preview has another etag than this empty one.
+  return { code, etag: "etag" in result ? result.etag : code === EXIT.ok ? undefined : "" };
 }
 
-/** Shows the preview and asks. Throws INVALID unless the user agrees. */
-async function confirm(context: Context, q: Primitives, call: Call): Promise<void> {
+/**
+ * Shows the preview and asks. Throws INVALID unless the user agrees. Returns the call's input, which
+ * then applies only to the item that was shown.
+ */
+async function confirm(context: Context, q: Primitives, call: Call): Promise<Call["input"]> {
   requireTerminal(call.line);
   // Standard output is reserved for the result.
   const line = (text: string): void => context.terminal.note(text);
-  await preview({ ...context, terminal: { ...context.terminal, format: "table", line } }, q, call);
+  const { etag } = await preview(
+    { ...context, terminal: { ...context.terminal, format: "table", line } },
+    q,
+    call,
+  );
   await askToConfirm(call.line, `will ${effectOf(call)}`, context.interrupt);
+  return "ifMatch" in call.method.input.shape ? { ifMatch: etag, ...call.input } : call.input;
 }

@@ -86,6 +86,8 @@ export interface Descriptor extends Kind {
   readonly tables?: ((explanation: never) => readonly Rows[]) | undefined;
   /** The metrics that are read from the explanation, besides `COMMON_METRICS`. */
   readonly metrics?: readonly Metric<never>[] | undefined;
+  /** A key that outlasts the deletion of an object. It alone does not make the object exist. */
+  readonly tombstone?: string;
   /**
    * Reports whether the object exists, for `explain`. By default, an object exists if it has any
    * key.

@@ -8,12 +8,6 @@ import type { Fields } from "../ui/value.tsx";
 
 const AT_ONCE = 4;
 
-interface SeenJob {
-  readonly number: string;
-  readonly addedAt: string;
-  readonly state: string;
-}
-
 export interface Action {
   readonly subject: Subject;
   readonly method: Method;
@@ -31,8 +25,6 @@ export interface Action {
   readonly isRefused?: boolean | undefined;
   /** Calls the method once for each of these items. */
   readonly ids?: readonly string[] | undefined;
-  /** The jobs as the page showed them. The action is refused for one that has changed since. */
-  readonly seen?: readonly SeenJob[] | undefined;
   /** The `etag` that the page showed for each of `ids`. */
   readonly etags?: ReadonlyMap<string, string> | undefined;
   /** What the action changes, such as `312 failed jobs`. If it is set, even a pause asks first. */
@@ -89,23 +81,6 @@ export interface Attempt {
   readonly onProgress?: (count: number) => void;
 }
 
-/** If the store loses writes or the namespace is deleted while a question is open, job numbers repeat. */
-async function isAnotherJob(
-  client: Client,
-  { primitive, name }: Subject,
-  { number: id, addedAt }: SeenJob,
-  signal: AbortSignal,
-): Promise<boolean> {
-  const now = await client.post<Result & SeenJob>(`/${primitive.kind}/get`, { name, id }, signal);
-  return now.ok && now.addedAt !== addedAt;
-}
-
-/** Spares a job that has started, or that someone has retried, since the page showed it. */
-function onlyOf({ state }: SeenJob): string | undefined {
-  if (state === "running") return undefined;
-  return state === "failed" ? state : "waiting";
-}
-
 /** Calls the method. With `ids`, it stops at the first error, and sums up the results. */
 export async function perform(
   client: Client,
@@ -118,11 +93,7 @@ export async function perform(
   const body = { name: subject.name, ...given, ...input };
   // An idempotent method needs a key too, because its repetition could undo a later change.
   const hadKey = keys !== undefined && method.access === "write";
-  const post = async (fields: Fields): Promise<Result> => {
-    const job = action.seen?.find(({ number }) => number === fields["id"]);
-    if (job && (await isAnotherJob(client, subject, job, signal)))
-      return { ok: false, why: `${job.number} has changed since the page showed it.` };
-    const all = job && method.name === "cancel" ? { ...fields, only: onlyOf(job) } : fields;
+  const post = async (all: Fields): Promise<Result> => {
     if (!hadKey) return await client.post(path, all, signal);
     const request = JSON.stringify(all);
     // `crypto.randomUUID` needs HTTPS.

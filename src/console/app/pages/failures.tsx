@@ -10,7 +10,7 @@ import { Card } from "../ui/layout.tsx";
 import { Loaded } from "../ui/loaded.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 import { Time } from "../ui/time.tsx";
-import { type Job, nounOf } from "./job.tsx";
+import { etagsOf, type Job, nounOf } from "./job.tsx";
 
 const READ = { wanted: 1_000, pages: 20 };
 const GROUPS_SHOWN = 8;
@@ -93,7 +93,7 @@ export function Failures({
           method="retry"
           title={`Retry ${formatCount(jobs.length)}`}
           ids={jobs.map(({ number }) => number)}
-          seen={jobs}
+          etags={etagsOf(jobs)}
           affects={`${countOf(jobs.length, nounOf(subject))} with the error “${pattern}”`}
         />
       ),

@@ -21,6 +21,10 @@ export function nounOf({ primitive }: Subject): "job" | "message" {
   return primitive.kind === "outbox" ? "message" : "job";
 }
 
+export function etagsOf(jobs: readonly Job[]): ReadonlyMap<string, string> {
+  return new Map(jobs.map(({ number, etag }) => [number, etag]));
+}
+
 export function JobPage({ subject, id }: { readonly subject: Subject; readonly id: string }) {
   const live = useItem<Job>(subject, id);
   const job = live.data ?? undefined;
@@ -30,7 +34,7 @@ export function JobPage({ subject, id }: { readonly subject: Subject; readonly i
   const at = JSON.stringify([subject.name, id]);
   if (job !== undefined) seen.current = { at, id: job.id };
   const item = seen.current?.at === at ? seen.current.id : id;
-  const action = { subject, item, given: { id: job?.number }, seen: job && [job] };
+  const action = { subject, item, given: { id: job?.number, ifMatch: job?.etag } };
   const retry = {
     ...action,
     given: { ...action.given, payload: undefined, key: undefined, tenant: undefined },
@@ -59,7 +63,6 @@ export function JobPage({ subject, id }: { readonly subject: Subject; readonly i
             )}
             <ActionButton
               {...action}
-              given={{ ...action.given, only: undefined }}
               method={job.state === "failed" && noun === "job" ? "deleteJob" : "cancel"}
               title={job.state === "failed" ? "Delete" : "Cancel"}
               affects={`1 ${noun}`}

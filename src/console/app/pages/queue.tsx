@@ -13,7 +13,7 @@ import { Failures, patternOf } from "./failures.tsx";
 import { ObjectFrame } from "./frame.tsx";
 import { History } from "./history.tsx";
 import { ItemBrowser } from "./item-browser.tsx";
-import { type Job, nounOf } from "./job.tsx";
+import { etagsOf, type Job, nounOf } from "./job.tsx";
 import { LastEnded } from "./last-ended.tsx";
 import { Parties } from "./object.tsx";
 import { backlogRemedy, Tenants } from "./tenants.tsx";
@@ -106,7 +106,7 @@ function columnsOf(subject: Subject, state: string): readonly Column<Job>[] {
       method="retry"
       item={job.id}
       ids={[job.number]}
-      seen={[job]}
+      etags={etagsOf([job])}
       affects={`1 ${nounOf(subject)}`}
     />
   );
@@ -154,19 +154,14 @@ function BulkButtons(props: {
   const isDone = props.state === "done";
   const cancel = state === "failed" || isDone ? "Delete" : "Cancel";
   if (ids.length > 0) {
-    const selected = { subject, ids, seen: jobs, affects: countOf(ids.length, noun) };
+    const selected = { subject, ids, etags: etagsOf(jobs), affects: countOf(ids.length, noun) };
     if (isDone)
       return <ActionButton {...selected} method="deleteJob" title={`Delete ${ids.length}`} />;
     const method = state === "failed" && noun === "job" ? "deleteJob" : "cancel";
     return (
       <>
         <ActionButton {...selected} method="retry" title={`Retry ${ids.length}`} />
-        <ActionButton
-          {...selected}
-          given={{ only: undefined }}
-          method={method}
-          title={`${cancel} ${ids.length}`}
-        />
+        <ActionButton {...selected} method={method} title={`${cancel} ${ids.length}`} />
       </>
     );
   }

@@ -197,7 +197,7 @@ export class FanOut {
 
   /** Brings an item up to date with its child. */
   followChild(item: Item): void {
-    const { child, state, commands = 0 } = item;
+    const { child, state, error: before, commands = 0 } = item;
     const isUndoing = state === "compensating" || state === "compensation-failed";
     if (!child || !(isUndoing || state === "waiting" || state === "needs-attention")) return;
     const [run, name] = [this.#effects.readChild(child), runText(child)];
@@ -214,6 +214,7 @@ export class FanOut {
     else if (run.state === "needs-attention") {
       item.state = isUndoing ? "compensation-failed" : "needs-attention";
       item.error = shortened(`${name} needs attention: ${failuresOf(run)}`);
+      if (item.error !== before) this.record.stuckChildren = (this.record.stuckChildren ?? 0) + 1;
     } else if (!isUndoing) {
       if (item.isSpent && hasKeptPivot(run))
         failed(

@@ -242,6 +242,8 @@ export const progressFields = {
   resultBytes: is.count,
   /** How often an operator has replaced a result after all items had ended. */
   corrections: is.optional(is.count),
+  /** How often a child has come to need attention. */
+  stuckChildren: is.optional(is.count),
   /** The size of the largest record of an item. */
   largestBytes: is.count,
 };
@@ -496,14 +498,19 @@ export function stuckSteps({ steps, cause }: Run): readonly Step[] {
   return steps.filter(({ state }) => state === (cause ? "compensation-failed" : "failed"));
 }
 
-/** Identifies a run and, if it needs attention, its present failure. Healthy progress does not change it. */
+/**
+ * Identifies a run and, if it needs attention, its present failure. After a `~` follow its active steps,
+ * because an operator can also decide about a refused step or a stuck child.
+ */
 export function etagOf(run: Run): string {
   const stuck = run.state === "needs-attention" ? stuckSteps(run) : [];
-  const [first] = stuck;
-  if (first === undefined) return run.nonce;
-  const at = Math.max(...stuck.map((step) => step.compensationEndedAt ?? step.endedAt ?? 0));
   const action = run.cause === undefined ? "run" : "undo";
-  return [run.nonce, action, run.steps.indexOf(first), stuck.length, at].join("-");
+  const at = Math.max(...stuck.map((step) => step.compensationEndedAt ?? step.endedAt ?? 0));
+  const failure = stuck[0] ? [action, run.steps.indexOf(stuck[0]), stuck.length, at] : [];
+  const active = run.steps.flatMap((step, index) =>
+    isActive(step) ? [action, index, step.items?.stuckChildren ?? 0] : [],
+  );
+  return `${[run.nonce, ...failure].join("-")}~${active.join("-")}`;
 }
 
 /** Says why a run needs attention. */

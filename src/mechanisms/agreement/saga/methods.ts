@@ -83,7 +83,7 @@ const stepError = { step: z.string().optional(), error: z.string() };
 const runOutline = {
   id: z.string(),
   state: z.enum(RUN_STATES),
-  etag: z.string().describe("identifies the run, and its failure if it needs attention"),
+  etag: z.string().describe("identifies the run, its step, and its failure if it needs attention"),
   tenant: z.string().optional(),
   why: z.string().describe("what the run is doing or waiting for, or how it ended"),
   input: is.userValue.optional(),

@@ -138,7 +138,12 @@ export function applyRequest(runs: Runs, request: RunRef & RunRequest): RunReply
   return runs.change(id, run, (machine) => {
     // A timeout that has passed counts, even if its deadline has not fired yet.
     machine.advance();
-    if (!matches(run, request.ifMatch)) return refuse("changed", HAS_CHANGED);
+    // The repetition of a skip that was applied has no further effect.
+    const isAgain = request.do === "skip" && request.ifMatch?.startsWith(run.nonce) === true;
+    if (!matches(run, request))
+      return isAgain && isRepeated(runs, run, request)
+        ? { is: "ok", duplicate: true }
+        : refuse("changed", HAS_CHANGED);
     if (request.do === "signal") return signal(runs, machine, request);
     if (request.do === "cancel") return cancelRun(runs, machine, request.reason);
     return resolve(runs, machine, request);
@@ -160,8 +165,13 @@ function refuse(reason: string, why: string): RunReply {
   return { is: "refused", reason, why };
 }
 
-function matches(run: Run | undefined, ifMatch: string | undefined): boolean {
-  return ifMatch === undefined || (run !== undefined && etagOf(run) === ifMatch);
+/** A signal or a cancellation is meant for the run at whichever healthy step it is. */
+function matches(run: Run | undefined, { do: what, ifMatch }: Partial<RunRequest>): boolean {
+  if (ifMatch === undefined) return true;
+  const parts = what === "signal" || what === "cancel" ? 1 : undefined;
+  return (
+    run !== undefined && etagOf(run).split("~", parts).join() === ifMatch.split("~", parts).join()
+  );
 }
 
 function signal(
@@ -465,7 +475,7 @@ function remove(
 ): RunReply {
   const [{ jobs }, run] = [runs, runs.read(id)];
   if (!runs.has(id)) return { is: "none" };
-  if (!matches(run, ifMatch)) return refuse("changed", HAS_CHANGED);
+  if (!matches(run, { ifMatch })) return refuse("changed", HAS_CHANGED);
   if (
     run !== undefined &&
     run.endedAt === undefined &&

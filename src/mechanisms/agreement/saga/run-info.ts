@@ -96,8 +96,8 @@ export interface RunInfo<T = unknown> {
   readonly id: string;
   readonly state: RunState;
   /**
-   * Pass it as `ifMatch`. It differs for another run with this id, and for each time that the run
-   * needs attention. Healthy progress does not change it.
+   * Pass it as `ifMatch`. It differs for another run with this id, at each step, and each time that the run
+   * or a child needs attention. `signal` and `cancel` ignore healthy progress.
    */
   readonly etag: string;
   readonly tenant?: string | undefined;

@@ -13,7 +13,7 @@ import { queueSteps } from "./procedures.ts";
 const PAGING = { limit: 64, isSnapshot: false, keysOnly: true };
 
 /** Reports whether a queue or an outbox has any key besides the tombstone of a deletion. */
-export async function queueExists(on: PrimitiveObject, call: CallOptions): Promise<boolean> {
+async function queueExists(on: PrimitiveObject, call: CallOptions): Promise<boolean> {
   const tombstone = on.withNamespace(on.key(keys.tombstone));
   for await (const { kvs } of readPages(on, "", call, { ...PAGING, limit: 2 }))
     if (kvs.some(({ key }) => key !== tombstone)) return true;

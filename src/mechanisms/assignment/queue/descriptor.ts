@@ -1,8 +1,7 @@
 /** Describes the queue for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
-import { objectOf } from "../../kit/object.ts";
 import { QUEUE } from "./definition.ts";
-import { queueExists } from "./delete-queue.ts";
+import { keys } from "./layout.ts";
 import { queue } from "./queue.ts";
 import { JOB_METRICS } from "./metrics.ts";
 import { tenantTables } from "./tenant-views.ts";
@@ -44,7 +43,7 @@ export const queueDescriptor: Descriptor = {
   ],
   tables: tenantTables,
   handle: queue,
-  exists: (on, name, call) => queueExists(objectOf(on, QUEUE, name), call),
+  tombstone: keys.tombstone,
   find: findJobs(QUEUE, queue),
   inspectOptions: {},
   metrics: JOB_METRICS,

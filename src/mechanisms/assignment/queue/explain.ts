@@ -169,7 +169,7 @@ export async function explainQueue<Kind extends string>(
     override && "limits overridden",
   );
   const oldestMs = oldest ? on.layer.clock.wallMs() - Number(oldest.dueAt ?? oldest.addedAt) : 0;
-  const waitedMs = !oldest || paused ? 0 : workers === 0 ? Infinity : oldestMs;
+  const waitedMs = !oldest || paused ? 0 : workers === 0 ? Infinity : counts.ready && oldestMs;
   const failures = joinFacts(
     await findWorkersWithoutRoom(on, found.workers.entries, waitedMs, call),
     Boolean(found.pause.entries[0]?.value) &&

@@ -18,6 +18,7 @@ import {
   queueOf,
   ranges,
 } from "./layout.ts";
+import { etagOf } from "./states.ts";
 import type { FoundJob } from "./jobs.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
 import type { Name } from "../../kit/name.ts";
@@ -40,6 +41,8 @@ export interface JobInfo<T = unknown, Result = unknown> {
   /** The job number, such as `#17`. It identifies this job even after another job reuses the id. */
   readonly number: string;
   readonly state: JobState;
+  /** Pass it as `ifMatch`. It changes when the job first starts, ends, or is requeued or edited. */
+  readonly etag: string;
   /** As a handler receives it. Undefined if the schema refuses it, or the job is unreadable. */
   readonly payload: T | undefined;
   readonly addedAt: Date;
@@ -104,12 +107,14 @@ export type ChildQueue<Result> =
   | Pick<QueueDefinition<unknown, unknown, unknown, Result>, "kind" | "name" | "result">
   | Name;
 
-export function infoOf({ name, state, job, tries, runAt, notes, by, ahead }: FoundJob): JobInfo {
+export function infoOf(found: FoundJob): JobInfo {
+  const { name, state, job, tries, runAt, notes, by, ahead } = found;
   const { payload, parent, end } = job;
   return withoutUndefined({
     id: formatJobId(name, job),
     number: formatJobNumber(name),
     state,
+    etag: etagOf(found),
     payload,
     addedAt: dateOf(job.addedAt),
     dueAt: end || state === "blocked" ? undefined : dateOf(dueAtOf(job, tries)),
@@ -142,6 +147,7 @@ export function endedInfoOf(
   const names = { id: formatJobId(name, ending), number: formatJobNumber(name) };
   const known = {
     ...names,
+    etag: "",
     payload: undefined,
     addedAt: dateOf(addedAt),
     attempts: 0,

@@ -18,7 +18,6 @@ import type { QueueExplanation } from "./explain.ts";
 import { END_STATES } from "./history.ts";
 import type { JobInfo } from "./job-info.ts";
 import { type JobState, STATE_LETTERS } from "./layout.ts";
-import { ONLY } from "./procedures.ts";
 import type { QueueHandle, Retried, RetryJobOptions } from "./queue.ts";
 import { override, queuePolicy, tenantFilter, tenants } from "./policy-methods.ts";
 
@@ -61,6 +60,7 @@ const job = {
   id: z.string(),
   number: z.string().describe("such as '#17'; unlike an id, it is unique within its queue"),
   state,
+  etag: z.string().describe("changes when it first starts, ends, or is requeued or edited"),
   payload: is.userValue.optional(),
   addedAt: is.instant,
   dueAt: is.instant.optional().describe("when its wait for a worker began or will begin"),
@@ -188,13 +188,18 @@ function repairMethods({ item, handle, retryAll }: Jobs): Api["methods"] {
     retry: write({
       summary: `requeue a failed ${item}, or end the delay of a delayed one`,
       positional: ["id"],
-      input: { id, ...(item === "job" ? edit : (editWithoutTenant as typeof edit)) },
+      input: {
+        id,
+        ...(item === "job" ? edit : (editWithoutTenant as typeof edit)),
+        ifMatch: is.ifMatch,
+      },
       result: z.union([
         is.ok(),
         is.refused([
           "not-found",
           "not-failed",
           "taken",
+          "changed",
           ...(item === "job" ? ["children" as const] : []),
         ]),
       ]),
@@ -220,14 +225,11 @@ function repairMethods({ item, handle, retryAll }: Jobs): Api["methods"] {
       input: {
         id,
         reason: is.text.optional().describe("the text that its worker gets"),
-        only: z
-          .enum(ONLY)
-          .optional()
-          .describe("refuse in any other state; waiting means ready, delayed, parked or blocked"),
+        ifMatch: is.ifMatch,
       },
       result: z.union([
         is.accepted.extend({ started: z.boolean().describe("a worker had claimed it") }),
-        is.refused(["not-found", "other-state", ...(item === "job" ? ["done" as const] : [])]),
+        is.refused(["not-found", "changed", ...(item === "job" ? ["done" as const] : [])]),
       ]),
       call: (at, { id, ...given }) => handle(at).cancel(id, { ...given, ...at.options }),
     }),

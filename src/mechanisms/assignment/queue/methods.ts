@@ -141,8 +141,9 @@ export const queueApi: Api = {
       ...itemDeletion,
       summary: "delete a job that is done or has failed",
       positional: ["id"],
-      input: { id },
-      call: (at, { id }) => handle(at).deleteJob(id, at.options),
+      input: { id, ifMatch: is.ifMatch },
+      result: z.union([is.accepted, is.refused(["not-found", "open", "changed"])]),
+      call: (at, { id, ifMatch }) => handle(at).deleteJob(id, { ifMatch, ...at.options }),
     }),
     cancelAll: write({
       summary: "cancel all jobs in a state, or delete those that are failed or done",

@@ -68,7 +68,6 @@ import {
   jobRecord,
   type JobRef,
   type JobRequest,
-  type JobState,
   keys,
   newJobSchema,
   payloadRecord,
@@ -85,7 +84,7 @@ import { readJson } from "../../kit/record.ts";
 import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { deleteNotice, dropLatestNotice, keepNotice, keepNoticesThroughRetry } from "./notices.ts";
-import { ACTIONS, phaseOf } from "./states.ts";
+import { ACTIONS, etagOf, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
 import { expireArgs, expireWorker, type Heartbeat, heartbeatSchema } from "./worker-records.ts";
 import {
@@ -124,12 +123,12 @@ export type PolicyStep =
   | { readonly do: "override"; readonly limits?: is.Read<typeof overrideSchema> | undefined };
 
 /** A job's name. With `listedAt`, the step ignores a job that got its number after that revision. */
-const namedFields = { name: is.bytes, listedAt: is.optional(is.count) };
+const namedFields = {
+  name: is.bytes,
+  listedAt: is.optional(is.count),
+  ifMatch: is.optional(is.text),
+};
 export type NamedJob = is.Shape<typeof namedFields>;
-
-/** The states to which a cancellation can be limited. */
-export const ONLY = ["waiting", "failed"] as const;
-type Only = (typeof ONLY)[number];
 
 export type QueueStep = QueueArgs &
   (
@@ -152,7 +151,6 @@ export type QueueStep = QueueArgs &
     | ({
         readonly do: "cancel";
         readonly reason: string;
-        readonly only?: Only | undefined;
       } & NamedJob)
     /** With `childrenFirst`, it refuses a parent unless all of its descendants are done. */
     | ({
@@ -187,7 +185,7 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
       parts: is.list(partSchema),
       sizes: sizesField,
     },
-    cancel: { ...namedFields, reason: is.text, only: is.optional(is.oneOf(...ONLY)) },
+    cancel: { ...namedFields, reason: is.text },
     retry: { ...namedFields, edit: is.optional(newJobSchema), childrenFirst: is.optional(is.flag) },
     delete: { ...namedFields, state: is.optional(is.oneOf("done", "failed")) },
     setPolicy: { policy: policySchema },
@@ -225,7 +223,8 @@ type StepReply =
    * never added.
    */
   | { readonly is: "children"; readonly why: string }
-  | { readonly is: "other-state"; readonly state: JobState }
+  /** The job has another etag than `ifMatch`. */
+  | { readonly is: "changed" }
   /** Another job has the id. */
   | { readonly is: "taken"; readonly name: string }
   | TurnResult
@@ -375,6 +374,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
     if (step.do !== "add" && step.do !== "addMany" && step.do !== "extend" && !("edit" in step))
       jobs.tx.useReserve("work");
     if ("listedAt" in step && isNewerThanListed(jobs, step)) return { is: "none" };
+    if ("ifMatch" in step && hasChanged(jobs, step)) return { is: "changed" };
     switch (step.do) {
       case "turn":
         return takeTurn(jobs, step);
@@ -400,7 +400,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "claims":
         return claimsOf(jobs, step);
       case "cancel":
-        return cancelNamed(jobs, step.name, step.reason, step.only);
+        return cancelNamed(jobs, step.name, step.reason, step.ifMatch);
       case "delete":
         return deleteEnded(jobs, nameOf(jobs, step.name), step.state);
       case "retry":
@@ -469,6 +469,11 @@ function isNewerThanListed(jobs: Jobs, { name, listedAt }: NamedJob): boolean {
   if (listedAt === undefined) return false;
   // Revision 0 stands for this transaction.
   return (jobs.get(keys.job(nameOf(jobs, name)))?.createRevision || Infinity) > listedAt;
+}
+
+function hasChanged(jobs: Jobs, { name, ifMatch }: NamedJob): boolean {
+  const found = ifMatch === undefined ? undefined : jobs.find(nameOf(jobs, name));
+  return found !== undefined && etagOf(found) !== ifMatch;
 }
 
 function withOtherPolicy(jobs: Jobs, reply: QueueReply, added: JobToAdd | undefined): QueueReply {
@@ -580,12 +585,13 @@ function nameOf(jobs: Jobs, given: string): string {
   return earlier !== undefined && jobs.get(keys.job(latest)) === undefined ? earlier : latest;
 }
 
-/** Cancels the job with a number, or both jobs with an id. */
-function cancelNamed(jobs: Jobs, given: string, reason: string, only?: Only): QueueReply {
-  const [latest = "", earlier] = given.startsWith("#") ? [given.slice(1)] : jobs.holdersOf(given);
-  const reply = cancel(jobs, latest, reason, only);
-  const other = earlier === undefined ? undefined : cancel(jobs, earlier, reason, only);
-  if (other?.is !== "ok") return reply.is === "none" ? (other ?? reply) : reply;
+/** Cancels the job with a number, or both jobs with an id. An etag selects one job. */
+function cancelNamed(jobs: Jobs, given: string, reason: string, etag?: string): QueueReply {
+  const isOne = given.startsWith("#") || etag !== undefined;
+  const [latest = "", earlier] = isOne ? [nameOf(jobs, given)] : jobs.holdersOf(given);
+  const reply = cancel(jobs, latest, reason);
+  const other = earlier === undefined ? undefined : cancel(jobs, earlier, reason);
+  if (other?.is !== "ok") return reply;
   return { ...other, duplicate: other.duplicate === true && reply.is !== "ok" };
 }
 
@@ -603,18 +609,13 @@ function deleteEnded(jobs: Jobs, name: string, state: Ended | undefined): QueueR
   return { is: "ok" };
 }
 
-export function cancel(jobs: Jobs, name: string, reason: string, only?: Only): QueueReply {
+export function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
   const found = jobs.find(name);
   const phase = phaseOf(jobs, found);
   const action = ACTIONS[phase].cancel;
   if (found === undefined || action === "refuse")
     return { is: "none", exists: found !== undefined };
-  const { job, tries, state } = found;
-  if (
-    only !== undefined &&
-    only !== (state === "running" || state === "failed" ? state : "waiting")
-  )
-    return { is: "other-state", state };
+  const { job, tries } = found;
   if (action === "abort") {
     jobs.markCancelled(name, reason);
     if (job.isParent === true) detachChildren(jobs, name, true);

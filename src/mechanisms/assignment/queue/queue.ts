@@ -19,6 +19,7 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import type { CheckedBatchHandler } from "../../kit/batch-results.ts";
 import { pollChanges, waitForKey, type WaitOptions } from "../../kit/follow.ts";
+import { changed, type IfMatchOptions, splitIfMatch } from "../../kit/if-match.ts";
 import { withRefusals, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import {
@@ -75,7 +76,7 @@ import { deleteQueue } from "./delete-queue.ts";
 import { type Ending, ENDING_MS } from "./endings.ts";
 import { explainQueue, type QueueExplanation } from "./explain.ts";
 import type { FoundJob, JobToAdd } from "./jobs.ts";
-import { type NamedJob, ONLY, type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
+import { type NamedJob, type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
 import {
   asEnded,
   CHILD_STATES,
@@ -133,25 +134,20 @@ export type Added = Accepted & { readonly id: string };
 
 /**
  * `started` is true if a worker has claimed the job, now or earlier, so its handler may have had an
- * effect. "done": the job has already succeeded. "other-state": `only` does not match the job's state.
+ * effect. "done": the job has already succeeded.
  */
 export type Cancelled =
   | (Accepted & { readonly started: boolean })
-  | Refused<"not-found" | "done" | "other-state">;
+  | Refused<"not-found" | "done" | "changed">;
 
 /** The jobs of a page are read at once, and each may have a large payload. */
 const LIST_PAGING = { limit: 16, isSnapshot: false, keysOnly: true };
 const NO_REASON = "no reason given";
 const ADD_OPTIONS = { ...JOB_OPTIONS, id: 0, replace: 0, children: 0, tx: 0 };
 
-export type CancelOptions = CallOptions & {
+export type CancelOptions = IfMatchOptions & {
   /** Says why, in the error that aborts a running job. Default: "no reason given". */
   readonly reason?: string | undefined;
-  /**
-   * Cancels the job only if it is in this state, which the same transaction checks. "waiting" means
-   * ready, delayed, parked or blocked. Children are cancelled in any state. Default: any state.
-   */
-  readonly only?: "waiting" | "failed" | undefined;
 };
 
 export interface ChildrenOptions<Result = unknown> extends ListOptions<ChildInfo["state"]> {
@@ -164,7 +160,7 @@ export type JobResult<Result = unknown> =
   /** "not-found": the job is unknown or no longer kept. "timeout": the job has not ended. */
   | Refused<"failed" | "cancelled" | "replaced" | "not-found" | "timeout">;
 
-export interface RetryJobOptions<In = unknown> extends CallOptions {
+export interface RetryJobOptions<In = unknown> extends IfMatchOptions {
   /** Replaces the payload. It is validated as in `add`. Default: the payload stays. */
   readonly payload?: In | undefined;
   /** The key for the new payload. Default: the result of `key` of the definition, or else the old key. */
@@ -176,11 +172,11 @@ export interface RetryJobOptions<In = unknown> extends CallOptions {
 export type Retried =
   | { readonly ok: true }
   /** "taken": another job has the id, or has replaced this one. "children": the job's children would fail it again. */
-  | Refused<"not-found" | "not-failed" | "taken" | "children">;
+  | Refused<"not-found" | "not-failed" | "taken" | "children" | "changed">;
 
 /**
  * Methods identify a job by the id given to `add`, or by its number, such as `#17`. An id names the
- * latest job that has it. `cancel` also stops an earlier one that still runs.
+ * latest job that has it. Without `ifMatch`, `cancel` also stops an earlier one that still runs.
  */
 export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultOut = ResultIn>
   extends ClaimMethods<Out, ResultIn>, PolicyMethods<QueueOptions<never>> {
@@ -249,7 +245,10 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
    */
   cancelAll(state: JobState, options?: BulkOptions & TenantOptions): Promise<number>;
   /** Deletes a job that is done or has failed, with its result. Its children continue. */
-  deleteJob(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
+  deleteJob(
+    id: string,
+    options?: IfMatchOptions,
+  ): Promise<Accepted | Refused<"not-found" | "open" | "changed">>;
   /**
    * Deletes the queue or outbox with its data. Its jobs are cancelled, and running ones also lose their
    * claims. Jobs that are added meanwhile stay, and workers go on. Throws INVALID if it is given an id
@@ -461,16 +460,19 @@ export class Queue<K extends string> extends Claims<unknown> {
   }
 
   async cancel(id: string, options: CancelOptions = {}): Promise<Cancelled> {
-    requireCallOptions(this.#on.object, options, { reason: true, only: true });
-    const { reason = NO_REASON, only, signal, timeoutMs } = options;
-    if (only !== undefined && !ONLY.includes(only))
-      throw this.#on.invalidValue("only", only, `Use ${ONLY.join(" or ")}.`);
-    const step = { do: "cancel", name: this.#nameOf(id), reason: errorText(reason), only } as const;
+    requireCallOptions(this.#on.object, options, { reason: true, ifMatch: true });
+    const [ifMatch, { reason = NO_REASON, signal, timeoutMs } = {}] = splitIfMatch(
+      this.#on,
+      options,
+    );
+    const step = {
+      do: "cancel",
+      name: this.#nameOf(id),
+      reason: errorText(reason),
+      ifMatch,
+    } as const;
     const reply = await this.#step(step, { signal, timeoutMs });
-    if (reply.is === "other-state") {
-      const why = `${this.#on.itemName} ${id} is ${reply.state}, not ${only}, so it was left alone`;
-      return { ok: false, reason: "other-state", why };
-    }
+    if (reply.is === "changed") return changed(`${this.#on.itemName} ${id}`);
     if (reply.is !== "none")
       return { ...toAccepted(reply), started: reply.is === "ok" && reply.started === true };
     if (reply.exists !== true) return notFound(`${this.#on.itemName} ${id}`);
@@ -479,8 +481,13 @@ export class Queue<K extends string> extends Claims<unknown> {
 
   async retry(id: string, options: RetryJobOptions = {}): Promise<Retried> {
     const on = this.#on;
-    requireCallOptions(on.object, options, { payload: true, key: true, tenant: true });
-    const { payload, key, tenant, ...call } = options;
+    requireCallOptions(on.object, options, {
+      payload: true,
+      key: true,
+      tenant: true,
+      ifMatch: true,
+    });
+    const [ifMatch, { payload, key, tenant, ...call } = {}] = splitIfMatch(on, options);
     if (tenant !== undefined && on.itemName !== "job")
       throw on.invalid("has no tenants", "Leave tenant out.");
     if (payload === undefined && (key ?? tenant) !== undefined)
@@ -489,11 +496,12 @@ export class Queue<K extends string> extends Claims<unknown> {
       payload === undefined
         ? undefined
         : await prepareJob(on, this.#definition, payload, { key, tenant });
-    const step = { do: "retry", name: this.#nameOf(id), edit: edited?.job } as const;
+    const step = { do: "retry", name: this.#nameOf(id), edit: edited?.job, ifMatch } as const;
     const reply = await this.#step(step, call).catch((error: unknown) => {
       throw edited ? explainSize(on, payload, error) : error;
     });
     if (reply.is === "ok") return { ok: true };
+    if (reply.is === "changed") return changed(`${on.itemName} ${id}`);
     if (reply.is === "children") return { ok: false, reason: "children", why: reply.why };
     if (reply.is === "none" && reply.exists !== true) return notFound(`${this.#on.itemName} ${id}`);
     if (reply.is !== "taken")
@@ -551,8 +559,10 @@ export class Queue<K extends string> extends Claims<unknown> {
     return deleteQueue(this.#on, given.length === 0 ? {} : given[0]);
   }
 
-  async deleteJob(id: string, options?: CallOptions): ReturnType<QueueHandle["deleteJob"]> {
-    const reply = await this.#step({ do: "delete", name: this.#nameOf(id) }, options);
+  async deleteJob(id: string, given?: IfMatchOptions): ReturnType<QueueHandle["deleteJob"]> {
+    const [ifMatch, options] = splitIfMatch(this.#on, given);
+    const reply = await this.#step({ do: "delete", name: this.#nameOf(id), ifMatch }, options);
+    if (reply.is === "changed") return changed(`${this.#on.itemName} ${id}`);
     if (reply.is !== "none") return toAccepted(reply);
     return (reply.exists === true ? stillOpen : notFound)(`${this.#on.itemName} ${id}`);
   }

@@ -61,3 +61,13 @@ export function phaseOf(jobs: Jobs, found: FoundJob | undefined): Phase {
   if (jobs.isCancelled(name)) return "cancelling";
   return jobs.isReplaced(name, job) ? "replacing" : "running";
 }
+
+/**
+ * Identifies a job, its payload, and whether it has started or ended. Further attempts do not change
+ * it, so that a person can cancel a job that keeps failing.
+ */
+export function etagOf({ name, state, job, tries }: FoundJob): string {
+  const hasStarted = state === "running" || tries.count > 0;
+  const stage = state === "done" || state === "failed" ? state : hasStarted ? "started" : "new";
+  return [name, job.addedAt, job.editedAt ?? 0, job.resets ?? 0, stage].join("-");
+}

@@ -1,10 +1,9 @@
 /** Describes the outbox for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
-import { objectOf } from "../../kit/object.ts";
 import { outbox } from "./outbox.ts";
 import { OUTBOX } from "./definition.ts";
 import { JOB_METRICS } from "../../assignment/queue/metrics.ts";
-import { queueExists } from "../../assignment/queue/delete-queue.ts";
+import { keys } from "../../assignment/queue/layout.ts";
 import { findJobs } from "../../assignment/queue/find.ts";
 
 export const outboxDescriptor: Descriptor = {
@@ -30,7 +29,7 @@ export const outboxDescriptor: Descriptor = {
   layout: ["outbox/<name>/…: as for a queue"],
   examples: ["hooks list", "hooks list --state delayed --output json"],
   handle: outbox,
-  exists: (on, name, call) => queueExists(objectOf(on, OUTBOX, name), call),
+  tombstone: keys.tombstone,
   find: findJobs(OUTBOX, outbox),
   inspectOptions: {},
   metrics: JOB_METRICS,

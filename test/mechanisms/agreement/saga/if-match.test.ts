@@ -1,7 +1,10 @@
 /** A decision with `ifMatch` applies only to the failure that the caller has seen. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { z } from "zod";
 import { connect, define, JobError, steps } from "../../../../src/sdk/index.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+import { take } from "../../../support/shorthands.ts";
 
 test("[SAG-9] ifMatch keeps the skip of a failed step from skipping its compensation", async () => {
   await using q = await connect("memory:", { logger: { warn: () => {} } });
@@ -28,4 +31,67 @@ test("[SAG-9] ifMatch keeps the skip of a failed step from skipping its compensa
   const run = await runs.get("a");
   assert.equal(run?.steps[1]?.state, "compensation-failed");
   assert.equal((await runs.skip("a", "pack", { ifMatch: run.etag })).ok, true);
+});
+
+test("[SAG-9] ifMatch tells the failures of a child apart while its sibling runs", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, quiet] = [world, { onError: () => {} }];
+  const [Child, Parent] = [define.saga<number>("child"), define.saga("parent")];
+  let broken = "a";
+  const step = (name: string) => ({
+    run: () => {
+      if (broken === name) throw new JobError("down", { retry: false });
+    },
+  });
+  q.saga(Child).work(
+    steps(Child)
+      .pivot("p", { run: ({ input }) => (input === 2 ? clock.sleep(20_000) : undefined) })
+      .step("a", step("a"))
+      .step("b", step("b")),
+    { ...quiet, concurrency: 4 },
+  );
+  const runs = q.saga(Parent);
+  runs.work(
+    steps(Parent).each("all", {
+      saga: Child,
+      items: () => [1, 2],
+      input: ({ item }) => item,
+      concurrency: 2,
+    }),
+    quiet,
+  );
+  await runs.start(null, { id: "r" });
+  await clock.advance(2_000);
+  const ifMatch = (await take(runs.list()))[0]?.etag;
+  broken = "b";
+  assert.equal((await runs.retry("r", { ifMatch })).ok, true);
+  await clock.advance(2_000);
+  const late = await runs.compensate("r", { ifMatch });
+  assert.equal(late.ok || late.reason, "changed");
+  assert.equal((await runs.retry("r", { ifMatch: (await runs.get("r"))?.etag })).ok, true);
+  await clock.advance(30_000);
+});
+
+test("[SAG-9] ifMatch tells refused steps apart, and lets a signal or a repeated skip pass", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const Order = define.saga("order", { signals: { first: z.literal(1), second: z.literal(1) } });
+  const run = (): void => {};
+  const plan = steps(Order).signal("first").step("b", { run }).signal("second").step("c", { run });
+  q.saga(Order).work(plan, { onError: () => {} });
+  const runs = q.saga("order");
+  await runs.start(null, { id: "r" });
+  const signal = async (name: string, value: number, ifMatch?: string) => {
+    assert.equal((await runs.signal("r", name, value, { ifMatch })).ok, true);
+    await clock.advance(2_000);
+    return (await runs.get("r"))?.etag;
+  };
+  const seen = await signal("first", 0);
+  await q.saga(Order).signal("r", "first", 1);
+  await clock.advance(5_000);
+  const ifMatch = await signal("second", 0, seen);
+  const late = await runs.compensate("r", { ifMatch: seen });
+  assert.equal(late.ok || late.reason, "changed");
+  for (const duplicate of [false, true])
+    assert.deepEqual(await runs.skip("r", "c", { ifMatch }), { ok: true, duplicate });
 });

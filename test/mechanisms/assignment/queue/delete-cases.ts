@@ -37,26 +37,32 @@ export function deleteCases(test: QueueTest): void {
     assert.equal((await jobs.explain()).added, 1);
   });
 
-  test("[QUE-130] cancel with only spares a job in another state", async (make) => {
+  test("[QUE-130] ifMatch spares a job that has started, ended, or was requeued or edited", async (make) => {
     const { jobs } = make<string>();
-    const cancel = async (id: string, only: "waiting" | "failed"): Promise<unknown> => {
-      const reply = await jobs.cancel(id, { only });
-      return reply.ok || reply.reason;
+    const seen: (string | undefined)[] = [];
+    const afterChange = async (): Promise<void> => {
+      for (const ifMatch of seen)
+        for (const method of ["cancel", "retry", "deleteJob"] as const) {
+          const reply = await jobs[method]("x", { ifMatch });
+          assert.equal(reply.ok || reply.reason, "changed");
+        }
+      seen.push((await jobs.get("x"))?.etag);
     };
-    await jobs.add("first", { id: "x" });
-    assert.equal(await cancel("x", "failed"), "other-state");
-    const [job] = (await jobs.claim()).jobs;
-    assert.equal(await cancel("x", "waiting"), "other-state");
-    await jobs.add("second", { id: "x", replace: true });
-    assert.equal(await cancel("x", "waiting"), true);
-    assert.equal(await jobs.get("#2"), undefined);
-    assert.equal(await cancel("x", "waiting"), "other-state");
-    assert.equal((await jobs.complete(job?.claimId ?? "")).ok, true);
-    await jobs.add("third", { id: "x" });
-    await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "no", { final: true });
-    assert.equal(await cancel("x", "waiting"), "other-state");
-    assert.equal(await cancel("x", "failed"), true);
-    await assert.rejects(cancel("x", "ready" as never), { code: "INVALID" });
+    const fail = async (): Promise<unknown> =>
+      jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "no", { final: true });
+    await jobs.add("first", { id: "x" }).then(afterChange);
+    await fail().then(afterChange);
+    await jobs
+      .retry("x", { ifMatch: seen.at(-1) })
+      .then(fail)
+      .then(afterChange);
+    await jobs.retry("x", { payload: "edited" }).then(afterChange);
+    const [running] = (await jobs.claim()).jobs;
+    await afterChange();
+    await jobs.add("second", { id: "x", replace: true }).then(afterChange);
+    assert.equal((await jobs.cancel("x", { ifMatch: seen.at(-1) })).ok, true);
+    assert.equal((await jobs.complete(running?.claimId ?? "")).ok, true);
+    await assert.rejects(jobs.cancel("x", { ifMatch: 1 as never }), { code: "INVALID" });
   });
 
   test("[QUE-113] delete aborts a running handler, and its worker takes the next job", async (make) => {

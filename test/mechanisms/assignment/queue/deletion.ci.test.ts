@@ -139,6 +139,21 @@ test("[QUE-129] a deleted queue is not listed, and its last key expires an hour 
   assert.deepEqual(await allKeysOf(q), []);
 });
 
+test("[QUE-129] deleted queues do not keep a search from reaching a queue", async () => {
+  await using world = await virtual();
+  const { q } = world;
+  await Promise.all(
+    upTo(1_001).map((at) =>
+      q
+        .queue(["a", at])
+        .add(0)
+        .then(() => q.queue(["a", at]).delete()),
+    ),
+  );
+  await q.queue("mail").add(0, { id: "order" });
+  assert.equal((await q.find("order")).items.length, 1);
+});
+
 test("[QUE-115] delete refuses a job's id, also one that is undefined", async () => {
   await using world = await virtual();
   await world.q.queue("a").add(1);

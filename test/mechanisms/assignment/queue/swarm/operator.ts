@@ -17,13 +17,6 @@ import { fits, only } from "./tenants.ts";
 export type View = ReadonlyMap<Entry, JobInfo<Payload>>;
 
 const ROLLBACK = new Error("rollback");
-const ONLY: Partial<Record<JobState, "waiting" | "failed">> = {
-  ready: "waiting",
-  delayed: "waiting",
-  parked: "waiting",
-  blocked: "waiting",
-  failed: "failed",
-};
 
 /** Every third payload is large enough to get a key of its own. */
 function padBytesOf(n: number): number {
@@ -215,16 +208,14 @@ export class Operator {
     const [ledger, [name, named]] = [this.#ledger, this.#target(which, byId)];
     if (name === undefined) return;
     const open = named.filter((job) => ledger.isOpen(job));
-    // Reference: `only` "Cancels the job only if it is in this state".
-    const state = ledger.isExact && !byId && named[0] ? view.get(named[0])?.state : undefined;
-    const matching = state && ONLY[state];
-    if (state !== undefined && which % 2 === 1) {
-      const other = matching === "waiting" ? "failed" : "waiting";
-      const spared = await this.#queue.cancel(name, { only: other });
-      ledger.world.check("cancel-finds", !spared.ok, () => `${name} was ${state}, not ${other}`);
+    // Reference: with another etag, "the call changes nothing".
+    const ifMatch = ledger.isExact && !byId && named[0] ? view.get(named[0])?.etag : undefined;
+    if (ifMatch !== undefined && which % 2 === 1) {
+      const spared = await this.#queue.cancel(name, { ifMatch: `${ifMatch}0` });
+      ledger.world.check("cancel-finds", !spared.ok, () => `${name} had another etag`);
     }
     for (const job of named) this.#name(job, "cancelled");
-    const reply = await this.#queue.cancel(name, { only: matching });
+    const reply = await this.#queue.cancel(name, { ifMatch });
     ledger.world.note(`cancel ${name}`, reply);
     const mustStop = open.filter((job) => !ledger.hasSucceeded(job) && !ledger.mayHaveFailed(job));
     ledger.world.check("cancel-finds", reply.ok || mustStop.length === 0, () => name);
