@@ -71,10 +71,7 @@ export function lazyKeyspace(
     });
     return opening;
   };
-  const whenOpen: WhenOpen = async (options, use) =>
-    opened !== undefined || options === undefined
-      ? use(await get(options), options)
-      : useWhenOpen(get(options), label, options, use);
+  const whenOpen = inOrderWhenOpen(label, get, () => opened !== undefined);
   const lazy: LazyKeyspace = {
     get guarantee() {
       return opened?.guarantee ?? assumed;
@@ -130,18 +127,30 @@ function statusOf(opened: () => Keyspace | undefined): Partial<Keyspace> {
 type Use<O, T> = (keyspace: Keyspace, options: O | undefined) => Promise<T>;
 type WhenOpen = <O extends CallOptions, T>(options: O | undefined, use: Use<O, T>) => Promise<T>;
 
-/** Runs `use` when the backend is open. The wait counts toward the call's limits. */
-async function useWhenOpen<O extends CallOptions, T>(
-  opening: Promise<Keyspace>,
+/**
+ * Returns a function that runs `use` when the backend is open. The wait counts toward the call's
+ * limits. While any call waits, later calls take the same path, so that they cannot pass it.
+ */
+function inOrderWhenOpen(
   label: string,
-  options: O,
-  use: Use<O, T>,
-): Promise<T> {
-  const beganMs = hostClock.monotonicMs();
-  const keyspace = await withinLimits(opening, label, options);
-  if (options.timeoutMs === undefined) return use(keyspace, options);
-  const leftMs = Math.ceil(options.timeoutMs - (hostClock.monotonicMs() - beganMs));
-  return use(keyspace, { ...options, timeoutMs: Math.max(1, leftMs) });
+  get: (options?: CallOptions) => Promise<Keyspace>,
+  isOpen: () => boolean,
+): WhenOpen {
+  let waiting = 0;
+  return async (options, use) => {
+    if (isOpen() && waiting === 0) return use(await get(options), options);
+    const beganMs = hostClock.monotonicMs();
+    let keyspace: Keyspace;
+    waiting++;
+    try {
+      keyspace = await withinLimits(get(options), label, options ?? {});
+    } finally {
+      waiting--;
+    }
+    if (options?.timeoutMs === undefined) return use(keyspace, options);
+    const leftMs = Math.ceil(options.timeoutMs - (hostClock.monotonicMs() - beganMs));
+    return use(keyspace, { ...options, timeoutMs: Math.max(1, leftMs) });
+  };
 }
 
 /** Returns a `join` that starts to open the backend, and does not wait for it. */

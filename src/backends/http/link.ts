@@ -29,6 +29,8 @@ import { brokenRequest, unexpectedResponse } from "./errors.ts";
 const HELLO_MS = 5_000;
 /** How often a waiting caller looks whether another caller has ended the outage. */
 const LOOK_MS = 100;
+/** A probe goes on for this long after the last caller has left. It delays the process's exit. */
+const LINGER_MS = 250;
 /** An abandoned call starts an outage if no message has arrived for this long while it waited. */
 const SILENCE_MS = 2_000;
 
@@ -59,6 +61,8 @@ export class Link {
   #error: QuorateError | undefined;
   #nextHelloAt = 0;
   #receivedAt = -Infinity;
+  /** When a caller last waited for the outage to end. */
+  #awaitedAt = 0;
 
   constructor(options: LinkOptions) {
     this.#options = options;
@@ -145,7 +149,8 @@ export class Link {
   async whenReachable(signal: AbortSignal): Promise<void> {
     const { clock } = this.#options;
     while (this.#state === "suspended" && !signal.aborted) {
-      const waitMs = this.#nextHelloAt - clock.monotonicMs();
+      this.#awaitedAt = clock.monotonicMs();
+      const waitMs = this.#nextHelloAt - this.#awaitedAt;
       if (waitMs > 0) {
         await sleep(clock, Math.min(waitMs, LOOK_MS), signal);
         continue;
@@ -154,9 +159,31 @@ export class Link {
       // The probe outlives its caller. Otherwise callers that keep giving up would prolong the outage.
       await new Promise((resolve) => {
         const stopListening = onAbort(signal, () => resolve(undefined));
-        void this.hello(this.#closing.signal).finally(stopListening).then(resolve);
+        void this.#probe(signal).finally(stopListening).then(resolve);
       });
     }
+  }
+
+  /**
+   * Sends `hello`, and aborts it once the outage has ended or no caller waits. It polls for both,
+   * because no other caller may touch its request (I2).
+   */
+  async #probe(caller: AbortSignal): Promise<void> {
+    const { clock } = this.#options;
+    const request = new AbortController();
+    const endsAt = clock.monotonicMs() + HELLO_MS;
+    const look = (): void => {
+      const now = clock.monotonicMs();
+      if (!caller.aborted) this.#awaitedAt = now;
+      const isNeeded = this.#state === "suspended" && now - this.#awaitedAt < LINGER_MS;
+      if (isNeeded && now < endsAt) stopLooking = clock.after(LOOK_MS, look);
+      else request.abort();
+    };
+    let stopLooking = clock.after(LOOK_MS, look);
+    const stopListening = onAbort(this.#closing.signal, () => request.abort());
+    await this.ask(encodeBody({ kind: "hello" }), request.signal);
+    stopLooking();
+    stopListening();
   }
 
   /** Call this before sending a request. Pass each response message to the returned function. */

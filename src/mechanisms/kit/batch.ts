@@ -176,7 +176,8 @@ class StepBatcher<S, R> extends Batcher<S, R> {
   #send(step: S, options: RunOptions): Promise<R> {
     const [{ folding }, { renewal }] = [this.#procedure, options];
     const { keyspace, prefix } = this.layer;
-    if (keyspace.batchesCalls !== true && keyspace.spansRequests !== true) {
+    // A lazy keyspace sets `batchesCalls` when it opens. Earlier steps may still be waiting (I1).
+    if (this.isBusy || (keyspace.batchesCalls !== true && keyspace.spansRequests !== true)) {
       const call = this.#batcherOf(options).enqueue(step, options);
       // Folded steps share most of their bytes.
       if (folding === undefined && renewal === undefined) call.bulk = bulkOf(step);

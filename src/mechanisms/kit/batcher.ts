@@ -13,7 +13,7 @@
  *   the front of the queue. While the connection works, they keep their batch instead.
  */
 import { fail, QuorateError } from "../../base/errors.ts";
-import type { Cancel } from "../../base/ports/clock.ts";
+import { type Cancel, sleep } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { Backlog } from "../../contract/backlog.ts";
 import {
@@ -30,6 +30,8 @@ import { asIndefinite } from "./retry-waiting.ts";
 
 /** With fewer calls than this, a second concurrent request costs more than it saves. */
 export const OVERLAP_CALLS_MIN = 16;
+/** During an outage, a recalled batch is rebuilt after this pause. Each rebuild encodes it again. */
+const REBUILD_PAUSE_MS = 50;
 /** The batchers of a connection share its link, and so its limit. */
 const LIMITS = new WeakMap<Keyspace, BatchLimit>();
 
@@ -257,7 +259,12 @@ export abstract class Batcher<Item, Result> {
         else for (const call of batch?.calls ?? this.#waiting.splice(0)) call.reject(error);
       }
       this.#forget(batch);
-      if (batch?.isRecalled === true) continue;
+      if (batch?.isRecalled === true) {
+        const { clock, keyspace } = this.layer;
+        if (batch.calls.some((call) => !call.isSettled) && keyspace.connectionError?.())
+          await sleep(clock, REBUILD_PAUSE_MS);
+        continue;
+      }
       const tookMs = this.layer.clock.monotonicMs() - beganAt;
       this.#shedding.noteBatch(batch?.calls.length ?? 0, tookMs);
       if (batch !== undefined) this.limit.note(totalBulk(batch.calls), tookMs, hasReply);

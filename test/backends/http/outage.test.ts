@@ -94,3 +94,37 @@ test("[HTB-2] a write without a time limit fails as indefinite if its reply neve
   assert.match(errors.join(), /UNAVAILABLE \(indefinite\)/);
   assert.equal(sent.length, 1);
 });
+
+/** Starts an outage in which the first probe hangs. With `recovers`, later probes get a reply. */
+async function withHangingProbe(recovers: boolean) {
+  const probes: AbortSignal[] = [];
+  const link = await connected((_, signal) => {
+    if (link.sent.at(-1)?.kind !== "hello")
+      return link.sent.length === 1
+        ? Promise.reject(new HttpFault("refused", true))
+        : reply({ kind: "started", revision: 7 }, signal);
+    return probes.push(signal) > 1 && recovers ? reply(HELLO) : hang(signal);
+  });
+  const read = link.keyspace.call({ kind: "range", key }, { timeoutMs: 200 });
+  await Promise.all([failsWith(read, "TIMEOUT"), link.runUntil(200)]);
+  return { ...link, probes };
+}
+
+test("[HTB-3] a probe that hangs does not suspend a connection that has recovered", async () => {
+  const { keyspace, probes, runUntil } = await withHangingProbe(true);
+  const states: string[] = [];
+  keyspace.observe((state) => states.push(state));
+  keyspace.watch({ key });
+  await runUntil(10_000);
+  assert.deepEqual(states, ["suspended", "connected"]);
+  assert.equal(probes[0]?.aborted, true);
+});
+
+test("[HTB-3] a probe that hangs is aborted soon after the last caller has given up", async () => {
+  const { probes, runUntil } = await withHangingProbe(false);
+  await runUntil(600);
+  assert.deepEqual(
+    probes.map(({ aborted }) => aborted),
+    [true],
+  );
+});
