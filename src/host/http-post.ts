@@ -40,9 +40,9 @@ function agentOf({ Agent, globalAgent }: typeof http | typeof https): http.Agent
   return agent;
 }
 
-/** The agent of the package `global-agent` does not extend Node's, and so has no `getName`. */
+/** Recognises the agent of the package `global-agent`. */
 function isOfGlobalAgent(agent: object): boolean {
-  return !("getName" in agent);
+  return "mustUrlUseProxy" in agent;
 }
 
 /** `global-agent` passes the requests that it does not proxy to its `fallbackAgent`. */
@@ -57,7 +57,11 @@ function proxyEnvOf(agent: object): http.ProxyEnv | undefined {
 /** Node ignores a proxy of another kind, such as SOCKS. */
 function nodeProxyError(url: string, agent: object): Error | undefined {
   // Agents that extend `agent-base` have a `connect` method, and those of `hpagent` have a `proxy`.
-  if (!isOfGlobalAgent(agent) && ("connect" in agent || Reflect.get(agent, "proxy")))
+  // Older ones do not extend Node's agent, and so have no `getName`.
+  if (
+    !isOfGlobalAgent(agent) &&
+    ("connect" in agent || Reflect.get(agent, "proxy") || !("getName" in agent))
+  )
     return unlessDirect(url, (name) => process.env[name], {
       what: "cannot use the proxy agent that a package has made the global agent",
       remedy: "Set the proxy with HTTPS_PROXY and NODE_USE_ENV_PROXY=1 instead.",

@@ -29,7 +29,7 @@ import { brokenRequest, unexpectedResponse } from "./errors.ts";
 const HELLO_MS = 5_000;
 /** How often a waiting caller looks whether another caller has ended the outage. */
 const LOOK_MS = 100;
-/** A probe goes on for this long after the last caller has left. It delays the process's exit. */
+/** At first, a probe goes on for this long after the last caller has left. It delays the process's exit. */
 const LINGER_MS = 250;
 /** An abandoned call starts an outage if no message has arrived for this long while it waited. */
 const SILENCE_MS = 2_000;
@@ -63,6 +63,8 @@ export class Link {
   #receivedAt = -Infinity;
   /** When a caller last waited for the outage to end. */
   #awaitedAt = 0;
+  /** Doubles with each abandoned probe, because a new connection can take longer than any call waits. */
+  #lingerMs = LINGER_MS;
 
   constructor(options: LinkOptions) {
     this.#options = options;
@@ -175,13 +177,15 @@ export class Link {
     const look = (): void => {
       const now = clock.monotonicMs();
       if (!caller.aborted) this.#awaitedAt = now;
-      const isNeeded = this.#state === "suspended" && now - this.#awaitedAt < LINGER_MS;
-      if (isNeeded && now < endsAt) stopLooking = clock.after(LOOK_MS, look);
-      else request.abort();
+      const isNeeded = this.#state === "suspended" && now - this.#awaitedAt < this.#lingerMs;
+      if (isNeeded && now < endsAt) return void (stopLooking = clock.after(LOOK_MS, look));
+      if (!isNeeded) this.#lingerMs *= 2;
+      request.abort();
     };
     let stopLooking = clock.after(LOOK_MS, look);
     const stopListening = onAbort(this.#closing.signal, () => request.abort());
     await this.ask(encodeBody({ kind: "hello" }), request.signal);
+    if (this.#state === "connected") this.#lingerMs = LINGER_MS;
     stopLooking();
     stopListening();
   }

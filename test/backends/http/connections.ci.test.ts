@@ -246,7 +246,11 @@ describe("over TLS", { skip: noOpenssl(), timeout: 120_000 }, () => {
         request.onSocket(dialTls({ socket, host: "127.0.0.1" })),
       );
     };
-    https.globalAgent = { protocol: "https:", addRequest } as unknown as https.Agent;
+    https.globalAgent = {
+      protocol: "https:",
+      addRequest,
+      mustUrlUseProxy: () => true,
+    } as unknown as https.Agent;
     // Only the agent can reach this port.
     await using q = await connect(`https://${TOKEN}@127.0.0.1:1`);
     route.accept = (socket) => (HANDSHAKES["is reset"]?.(socket), (route.accept = pass));

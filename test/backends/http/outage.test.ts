@@ -128,3 +128,24 @@ test("[HTB-3] a probe that hangs is aborted soon after the last caller has given
     [true],
   );
 });
+
+test("[HTB-3] a slow probe ends an outage, although the calls are sparse and impatient", async () => {
+  let answer = (): void => {};
+  const link = await connected((_, signal) => {
+    if (link.sent.at(-1)?.kind === "hello")
+      return Promise.race([
+        hang(signal),
+        new Promise<void>((go) => (answer = go)).then(() => reply(HELLO)),
+      ]);
+    return Promise.reject(new HttpFault("refused", true));
+  });
+  const states: string[] = [];
+  link.keyspace.observe((state) => states.push(state));
+  for (let at = 0; at < 20_000 && !states.slice(1).includes("connected"); at += 4_000) {
+    const read = link.keyspace.call({ kind: "range", key }, { timeoutMs: 200 });
+    await Promise.all([failsWith(read, "TIMEOUT"), link.runUntil(at + 1_000)]);
+    answer();
+    await link.runUntil(at + 4_000);
+  }
+  assert.equal(states.slice(states.indexOf("suspended")).includes("connected"), true);
+});

@@ -510,6 +510,13 @@ export function etagOf(run: Run): string {
   const active = run.steps.flatMap((step, index) =>
     isActive(step) ? [action, index, step.items?.stuckChildren ?? 0] : [],
   );
+  const stuckState = run.cause === undefined ? "needs-attention" : "compensation-failed";
+  if (
+    run.steps.some(
+      (step) => isActive(step) && step.items?.hasChildren && step.items.counts[stuckState],
+    )
+  )
+    failure.push("child");
   return `${[run.nonce, ...failure].join("-")}~${active.join("-")}`;
 }
 

@@ -138,8 +138,11 @@ export function applyRequest(runs: Runs, request: RunRef & RunRequest): RunReply
   return runs.change(id, run, (machine) => {
     // A timeout that has passed counts, even if its deadline has not fired yet.
     machine.advance();
-    // The repetition of a skip that was applied has no further effect.
-    const isAgain = request.do === "skip" && request.ifMatch?.startsWith(run.nonce) === true;
+    // A repeated skip has no further effect. With a result, it may be another operator's decision.
+    const isAgain =
+      request.do === "skip" &&
+      request.result === undefined &&
+      request.ifMatch?.startsWith(run.nonce) === true;
     if (!matches(run, request))
       return isAgain && isRepeated(runs, run, request)
         ? { is: "ok", duplicate: true }

@@ -41,7 +41,7 @@ export interface JobInfo<T = unknown, Result = unknown> {
   /** The job number, such as `#17`. It identifies this job even after another job reuses the id. */
   readonly number: string;
   readonly state: JobState;
-  /** Pass it as `ifMatch`. It changes when the job first starts, ends, or is requeued or edited. */
+  /** Pass it as `ifMatch`. It changes when an attempt starts or ends, and when the job is retried or edited. */
   readonly etag: string;
   /** As a handler receives it. Undefined if the schema refuses it, or the job is unreadable. */
   readonly payload: T | undefined;

@@ -60,7 +60,7 @@ const job = {
   id: z.string(),
   number: z.string().describe("such as '#17'; unlike an id, it is unique within its queue"),
   state,
-  etag: z.string().describe("changes when it first starts, ends, or is requeued or edited"),
+  etag: z.string().describe("changes when an attempt starts or ends, and with retry"),
   payload: is.userValue.optional(),
   addedAt: is.instant,
   dueAt: is.instant.optional().describe("when its wait for a worker began or will begin"),

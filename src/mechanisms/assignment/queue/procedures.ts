@@ -400,7 +400,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "claims":
         return claimsOf(jobs, step);
       case "cancel":
-        return cancelNamed(jobs, step.name, step.reason, step.ifMatch);
+        return cancelNamed(jobs, step.name, step.reason);
       case "delete":
         return deleteEnded(jobs, nameOf(jobs, step.name), step.state);
       case "retry":
@@ -472,8 +472,8 @@ function isNewerThanListed(jobs: Jobs, { name, listedAt }: NamedJob): boolean {
 }
 
 function hasChanged(jobs: Jobs, { name, ifMatch }: NamedJob): boolean {
-  const found = ifMatch === undefined ? undefined : jobs.find(nameOf(jobs, name));
-  return found !== undefined && etagOf(found) !== ifMatch;
+  const reply = ifMatch === undefined ? undefined : inspect(jobs, nameOf(jobs, name), true);
+  return reply?.is === "found" && etagOf(reply.found) !== ifMatch;
 }
 
 function withOtherPolicy(jobs: Jobs, reply: QueueReply, added: JobToAdd | undefined): QueueReply {
@@ -585,10 +585,9 @@ function nameOf(jobs: Jobs, given: string): string {
   return earlier !== undefined && jobs.get(keys.job(latest)) === undefined ? earlier : latest;
 }
 
-/** Cancels the job with a number, or both jobs with an id. An etag selects one job. */
-function cancelNamed(jobs: Jobs, given: string, reason: string, etag?: string): QueueReply {
-  const isOne = given.startsWith("#") || etag !== undefined;
-  const [latest = "", earlier] = isOne ? [nameOf(jobs, given)] : jobs.holdersOf(given);
+/** Cancels the job with a number, or both jobs with an id. */
+function cancelNamed(jobs: Jobs, given: string, reason: string): QueueReply {
+  const [latest = "", earlier] = given.startsWith("#") ? [given.slice(1)] : jobs.holdersOf(given);
   const reply = cancel(jobs, latest, reason);
   const other = earlier === undefined ? undefined : cancel(jobs, earlier, reason);
   if (other?.is !== "ok") return reply;

@@ -63,11 +63,11 @@ export function phaseOf(jobs: Jobs, found: FoundJob | undefined): Phase {
 }
 
 /**
- * Identifies a job, its payload, and whether it has started or ended. Further attempts do not change
- * it, so that a person can cancel a job that keeps failing.
+ * Identifies a job, its payload and its attempt. A release gives the attempt back, but it sets `dueAt`.
+ * `found` must come from `inspect`, which reads the attempt of a running job.
  */
 export function etagOf({ name, state, job, tries }: FoundJob): string {
-  const hasStarted = state === "running" || tries.count > 0;
-  const stage = state === "done" || state === "failed" ? state : hasStarted ? "started" : "new";
-  return [name, job.addedAt, job.editedAt ?? 0, job.resets ?? 0, stage].join("-");
+  const { addedAt, editedAt = 0, resets = 0 } = job;
+  const stage = state === "done" || state === "failed" || state === "running" ? state : "waiting";
+  return [name, addedAt, editedAt, resets, tries.count, tries.dueAt ?? 0, stage].join("-");
 }

@@ -68,7 +68,12 @@ test("[SAG-9] ifMatch tells the failures of a child apart while its sibling runs
   await clock.advance(2_000);
   const late = await runs.compensate("r", { ifMatch });
   assert.equal(late.ok || late.reason, "changed");
-  assert.equal((await runs.retry("r", { ifMatch: (await runs.get("r"))?.etag })).ok, true);
+  const stuck = { ifMatch: (await runs.get("r"))?.etag };
+  broken = "";
+  assert.equal((await runs.retry("r", stuck)).ok, true);
+  await clock.advance(2_000);
+  const cancelled = await runs.cancel("r", stuck);
+  assert.equal(cancelled.ok || cancelled.reason, "changed");
   await clock.advance(30_000);
 });
 
@@ -94,4 +99,6 @@ test("[SAG-9] ifMatch tells refused steps apart, and lets a signal or a repeated
   assert.equal(late.ok || late.reason, "changed");
   for (const duplicate of [false, true])
     assert.deepEqual(await runs.skip("r", "c", { ifMatch }), { ok: true, duplicate });
+  const other = await runs.skip("r", "c", { ifMatch, result: "another" });
+  assert.equal(other.ok || other.reason, "changed");
 });

@@ -154,6 +154,28 @@ test("[QUE-129] deleted queues do not keep a search from reaching a queue", asyn
   assert.equal((await q.find("order")).items.length, 1);
 });
 
+test("[QUE-130] each attempt, each release and the end of a backoff give a job a new etag", async () => {
+  await using world = await virtual();
+  const [jobs, seen] = [world.q.queue("a"), new Set<string | undefined>()];
+  const claim = async (): Promise<string> => (await jobs.claim()).jobs[0]?.claimId ?? "";
+  const changes = async <T>(change: Promise<T>): Promise<T> => {
+    const result = await change;
+    for (const ifMatch of seen) {
+      const reply = await jobs.cancel("x", { ifMatch });
+      assert.equal(reply.ok || reply.reason, "changed");
+    }
+    seen.add((await jobs.get("x"))?.etag);
+    await world.clock.advance(5);
+    return result;
+  };
+  await changes(jobs.add(1, { id: "x" }));
+  await changes(jobs.release(await changes(claim())));
+  await changes(jobs.fail(await changes(claim()), "no"));
+  await changes(jobs.retry("x"));
+  await changes(claim());
+  assert.equal((await jobs.cancel("x", { ifMatch: [...seen].at(-1) })).ok, true);
+});
+
 test("[QUE-115] delete refuses a job's id, also one that is undefined", async () => {
   await using world = await virtual();
   await world.q.queue("a").add(1);
