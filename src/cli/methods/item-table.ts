@@ -27,6 +27,8 @@ export function itemTable(
   items: readonly Item[],
 ): { readonly heading: readonly string[]; readonly rows: readonly (readonly string[])[] } {
   const columns = fields
+    // It is wide, and `get` and `--json` show it.
+    .filter((name) => name !== "etag")
     .filter(
       (name) => name === "key" || CONTENT.test(name) || !items.some((item) => isNested(item[name])),
     )
