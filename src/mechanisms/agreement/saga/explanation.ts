@@ -3,9 +3,9 @@ import { type Bytes, text } from "../../../base/bytes.ts";
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { findWorkersWithoutRoom, WORKERS_MAX } from "../../assignment/queue/no-room.ts";
+import { findWorkersWithoutRoom } from "../../assignment/queue/no-room.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { ranges, STATE_LETTERS } from "../../assignment/queue/layout.ts";
+import { ranges, STATE_LETTERS, WORKERS_MAX } from "../../assignment/queue/layout.ts";
 import {
   describeFull,
   largestTenants,

@@ -27,6 +27,7 @@ import {
   STATE_LETTERS,
   triesOf,
   workerOf,
+  WORKERS_MAX,
 } from "./layout.ts";
 import { LARGEST_AMONG } from "./tenants.ts";
 import { describeFull, largestTenants, tenantAt, type TenantInfo } from "./tenant-views.ts";
@@ -36,7 +37,7 @@ import { slowWaitMs } from "../../kit/slowness.ts";
 import type { PolicyInfo } from "./policy-calls.ts";
 import { overrideSchema, policySchema } from "./policy.ts";
 import { describeWait, findLongestWait } from "./longest-wait.ts";
-import { findWorkersWithoutRoom, WORKERS_MAX } from "./no-room.ts";
+import { findWorkersWithoutRoom } from "./no-room.ts";
 
 /** A process that runs jobs. */
 export interface JobHolder extends Party {

@@ -5,9 +5,6 @@ import { describeNoRoom, findNoRoom, SUSPECT_MS } from "../../kit/full-store.ts"
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { workerOf } from "./layout.ts";
 
-/** The maximum number of worker records that an explanation reads. */
-export const WORKERS_MAX = 1_000;
-
 /**
  * `waitedMs` is how long a job has waited to be claimed or to end. It is Infinity if the job has no
  * worker, and 0 if it is paused. Cost: one round trip, only after a long wait.

@@ -135,7 +135,7 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
       case "edit":
         return await operator.edit(step.which);
       case "retry":
-        return await operator.retry(step.which, step.options.byId);
+        return await operator.retry(step.which, step.options.byId, view);
       case "cancelAll":
         return await operator.cancelAll(step.state, view, step.tenant);
       case "deleteQueue":

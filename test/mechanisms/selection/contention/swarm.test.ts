@@ -254,7 +254,10 @@ class Run {
     // No holder has the token 0.
     const stale = await world.wait("revoke", lock.revoke({ reason: "swarm", ifToken: 0 }));
     world.check("revoke-aborts", !stale.ok, () => "it has asked a holder with another token");
-    const { ok } = await world.wait("revoke", lock.revoke({ reason: "swarm" }));
+    const { ok } = await world.wait(
+      "revoke",
+      lock.revoke({ reason: "swarm", ifToken: hold?.token }),
+    );
     // "Works only if the holder acquired with `revocable`." Leases and `q.locks` lack that option.
     if (call?.revocable !== true || call.objects.length > 1 || hold === undefined) return;
     const hasAborted = await world.until(() => hold.signal.aborted, 50);

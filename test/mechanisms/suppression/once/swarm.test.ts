@@ -189,6 +189,8 @@ class Run {
     const stale = this.#operator.resolve(key, { result: "stale" }, { ifMatch: "of no attempt" });
     const { ok } = await world.wait("resolve", stale);
     world.check("resolve-keeps-a-result", !ok, () => "resolve accepts another etag");
+    // On a real backend, another attempt may begin between the two calls.
+    const seen = world.isExact ? await world.wait("get", this.#operator.get(key)) : undefined;
     const [known, wasResolved] = [history.result, history.isResolved];
     history.isResolved = true;
     if (!isRerun) history.decided.add(result);
@@ -196,8 +198,10 @@ class Run {
     history.resolvedAt = Infinity;
     const reply = await world.wait(
       "resolve",
-      this.#operator.resolve(key, isRerun ? "rerun" : { result }),
+      this.#operator.resolve(key, isRerun ? "rerun" : { result }, { ifMatch: seen?.etag }),
     );
+    const isAccepted = reply.ok || reply.reason !== "changed";
+    world.check("resolve-keeps-a-result", isAccepted, () => "resolve refuses the current etag");
     history.resolvedAt = world.now();
     world.note("resolve", reply);
     const isFinal = known !== undefined && history.result === known;

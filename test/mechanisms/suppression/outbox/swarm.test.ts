@@ -128,15 +128,18 @@ class Run {
   }
 
   async #change(how: "cancel" | "retry", message: Sent): Promise<void> {
-    const { id, runs } = message;
-    if (how === "retry") {
-      this.#promises.retries(message);
-      return void (await this.#box.retry(id));
-    }
-    const result = await this.#box.cancel(id);
-    if (!result.ok) return;
-    message.cancelledAt ??= this.#world.now();
-    this.#world.check("started-is-true", result.started || runs === 0, () => id);
+    const [world, { id, runs }] = [this.#world, message];
+    // Reference: with another etag, "the call changes nothing".
+    const spared = await this.#box[how](id, { ifMatch: "of no message" });
+    world.check("if-match", !spared.ok, () => `${how} ${id} accepts another etag`);
+    // On a real backend, the message may change between the two calls.
+    const ifMatch = world.isExact ? (await this.#box.get(id))?.etag : undefined;
+    if (how === "retry") this.#promises.retries(message);
+    const result = await this.#box[how](id, { ifMatch });
+    world.check("if-match", result.ok || result.reason !== "changed", () => `${how} ${id}`);
+    if (!result.ok || !("started" in result)) return;
+    message.cancelledAt ??= world.now();
+    world.check("started-is-true", result.started === true || runs === 0, () => id);
   }
 
   async #relay(options: RelayOptions): Promise<void> {

@@ -204,16 +204,30 @@ export class Operator {
     return [id, accepted.filter(({ spec }) => spec.id === id)];
   }
 
+  /**
+   * Returns the job's etag, if the view is exact. Half of the time, it first calls the method with
+   * another one. Reference: then "the call changes nothing".
+   */
+  async #condition(
+    method: "cancel" | "retry" | "deleteJob",
+    which: number,
+    byId: boolean | undefined,
+    view: View,
+  ): Promise<string | undefined> {
+    const [{ world, isExact }, [name, [job]]] = [this.#ledger, this.#target(which, byId)];
+    const etag = isExact && !byId && job ? view.get(job)?.etag : undefined;
+    if (name === undefined || etag === undefined || which % 2 === 0) return etag;
+    const reply = await this.#queue[method](name, { ifMatch: `${etag}0` });
+    const isSpared = !reply.ok && reply.reason === "changed";
+    world.check("if-match", isSpared, () => `${method} ${name}: ${JSON.stringify(reply)}`);
+    return etag;
+  }
+
   async cancel(which: number, byId: boolean | undefined, view: View): Promise<void> {
     const [ledger, [name, named]] = [this.#ledger, this.#target(which, byId)];
     if (name === undefined) return;
     const open = named.filter((job) => ledger.isOpen(job));
-    // Reference: with another etag, "the call changes nothing".
-    const ifMatch = ledger.isExact && !byId && named[0] ? view.get(named[0])?.etag : undefined;
-    if (ifMatch !== undefined && which % 2 === 1) {
-      const spared = await this.#queue.cancel(name, { ifMatch: `${ifMatch}0` });
-      ledger.world.check("cancel-finds", !spared.ok, () => `${name} had another etag`);
-    }
+    const ifMatch = await this.#condition("cancel", which, byId, view);
     for (const job of named) this.#name(job, "cancelled");
     const reply = await this.#queue.cancel(name, { ifMatch });
     ledger.world.note(`cancel ${name}`, reply);
@@ -242,7 +256,8 @@ export class Operator {
     const state = view.get(job)?.state;
     // Guide: "The children of a failed parent continue."
     if (state === "failed" || !isExact) job.namedBy.add("cancelled");
-    const reply = await this.#queue.deleteJob(name);
+    const ifMatch = await this.#condition("deleteJob", which, false, view);
+    const reply = await this.#queue.deleteJob(name, { ifMatch });
     world.note(`delete ${name}`, reply);
     const wanted = state === undefined ? "not-found" : /done|failed/.test(state) ? "ok" : "open";
     const isGone = !reply.ok || (await this.#queue.get(name)) === undefined;
@@ -306,11 +321,14 @@ export class Operator {
       else this.#stop(job);
   }
 
-  async retry(which: number, byId: boolean | undefined): Promise<void> {
+  async retry(which: number, byId: boolean | undefined, view: View): Promise<void> {
     const [name, named] = this.#target(which, byId);
     if (name === undefined) return;
+    const ifMatch = await this.#condition("retry", which, byId, view);
     for (const job of named) job.wasRetried = true;
-    this.#ledger.world.note(`retry ${name}`, await this.#queue.retry(name));
+    const reply = await this.#queue.retry(name, { ifMatch });
+    this.#ledger.world.note(`retry ${name}`, reply);
+    this.#ledger.world.check("if-match", reply.ok || reply.reason !== "changed", () => name);
   }
 
   /** Reference: "it edits the job in the same transaction", and "A refusal changes nothing". */
