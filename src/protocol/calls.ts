@@ -78,6 +78,10 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
   if (method.access === "write") requireWrite(grant, object);
   if (exchange.query.size > 0)
     validate(`query of ${object}`, NO_PARAMETERS, parametersOf(exchange.query));
+  if (request.headers.get("if-match") !== null) {
+    const remedy = "If the method takes ifMatch, give the etag in that field of the body.";
+    throw fail("INVALID", { object, what: "does not support the header If-Match", remedy });
+  }
   const given = await exchange.json();
   const { name, client, ...input } = validate(object, call.body, given) as Body;
   if (exchange.redacts && "search" in input) {

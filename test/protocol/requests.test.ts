@@ -135,6 +135,15 @@ for (const [title, open] of [
       assert.match(await stream.text(), /event: end\ndata: .*"SHUTDOWN"/);
     });
 
+    test("a call with the header If-Match is refused, and has no effect", async (t) => {
+      const { caller, q } = await open(t);
+      await q.queue("a").add(1, { id: "x" });
+      const headers = { "if-match": '"stale"' };
+      const { body } = await caller.post("queue/cancel", { name: "a", id: "x" }, { headers });
+      assert.equal(body["code"], "INVALID");
+      assert.equal((await q.queue("a").get("x"))?.state, "ready");
+    });
+
     test("[PRO-5] concurrent requests with one idempotency key have one effect and one result", async (t) => {
       const { caller, q } = await open(t);
       const headers = { "idempotency-key": "k" };

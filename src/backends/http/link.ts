@@ -31,7 +31,7 @@ const HELLO_MS = 5_000;
 const LOOK_MS = 100;
 /** At first, a probe goes on for this long after the last caller has left. It delays the process's exit. */
 const LINGER_MS = 250;
-/** An abandoned call starts an outage if no message has arrived for this long while it waited. */
+/** Abandoned calls start an outage once they have waited this long in all, and no message has arrived. */
 const SILENCE_MS = 2_000;
 
 export interface LinkOptions {
@@ -60,7 +60,8 @@ export class Link {
   #state: WireState = "connected";
   #error: QuorateError | undefined;
   #nextHelloAt = 0;
-  #receivedAt = -Infinity;
+  /** How long abandoned calls have waited since the last message, counted up to `until`. */
+  #silence = { ms: 0, until: -Infinity };
   /** When a caller last waited for the outage to end. */
   #awaitedAt = 0;
   /** Doubles with each abandoned probe, because a new connection can take longer than any call waits. */
@@ -138,9 +139,12 @@ export class Link {
     for await (const message of this.exchange(body, signal, options)) first ??= message;
     if (first !== undefined) return first;
     if (signal?.aborted !== true) return this.#lose(brokenRequest(label, "the response ended"));
-    const silentMs = Math.round(clock.monotonicMs() - Math.max(sentAt, this.#receivedAt));
-    const failure = brokenRequest(label, `silent for ${silentMs} ms`);
-    return silentMs >= SILENCE_MS ? this.#lose(failure) : { kind: "lost", failure };
+    // Short calls add up. Each closes its new connection too early, and only a probe outlasts them.
+    const until = clock.monotonicMs();
+    const ms = this.#silence.ms + until - Math.max(sentAt, this.#silence.until);
+    this.#silence = { ms, until };
+    const failure = brokenRequest(label, `silent for ${Math.round(ms)} ms`);
+    return Math.round(ms) >= SILENCE_MS ? this.#lose(failure) : { kind: "lost", failure };
   }
 
   hello(signal: AbortSignal | undefined): Promise<Received> {
@@ -216,7 +220,7 @@ export class Link {
   #receive(message: ServerMessage): Received {
     if (message.kind === "failed" && message.failure.code === "SHUTDOWN")
       return this.#lose({ ...message.failure, code: "UNAVAILABLE", object: this.#options.label });
-    this.#receivedAt = this.#options.clock.monotonicMs();
+    this.#silence = { ms: 0, until: this.#options.clock.monotonicMs() };
     // A proxy may pass `hello` and fail every call. The pauses must then go on growing.
     if (message.kind !== "hello") this.#backoff.reset();
     this.#error = undefined;

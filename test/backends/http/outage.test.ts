@@ -149,3 +149,19 @@ test("[HTB-3] a slow probe ends an outage, although the calls are sparse and imp
   }
   assert.equal(states.slice(states.indexOf("suspended")).includes("connected"), true);
 });
+
+test("[HTB-3] short calls begin an outage once they have waited in vain for 2 s in all", async () => {
+  const link = await connected((_, signal) => hang(signal));
+  const states: string[] = [];
+  link.keyspace.observe((state) => states.push(state));
+  const after: (string | undefined)[] = [];
+  for (let at = 0; at < 4_000; at += 1_000) {
+    // Concurrent calls count once.
+    const reads = [1, 2, 3].map(() =>
+      failsWith(link.keyspace.call({ kind: "range", key }, { timeoutMs: 600 }), "TIMEOUT"),
+    );
+    await Promise.all([...reads, link.runUntil(at + 1_000)]);
+    after.push(states.at(-1));
+  }
+  assert.deepEqual(after, ["connected", "connected", "connected", "suspended"]);
+});

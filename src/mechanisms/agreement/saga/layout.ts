@@ -498,28 +498,6 @@ export function stuckSteps({ steps, cause }: Run): readonly Step[] {
   return steps.filter(({ state }) => state === (cause ? "compensation-failed" : "failed"));
 }
 
-/**
- * Identifies a run and, if it needs attention, its present failure. After a `~` follow its active steps,
- * because an operator can also decide about a refused step or a stuck child.
- */
-export function etagOf(run: Run): string {
-  const stuck = run.state === "needs-attention" ? stuckSteps(run) : [];
-  const action = run.cause === undefined ? "run" : "undo";
-  const at = Math.max(...stuck.map((step) => step.compensationEndedAt ?? step.endedAt ?? 0));
-  const failure = stuck[0] ? [action, run.steps.indexOf(stuck[0]), stuck.length, at] : [];
-  const active = run.steps.flatMap((step, index) =>
-    isActive(step) ? [action, index, step.items?.stuckChildren ?? 0] : [],
-  );
-  const stuckState = run.cause === undefined ? "needs-attention" : "compensation-failed";
-  if (
-    run.steps.some(
-      (step) => isActive(step) && step.items?.hasChildren && step.items.counts[stuckState],
-    )
-  )
-    failure.push("child");
-  return `${[run.nonce, ...failure].join("-")}~${active.join("-")}`;
-}
-
 /** Says why a run needs attention. */
 export function failuresOf(run: Run): string {
   const action = run.cause === undefined ? "run" : "compensate";

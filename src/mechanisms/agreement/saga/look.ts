@@ -2,7 +2,14 @@
 import type { FoundJob } from "../../assignment/queue/jobs.ts";
 import { inspect } from "../../assignment/queue/inspect.ts";
 import { type Item, OPEN_RANKS } from "./item-layout.ts";
-import { isActive, progressSchema, type Run, type RunRef, type Step } from "./layout.ts";
+import {
+  isActive,
+  progressSchema,
+  type Run,
+  type RunRef,
+  type Step,
+  stuckSteps,
+} from "./layout.ts";
 import type { Runs } from "./runs.ts";
 import type { Ancestry } from "./sagas.ts";
 
@@ -31,6 +38,34 @@ export function look(runs: Runs, id: string, run: Run): FoundRun {
   const wanted = isQueued ? run.locks?.findLast(({ ticket }) => ticket) : undefined;
   const lock = wanted && { name: wanted.name, holder: runs.locksOf(id).holderOf(wanted) };
   return { run, jobs, lock, items, ancestry: run.parent && runs.sagas.ancestryOf(run) };
+}
+
+/**
+ * Identifies a run and its present trouble: its failed steps, its stuck children and a job that the
+ * workers refuse. After a `~` follows its progress, because an operator can also skip a healthy loop.
+ */
+export function etagOf({ run, jobs = [] }: FoundRun): string {
+  const [action, stuckChild] = run.cause
+    ? (["undo", "compensation-failed"] as const)
+    : (["run", "needs-attention"] as const);
+  const stuck = run.state === "needs-attention" ? stuckSteps(run) : [];
+  const at = Math.max(...stuck.map((step) => step.compensationEndedAt ?? step.endedAt ?? 0));
+  const trouble: (string | number)[] = stuck[0]
+    ? [action, run.steps.indexOf(stuck[0]), stuck.length, at]
+    : [];
+  const progress: (string | number)[] = run.endedAt === undefined ? [] : [run.state];
+  for (const [index, step] of run.steps.entries()) {
+    if (!isActive(step)) continue;
+    const { hasChildren, counts, stuckChildren = 0, corrections = 0 } = step.items ?? {};
+    progress.push(action, index, corrections);
+    if (hasChildren && counts?.[stuckChild]) trouble.push("child", index, stuckChildren);
+  }
+  // A job keeps `refusedAt` while a worker that accepts it runs it.
+  const refused = jobs.find(
+    ({ state, tries }) => state !== "running" && tries.refusedAt !== undefined,
+  );
+  if (refused !== undefined) trouble.push("refused", refused.name);
+  return `${[run.nonce, ...trouble].join("-")}~${progress.join("-")}`;
 }
 
 /** Also brings the step's progress up to date. */

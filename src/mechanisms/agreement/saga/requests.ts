@@ -14,7 +14,6 @@ import {
   actionOf,
   actionText,
   entryOf,
-  etagOf,
   isActive,
   jsonBytes,
   LACKS_CODE,
@@ -33,7 +32,7 @@ import {
   STEPS_MAX,
   stuckSteps,
 } from "./layout.ts";
-import { type FoundRun, look } from "./look.ts";
+import { etagOf, type FoundRun, look } from "./look.ts";
 import { isPastPivot, isPivot, type Machine } from "./machine.ts";
 import type { Runs } from "./runs.ts";
 
@@ -138,15 +137,15 @@ export function applyRequest(runs: Runs, request: RunRef & RunRequest): RunReply
   return runs.change(id, run, (machine) => {
     // A timeout that has passed counts, even if its deadline has not fired yet.
     machine.advance();
-    // A repeated skip has no further effect. With a result, it may be another operator's decision.
-    const isAgain =
-      request.do === "skip" &&
-      request.result === undefined &&
-      request.ifMatch?.startsWith(run.nonce) === true;
-    if (!matches(run, request))
-      return isAgain && isRepeated(runs, run, request)
-        ? { is: "ok", duplicate: true }
-        : refuse("changed", HAS_CHANGED);
+    const refusal = refuseIfChanged(runs, id, run, request);
+    if (refusal !== undefined) {
+      // A repeated skip has no further effect. With a result, it may be another operator's decision.
+      const isAgain =
+        request.do === "skip" &&
+        request.result === undefined &&
+        request.ifMatch?.startsWith(run.nonce) === true;
+      return isAgain && isRepeated(runs, run, request) ? { is: "ok", duplicate: true } : refusal;
+    }
     if (request.do === "signal") return signal(runs, machine, request);
     if (request.do === "cancel") return cancelRun(runs, machine, request.reason);
     return resolve(runs, machine, request);
@@ -169,12 +168,19 @@ function refuse(reason: string, why: string): RunReply {
 }
 
 /** A signal or a cancellation is meant for the run at whichever healthy step it is. */
-function matches(run: Run | undefined, { do: what, ifMatch }: Partial<RunRequest>): boolean {
-  if (ifMatch === undefined) return true;
-  const parts = what === "signal" || what === "cancel" ? 1 : undefined;
-  return (
-    run !== undefined && etagOf(run).split("~", parts).join() === ifMatch.split("~", parts).join()
-  );
+function refuseIfChanged(
+  runs: Runs,
+  id: string,
+  run: Run | undefined,
+  { do: what, ifMatch }: Partial<RunRequest>,
+): RunReply | undefined {
+  if (ifMatch === undefined) return undefined;
+  if (run === undefined) return refuse("changed", HAS_CHANGED);
+  const [found, parts] = [look(runs, id, run), what === "signal" || what === "cancel" ? 1 : 2];
+  if (etagOf(found).split("~", parts).join() === ifMatch.split("~", parts).join()) return undefined;
+  // If that worker refuses the job again, the etag is as before.
+  const isChecked = isInCheck(runs, [...run.steps, ...(found.items ?? [])]);
+  return { is: "refused", reason: "changed", why: HAS_CHANGED, isInCheck: isChecked };
 }
 
 function signal(
@@ -478,7 +484,8 @@ function remove(
 ): RunReply {
   const [{ jobs }, run] = [runs, runs.read(id)];
   if (!runs.has(id)) return { is: "none" };
-  if (!matches(run, { ifMatch })) return refuse("changed", HAS_CHANGED);
+  const refusal = refuseIfChanged(runs, id, run, { ifMatch });
+  if (refusal !== undefined) return refusal;
   if (
     run !== undefined &&
     run.endedAt === undefined &&

@@ -11,7 +11,6 @@ import type { OutputOf } from "../../kit/standard-schema.ts";
 import type { Mismatch } from "../../kit/typed-values.ts";
 import {
   actionOf,
-  etagOf,
   actionText,
   failuresOf,
   isActive,
@@ -28,7 +27,7 @@ import {
 } from "./layout.ts";
 import type { NamedSchemas } from "./definition.ts";
 import { type Item, itemActionOf, type ItemState } from "./item-layout.ts";
-import type { FoundRun } from "./look.ts";
+import { etagOf, type FoundRun } from "./look.ts";
 import { isPastPivot } from "./machine.ts";
 
 /** Names a run of any saga in the namespace. */
@@ -96,8 +95,9 @@ export interface RunInfo<T = unknown> {
   readonly id: string;
   readonly state: RunState;
   /**
-   * Pass it as `ifMatch`. It differs for another run with this id, at each step, and each time that the run
-   * or a child needs attention. `signal` and `cancel` ignore healthy progress.
+   * Pass it as `ifMatch`. It differs for another run with this id, at each step, and at the run's end.
+   * It also changes when trouble begins or ends: the run or a child needs attention, or the workers refuse a step.
+   * `signal` and `cancel` ignore healthy progress. Take it from `get` or `list`, because `follow` sees no refusal.
    */
   readonly etag: string;
   readonly tenant?: string | undefined;
@@ -166,7 +166,7 @@ export function infoOf(id: string, found: FoundRun): RunInfo {
   return withoutUndefined({
     id,
     state,
-    etag: etagOf(run),
+    etag: etagOf(found),
     tenant: partText(run.tenant),
     why: whyOf(found),
     input,

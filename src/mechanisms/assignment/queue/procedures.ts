@@ -400,7 +400,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "claims":
         return claimsOf(jobs, step);
       case "cancel":
-        return cancelNamed(jobs, step.name, step.reason);
+        return cancelNamed(jobs, step.name, step.reason, step.ifMatch);
       case "delete":
         return deleteEnded(jobs, nameOf(jobs, step.name), step.state);
       case "retry":
@@ -585,9 +585,10 @@ function nameOf(jobs: Jobs, given: string): string {
   return earlier !== undefined && jobs.get(keys.job(latest)) === undefined ? earlier : latest;
 }
 
-/** Cancels the job with a number, or both jobs with an id. */
-function cancelNamed(jobs: Jobs, given: string, reason: string): QueueReply {
-  const [latest = "", earlier] = given.startsWith("#") ? [given.slice(1)] : jobs.holdersOf(given);
+/** Cancels the job with a number, or both jobs with an id. An etag selects the one job that the caller has seen. */
+function cancelNamed(jobs: Jobs, given: string, reason: string, etag?: string): QueueReply {
+  const isOne = given.startsWith("#") || etag !== undefined;
+  const [latest = "", earlier] = isOne ? [nameOf(jobs, given)] : jobs.holdersOf(given);
   const reply = cancel(jobs, latest, reason);
   const other = earlier === undefined ? undefined : cancel(jobs, earlier, reason);
   if (other?.is !== "ok") return reply;

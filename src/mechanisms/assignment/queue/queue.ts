@@ -176,7 +176,7 @@ export type Retried =
 
 /**
  * Methods identify a job by the id given to `add`, or by its number, such as `#17`. An id names the
- * latest job that has it. `cancel` also stops an earlier one that still runs.
+ * latest job that has it. Without `ifMatch`, `cancel` also stops an earlier one that still runs.
  */
 export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultOut = ResultIn>
   extends ClaimMethods<Out, ResultIn>, PolicyMethods<QueueOptions<never>> {

@@ -109,7 +109,13 @@ async function revoke(on: LockObject, options: RevokeOptions): Promise<Revoked> 
   if (ifToken !== undefined && !(Number.isSafeInteger(ifToken) && ifToken >= 0))
     throw on.invalidValue("ifToken", ifToken, "Give the holder's token, which explain shows.");
   const { service, host } = on.layer.identity;
-  const args = { prefix: on.prefix, reason, ifToken, by: `${service}@${host}` };
+  const args = {
+    prefix: on.prefix,
+    reason,
+    ifToken,
+    etcdName: on.etcdName,
+    by: `${service}@${host}`,
+  };
   const { state, holder, leftMs, others } = await on.run(markRevoked, args, { signal, timeoutMs });
   if (state === "asked") return { ok: true, holder: holder ?? "" };
   if (state === "changed")

@@ -7,6 +7,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { lockProcedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
+import { tokenBase } from "../../kit/token.ts";
 import { READ_LIMIT } from "../contention/contenders.ts";
 import {
   decodeRecord,
@@ -34,8 +35,9 @@ export const markRevoked = lockProcedure(
     /** The caller, as `service@host`. */
     by: is.text,
     ifToken: is.optional(is.count),
+    etcdName: is.optional(is.flag),
   }),
-  (tx, { prefix, reason, by, ifToken }): RevokeResult => {
+  (tx, { prefix, reason, by, ifToken, etcdName }): RevokeResult => {
     const from = prefix as Bytes;
     const front = tx.byAge(from, prefixEnd(from), { limit: READ_LIMIT });
     const owner = front.find((kv) => isContender(from, kv.key));
@@ -44,9 +46,9 @@ export const markRevoked = lockProcedure(
     const holder = describe(record, owner.key);
     const leftMs = record.expiresAt && record.expiresAt - tx.now;
     const others = describeOtherLocks(record, owner.key) || undefined;
-    if (record.revocable !== true) return { state: "not-revocable", holder, leftMs, others };
-    if (ifToken !== undefined && ifToken !== tx.tokenBase + owner.createRevision)
+    if (ifToken !== undefined && ifToken !== tokenBase(tx, etcdName) + owner.createRevision)
       return { state: "changed", holder };
+    if (record.revocable !== true) return { state: "not-revocable", holder, leftMs, others };
     tx.put(owner.key, updateRecord(owner, { revoked: { reason, by } }), { lease: owner.lease });
     return { state: "asked", holder };
   },

@@ -66,8 +66,8 @@ test("[SAG-9] ifMatch tells the failures of a child apart while its sibling runs
   broken = "b";
   assert.equal((await runs.retry("r", { ifMatch })).ok, true);
   await clock.advance(2_000);
-  const late = await runs.compensate("r", { ifMatch });
-  assert.equal(late.ok || late.reason, "changed");
+  for (const late of [await runs.compensate("r", { ifMatch }), await runs.cancel("r", { ifMatch })])
+    assert.equal(late.ok || late.reason, "changed");
   const stuck = { ifMatch: (await runs.get("r"))?.etag };
   broken = "";
   assert.equal((await runs.retry("r", stuck)).ok, true);
@@ -91,14 +91,84 @@ test("[SAG-9] ifMatch tells refused steps apart, and lets a signal or a repeated
     await clock.advance(2_000);
     return (await runs.get("r"))?.etag;
   };
+  const healthy = (await runs.get("r"))?.etag;
   const seen = await signal("first", 0);
   await q.saga(Order).signal("r", "first", 1);
   await clock.advance(5_000);
-  const ifMatch = await signal("second", 0, seen);
+  const ifMatch = await signal("second", 0, healthy);
   const late = await runs.compensate("r", { ifMatch: seen });
   assert.equal(late.ok || late.reason, "changed");
   for (const duplicate of [false, true])
     assert.deepEqual(await runs.skip("r", "c", { ifMatch }), { ok: true, duplicate });
   const other = await runs.skip("r", "c", { ifMatch, result: "another" });
   assert.equal(other.ok || other.reason, "changed");
+});
+
+test("[SAG-9] ifMatch keeps a correction of an item from overwriting another one", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, stop] = [world, new AbortController()];
+  const Order = define.saga("order", { results: { all: z.array(z.string()) } });
+  const plan = steps(Order)
+    .pivot("p", { run: () => {} })
+    .each("all", { items: () => [1], run: () => 7 as never });
+  q.saga(Order).work(plan, { onError: () => {}, signal: stop.signal });
+  const runs = q.saga("order");
+  await runs.start(null, { id: "r" });
+  await clock.advance(1_000);
+  stop.abort();
+  await clock.advance(1_000);
+  const ifMatch = (await runs.get("r"))?.etag;
+  assert.equal((await runs.skip("r", "all", { item: 0, result: "first", ifMatch })).ok, true);
+  const late = await runs.skip("r", "all", { item: 0, result: "second", ifMatch });
+  assert.equal(late.ok || late.reason, "changed");
+});
+
+for (const roundMs of [100, 60_000])
+  test(`[SAG-9] ifMatch spares a refused loop that has recovered, with rounds of ${roundMs} ms`, async () => {
+    await using world = await virtual();
+    const [{ q, clock }, Import] = [world, define.saga("import")];
+    const runs = q.saga(Import);
+    const head = () =>
+      steps(Import)
+        .pivot("p", { run: () => {} })
+        .signal("go");
+    const good = head().repeat("pages", { run: () => clock.sleep(roundMs), until: () => false });
+    let stop = new AbortController();
+    const deploy = async (plan: Parameters<typeof runs.work>[0]): Promise<void> => {
+      stop.abort();
+      await clock.advance(1_000);
+      stop = new AbortController();
+      runs.work(plan, { onError: () => {}, signal: stop.signal });
+      await clock.advance(5_000);
+    };
+    await runs.start(null, { id: "r" });
+    await deploy(good);
+    await deploy(head());
+    await runs.signal("r", "go", null);
+    await clock.advance(2_000);
+    const seen = await runs.get("r");
+    assert.match(seen?.why ?? "", /waits for another worker/);
+    await deploy(good);
+    const ifMatch = seen?.etag;
+    const calls = [runs.skip("r", "pages", { ifMatch }), runs.cancel("r", { ifMatch })];
+    await clock.advance(10_000);
+    for (const late of await Promise.all(calls)) assert.equal(late.ok || late.reason, "changed");
+    assert.equal(
+      (await runs.skip("r", "pages", { ifMatch: (await runs.get("r"))?.etag })).ok,
+      true,
+    );
+    await clock.advance(70_000);
+  });
+
+test("[SAG-9] ifMatch tells a run that has not begun from one that has ended", async () => {
+  await using q = await connect("memory:");
+  const Order = define.saga("order");
+  const runs = q.saga(Order);
+  await runs.start(null, { id: "r" });
+  const ifMatch = (await runs.get("r"))?.etag;
+  runs.work(steps(Order).pivot("charge", { run: () => {} }));
+  await runs.result("r");
+  const late = await runs.delete("r", { ifMatch });
+  assert.equal(late.ok || late.reason, "changed");
+  assert.equal((await runs.delete("r", { ifMatch: (await runs.get("r"))?.etag })).ok, true);
 });

@@ -61,8 +61,8 @@ export function deleteCases(test: QueueTest): void {
     await afterChange();
     await jobs.add("second", { id: "x", replace: true }).then(afterChange);
     assert.equal((await jobs.cancel("x", { ifMatch: seen.at(-1) })).ok, true);
-    const late = await jobs.complete(running?.claimId ?? "");
-    assert.equal(late.ok || late.reason, "cancelled");
+    // The etag belongs to the second job, so the first one goes on.
+    assert.equal((await jobs.complete(running?.claimId ?? "")).ok, true);
     await assert.rejects(jobs.cancel("x", { ifMatch: 1 as never }), { code: "INVALID" });
   });
 

@@ -29,6 +29,13 @@ for (const variant of variants) {
       assert.ok(!refusal.ok);
       assert.equal(refusal.reason, "not-revocable");
       assert.match(refusal.why, /^ann@.* did not acquire it as revocable: restart that process/);
+      for (const [ifToken, reason] of [
+        [0, "changed"],
+        [irrevocable.token, "not-revocable"],
+      ] as const) {
+        const reply = await b.lock("asked").revoke({ reason: "x", ifToken });
+        assert.equal(reply.ok || reply.reason, reason);
+      }
       assert.equal(irrevocable.signal.aborted, false);
       await irrevocable.release();
       const held = await a.lock("asked").acquire({ revocable: true });
