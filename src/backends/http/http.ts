@@ -195,7 +195,7 @@ class Http implements keyspace.Keyspace {
     if (typeof body !== "string") return { kind: "failed", failure: body };
     state.sent = true;
     const isLatest = showsLatest(request);
-    return await this.#link.ask(body, signal, { isLatest, silenceMs: SILENCE_MS });
+    return await this.#link.call(body, signal, { isLatest, silenceMs: SILENCE_MS });
   }
 
   async run<A, R>(

@@ -31,7 +31,7 @@ const HELLO_MS = 5_000;
 const LOOK_MS = 100;
 /** At first, a probe goes on for this long after the last caller has left. It delays the process's exit. */
 const LINGER_MS = 250;
-/** Abandoned calls start an outage once they have waited this long in all, and no message has arrived. */
+/** An abandoned call starts an outage if no message has arrived for this long while it waited. */
 const SILENCE_MS = 2_000;
 
 export interface LinkOptions {
@@ -60,9 +60,10 @@ export class Link {
   #state: WireState = "connected";
   #error: QuorateError | undefined;
   #nextHelloAt = 0;
-  /** How long abandoned calls have waited since the last message, counted up to `until`. */
-  #silence = { ms: 0, until: -Infinity };
-  /** When a caller last waited for the outage to end. */
+  #receivedAt = -Infinity;
+  /** How many requests of `ask` have had a reply. */
+  #replies = 0;
+  /** When a caller last waited for a connection. */
   #awaitedAt = 0;
   /** Doubles with each abandoned probe, because a new connection can take longer than any call waits. */
   #lingerMs = LINGER_MS;
@@ -137,14 +138,28 @@ export class Link {
     let first: Received | undefined;
     // Read to the end, so that the connection can be used again.
     for await (const message of this.exchange(body, signal, options)) first ??= message;
-    if (first !== undefined) return first;
+    if (first !== undefined) {
+      if (first.kind !== "lost") this.#replies++;
+      return first;
+    }
     if (signal?.aborted !== true) return this.#lose(brokenRequest(label, "the response ended"));
-    // Short calls add up. Each closes its new connection too early, and only a probe outlasts them.
-    const until = clock.monotonicMs();
-    const ms = this.#silence.ms + until - Math.max(sentAt, this.#silence.until);
-    this.#silence = { ms, until };
-    const failure = brokenRequest(label, `silent for ${Math.round(ms)} ms`);
-    return Math.round(ms) >= SILENCE_MS ? this.#lose(failure) : { kind: "lost", failure };
+    const silentMs = Math.round(clock.monotonicMs() - Math.max(sentAt, this.#receivedAt));
+    const failure = brokenRequest(label, `silent for ${silentMs} ms`);
+    return silentMs >= SILENCE_MS ? this.#lose(failure) : { kind: "lost", failure };
+  }
+
+  /**
+   * Posts the body of a call, like `ask`. A call that gives up closes its connection, perhaps before it
+   * is open. So if no call has had a reply meanwhile, a probe opens one for the next call.
+   */
+  async call(body: string, signal: AbortSignal, options: ExchangeOptions): Promise<Received> {
+    const before = this.#replies;
+    const reply = await this.ask(body, signal, options);
+    const isCold = (): boolean => this.#state === "connected" && this.#replies === before;
+    if (!signal.aborted || !isCold()) return reply;
+    this.#awaitedAt = this.#options.clock.monotonicMs();
+    if (this.#awaitedAt >= this.#nextHelloAt) void this.#probe(signal, isCold);
+    return reply;
   }
 
   hello(signal: AbortSignal | undefined): Promise<Received> {
@@ -161,35 +176,36 @@ export class Link {
         await sleep(clock, Math.min(waitMs, LOOK_MS), signal);
         continue;
       }
-      this.#planHello();
       // The probe outlives its caller. Otherwise callers that keep giving up would prolong the outage.
       await new Promise((resolve) => {
         const stopListening = onAbort(signal, () => resolve(undefined));
-        void this.#probe(signal).finally(stopListening).then(resolve);
+        const isOut = (): boolean => this.#state === "suspended";
+        void this.#probe(signal, isOut).finally(stopListening).then(resolve);
       });
     }
   }
 
   /**
-   * Sends `hello`, and aborts it once the outage has ended or no caller waits. It polls for both,
+   * Sends `hello`, and aborts it once `isWanted` returns false or no caller waits. It polls for both,
    * because no other caller may touch its request (I2).
    */
-  async #probe(caller: AbortSignal): Promise<void> {
-    const { clock } = this.#options;
+  async #probe(caller: AbortSignal, isWanted: () => boolean): Promise<void> {
+    this.#planHello();
+    const [{ clock }, before] = [this.#options, this.#replies];
     const request = new AbortController();
     const endsAt = clock.monotonicMs() + HELLO_MS;
     const look = (): void => {
       const now = clock.monotonicMs();
       if (!caller.aborted) this.#awaitedAt = now;
-      const isNeeded = this.#state === "suspended" && now - this.#awaitedAt < this.#lingerMs;
+      const isNeeded = isWanted() && now - this.#awaitedAt < this.#lingerMs;
       if (isNeeded && now < endsAt) return void (stopLooking = clock.after(LOOK_MS, look));
-      if (!isNeeded) this.#lingerMs *= 2;
+      if (!isNeeded && isWanted()) this.#lingerMs *= 2;
       request.abort();
     };
     let stopLooking = clock.after(LOOK_MS, look);
     const stopListening = onAbort(this.#closing.signal, () => request.abort());
     await this.ask(encodeBody({ kind: "hello" }), request.signal);
-    if (this.#state === "connected") this.#lingerMs = LINGER_MS;
+    if (this.#replies > before) this.#lingerMs = LINGER_MS;
     stopLooking();
     stopListening();
   }
@@ -220,7 +236,7 @@ export class Link {
   #receive(message: ServerMessage): Received {
     if (message.kind === "failed" && message.failure.code === "SHUTDOWN")
       return this.#lose({ ...message.failure, code: "UNAVAILABLE", object: this.#options.label });
-    this.#silence = { ms: 0, until: this.#options.clock.monotonicMs() };
+    this.#receivedAt = this.#options.clock.monotonicMs();
     // A proxy may pass `hello` and fail every call. The pauses must then go on growing.
     if (message.kind !== "hello") this.#backoff.reset();
     this.#error = undefined;

@@ -48,7 +48,7 @@ async function connected(post: HttpPost) {
     do await setImmediate();
     while (clock.step(untilMs));
   };
-  return { keyspace, sent, runUntil };
+  return { keyspace, sent, clock, runUntil };
 }
 
 const OUTAGES: Readonly<Record<string, HttpPost>> = {
@@ -150,18 +150,34 @@ test("[HTB-3] a slow probe ends an outage, although the calls are sparse and imp
   assert.equal(states.slice(states.indexOf("suspended")).includes("connected"), true);
 });
 
-test("[HTB-3] short calls begin an outage once they have waited in vain for 2 s in all", async () => {
-  const link = await connected((_, signal) => hang(signal));
+/** Makes a call every 400 ms for 8 s, which gives up after 300 ms. Returns the states of the connection. */
+async function callImpatiently(link: Awaited<ReturnType<typeof connected>>): Promise<string[]> {
   const states: string[] = [];
   link.keyspace.observe((state) => states.push(state));
-  const after: (string | undefined)[] = [];
-  for (let at = 0; at < 4_000; at += 1_000) {
-    // Concurrent calls count once.
-    const reads = [1, 2, 3].map(() =>
-      failsWith(link.keyspace.call({ kind: "range", key }, { timeoutMs: 600 }), "TIMEOUT"),
-    );
-    await Promise.all([...reads, link.runUntil(at + 1_000)]);
-    after.push(states.at(-1));
+  for (let at = 400; at <= 8_000; at += 400) {
+    const read = link.keyspace.call({ kind: "range", key }, { timeoutMs: 300 });
+    await Promise.all([failsWith(read, "TIMEOUT"), link.runUntil(at)]);
   }
-  assert.deepEqual(after, ["connected", "connected", "connected", "suspended"]);
+  return states;
+}
+
+test("[HTB-3] a probe opens the connection that short calls cannot wait for, without an outage", async () => {
+  let opened = 0;
+  const link = await connected(async (_, signal) => {
+    if (link.sent.at(-1)?.kind !== "hello") return await hang(signal);
+    await Promise.race([hang(signal), new Promise<void>((go) => link.clock.after(600, go))]);
+    opened++;
+    return await reply(HELLO);
+  });
+  assert.deepEqual(await callImpatiently(link), ["connected"]);
+  assert.notEqual(opened, 0);
+  await link.runUntil(10_000);
+  const { length } = link.sent;
+  await link.runUntil(60_000);
+  assert.equal(link.sent.length, length, "an idle client is silent");
+});
+
+test("[HTB-3] short calls notice a handler that hangs", async () => {
+  const link = await connected((_, signal) => hang(signal));
+  assert.deepEqual(await callImpatiently(link), ["connected", "suspended"]);
 });

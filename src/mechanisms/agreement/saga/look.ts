@@ -44,7 +44,7 @@ export function look(runs: Runs, id: string, run: Run): FoundRun {
  * Identifies a run and its present trouble: its failed steps, its stuck children and a job that the
  * workers refuse. After a `~` follows its progress, because an operator can also skip a healthy loop.
  */
-export function etagOf({ run, jobs = [] }: FoundRun): string {
+export function etagOf({ run, jobs = [], items = [] }: FoundRun): string {
   const [action, stuckChild] = run.cause
     ? (["undo", "compensation-failed"] as const)
     : (["run", "needs-attention"] as const);
@@ -58,13 +58,19 @@ export function etagOf({ run, jobs = [] }: FoundRun): string {
     if (!isActive(step)) continue;
     const { hasChildren, counts, stuckChildren = 0, corrections = 0 } = step.items ?? {};
     progress.push(action, index, corrections);
-    if (hasChildren && counts?.[stuckChild]) trouble.push("child", index, stuckChildren);
+    const count = hasChildren ? counts?.[stuckChild] : 0;
+    // A decision about a stuck child also covers the children that have failed for good.
+    if (count) trouble.push("child", index, stuckChildren, count, counts?.failed ?? 0);
   }
   // A job keeps `refusedAt` while a worker that accepts it runs it.
   const refused = jobs.find(
     ({ state, tries }) => state !== "running" && tries.refusedAt !== undefined,
   );
-  if (refused !== undefined) trouble.push("refused", refused.name);
+  if (refused !== undefined) {
+    // Refusals add to neither count, so these show whether the code has run between two of them.
+    const work = [...run.steps, ...items].find(({ job }) => job === refused.name);
+    trouble.push("refused", refused.name, work?.claims ?? 0, refused.tries.count);
+  }
   return `${[run.nonce, ...trouble].join("-")}~${progress.join("-")}`;
 }
 

@@ -172,3 +172,74 @@ test("[SAG-9] ifMatch tells a run that has not begun from one that has ended", a
   assert.equal(late.ok || late.reason, "changed");
   assert.equal((await runs.delete("r", { ifMatch: (await runs.get("r"))?.etag })).ok, true);
 });
+
+test("[SAG-9] ifMatch tells two refusals of a step apart if it has run in between", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const [Old, New] = [define.saga("order", { input: z.never() }), define.saga("order")];
+  const runs = q.saga(New);
+  let charges = 0;
+  const charge = (): never => {
+    throw new Error(`the reply to charge ${++charges} is lost`);
+  };
+  const workUntil = async (definition: typeof New, isDone: (why: string) => boolean) => {
+    const stop = new AbortController();
+    const plan = steps(definition).signal("go").pivot("pay", { run: charge });
+    q.saga(definition).work(plan, { onError: () => {}, signal: stop.signal });
+    while (!isDone((await runs.get("r"))?.why ?? "")) await clock.advance(50);
+    stop.abort();
+    await clock.advance(100);
+    return (await runs.get("r"))?.etag;
+  };
+  const refuse = () => workUntil(Old as never, (why) => why.includes("another worker"));
+  await runs.start(1, { id: "r" });
+  await workUntil(New, (why) => why.includes("the signal go"));
+  await runs.signal("r", "go", null);
+  const ifMatch = await refuse();
+  await workUntil(New, () => charges > 0);
+  await refuse();
+  const late = await runs.compensate("r", { ifMatch });
+  assert.equal(late.ok || late.reason, "changed");
+});
+
+test("[SAG-9] ifMatch notices the final failure of a child, and the repair of one of two", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, quiet] = [world, { onError: () => {}, concurrency: 4 }];
+  const [Child, Parent] = [define.saga<number>("child"), define.saga("parent")];
+  const fail = (): never => {
+    throw new JobError("down", { retry: false });
+  };
+  // Children 0 and 1 get stuck, 2 fails for good after 5 s, and 3 goes on for 20 s.
+  const first = async ({ input }: { input: number }): Promise<void> => {
+    if (input > 1) await clock.sleep(input === 2 ? 5_000 : 20_000).then(fail);
+  };
+  q.saga(Child).work(
+    steps(Child)
+      .step("a", { run: first })
+      .pivot("p", { run: () => {} })
+      .step("b", { run: fail }),
+    quiet,
+  );
+  const runs = q.saga(Parent);
+  const all = { saga: Child, items: () => [0, 1, 2, 3], concurrency: 4 };
+  runs.work(
+    steps(Parent)
+      .pivot("p", { run: () => {} })
+      .each("all", { ...all, input: ({ item }) => item }),
+    quiet,
+  );
+  await runs.start(null, { id: "r" });
+  await clock.advance(2_000);
+  const repair = async (): Promise<void> => {
+    const [stuck] = await take(q.saga(Child).list({ state: "needs-attention" }));
+    await q.saga(Child).skip(stuck?.id ?? "", "b");
+  };
+  for (const change of [repair, () => clock.advance(5_000)]) {
+    const ifMatch = (await runs.get("r"))?.etag;
+    await change();
+    await clock.advance(500);
+    const late = await runs.skip("r", "all", { ifMatch });
+    assert.equal(late.ok || late.reason, "changed");
+  }
+  await clock.advance(30_000);
+});
