@@ -32,6 +32,13 @@ export function overlaps(open: OpenTab): void {
     return { q, tab, heldCall, calls, base: `${server.clientUrls[0]}/` };
   }
 
+  /** Returns a tab whose dialogs foresee no refusal. One that saw a change would disable its button. */
+  async function setUpWithoutChecks(t: TestContext) {
+    const all = await setUp(t, "queue/pause");
+    await all.tab.page.route("**/v1/check*", (route) => route.fulfill(BUSY));
+    return all;
+  }
+
   test("[CONSOLE-12] a late outcome waits until the open form is finished", async (t) => {
     const { q, tab, base, heldCall } = await setUp(t, "queue/pause");
     await tab.show(base, ["#/queue?name=a", "Pause"]);
@@ -194,7 +201,7 @@ export function overlaps(open: OpenTab): void {
   });
 
   test("[CONSOLE-12] a question about a job does not apply to a later job with its number", async (t) => {
-    const { q, tab, base } = await setUp(t, "queue/pause");
+    const { q, tab, base } = await setUpWithoutChecks(t);
     await tab.show(base, ["#/queue?name=a&state=ready", "Select these"]);
     for (const name of ["Select these", "Cancel 1"]) await tab.button(name).click();
     // A store that has lost its writes numbers the jobs from the start.
@@ -206,7 +213,7 @@ export function overlaps(open: OpenTab): void {
   });
 
   test("[CONSOLE-12] deleting a failed message does not cancel it after someone has retried it", async (t) => {
-    const { q, tab, base } = await setUp(t, "queue/pause");
+    const { q, tab, base } = await setUpWithoutChecks(t);
     const outbox = q.outbox("mail");
     await outbox.publish(1, { id: "m" });
     const [job] = (await outbox.claim()).messages;
@@ -220,7 +227,7 @@ export function overlaps(open: OpenTab): void {
   });
 
   test("[CONSOLE-12] cancelling selected jobs spares one that has started since", async (t) => {
-    const { q, tab, base } = await setUp(t, "queue/pause");
+    const { q, tab, base } = await setUpWithoutChecks(t);
     await q.queue("a").add(2);
     await tab.show(base, ["#/queue?name=a&state=ready", "Select these"]);
     for (const name of ["Select these", "Cancel 2"]) await tab.button(name).click();
