@@ -34,7 +34,7 @@ describe("locks, semaphores and elections from a shell", () => {
   test("[SEL-38] `lock NAME revoke` takes --if-token, and checks its value", async () => {
     await shell.run("quorate lock leased --hold 1h");
     const revoke = "quorate lock leased revoke --reason x --if-token";
-    assert.match((await shell.run(`${revoke} 1`)).stderr, /revocable/);
+    assert.match((await shell.run(`${revoke} 1`)).stderr, /with another token/);
     assert.match((await shell.run(`${revoke} one`)).stderr, /INVALID.*--if-token/);
   });
 
