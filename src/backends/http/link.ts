@@ -63,6 +63,8 @@ export class Link {
   #receivedAt = -Infinity;
   /** How many requests of `ask` have had a reply. */
   #replies = 0;
+  /** Until when a probe opens a connection outside an outage. It is a time, because a runtime may drop the probe (I2). */
+  #opensUntil = 0;
   /** When a caller last waited for a connection. */
   #awaitedAt = 0;
   /** Doubles with each abandoned probe, because a new connection can take longer than any call waits. */
@@ -158,7 +160,9 @@ export class Link {
     const isCold = (): boolean => this.#state === "connected" && this.#replies === before;
     if (!signal.aborted || !isCold()) return reply;
     this.#awaitedAt = this.#options.clock.monotonicMs();
-    if (this.#awaitedAt >= this.#nextHelloAt) void this.#probe(signal, isCold);
+    if (this.#awaitedAt < Math.max(this.#nextHelloAt, this.#opensUntil)) return reply;
+    this.#opensUntil = this.#awaitedAt + HELLO_MS + LOOK_MS;
+    void this.#probe(signal, isCold).then(() => (this.#opensUntil = 0));
     return reply;
   }
 
@@ -193,12 +197,16 @@ export class Link {
     this.#planHello();
     const [{ clock }, before] = [this.#options, this.#replies];
     const request = new AbortController();
-    const endsAt = clock.monotonicMs() + HELLO_MS;
+    let [lookedAt, wasLate] = [clock.monotonicMs(), false];
+    const endsAt = lookedAt + HELLO_MS;
     const look = (): void => {
       const now = clock.monotonicMs();
+      // After a pause of this process, the reply may have arrived unread. So it gets one more look.
+      [lookedAt, wasLate] = [now, !wasLate && now - lookedAt > LINGER_MS];
       if (!caller.aborted) this.#awaitedAt = now;
       const isNeeded = isWanted() && now - this.#awaitedAt < this.#lingerMs;
-      if (isNeeded && now < endsAt) return void (stopLooking = clock.after(LOOK_MS, look));
+      if (wasLate || (isNeeded && now < endsAt))
+        return void (stopLooking = clock.after(LOOK_MS, look));
       if (!isNeeded && isWanted()) this.#lingerMs *= 2;
       request.abort();
     };

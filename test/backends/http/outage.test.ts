@@ -181,3 +181,44 @@ test("[HTB-3] short calls notice a handler that hangs", async () => {
   const link = await connected((_, signal) => hang(signal));
   assert.deepEqual(await callImpatiently(link), ["connected", "suspended"]);
 });
+
+test("[HTB-3] one probe at a time opens a connection, although a watch keeps resetting the pauses", async () => {
+  let [open, openMax] = [0, 0];
+  const link = await connected(async (_, signal) => {
+    const { kind } = link.sent.at(-1) ?? {};
+    async function* body(): AsyncGenerator<string> {
+      for (;;) {
+        yield wire.encodeEvent({ kind: "started", revision: 1 });
+        await new Promise<void>((go) => link.clock.after(100, go));
+      }
+    }
+    if (kind === "watch") return { status: 200, type: wire.EVENT_STREAM, body: body() };
+    if (kind === "hello") openMax = Math.max(openMax, ++open);
+    return await hang(signal).finally(() => (open -= Number(kind === "hello")));
+  });
+  link.keyspace.watch({ key });
+  await callImpatiently(link);
+  assert.equal(openMax, 1);
+});
+
+test("[HTB-3] a pause of the process during a probe is no outage", async () => {
+  let answer = (): void => {};
+  const link = await connected((_, signal) => {
+    if (link.sent.at(-1)?.kind !== "hello") return hang(signal);
+    const answered = new Promise<void>((go) => (answer = go));
+    return Promise.race([hang(signal), answered.then(() => reply(HELLO))]);
+  });
+  const states: string[] = [];
+  link.keyspace.observe((state) => states.push(state));
+  const read = link.keyspace.call({ kind: "range", key }, { timeoutMs: 50 });
+  await Promise.all([failsWith(read, "TIMEOUT"), link.runUntil(60)]);
+  // After a pause, the timers that are due run before the reply is read.
+  const { clock } = link;
+  const now = clock.monotonicMs.bind(clock);
+  clock.monotonicMs = () => now() + 2_500;
+  clock.step(160);
+  await setImmediate();
+  answer();
+  await link.runUntil(4_000);
+  assert.deepEqual([states, link.sent.at(-1)?.kind], [["connected"], "hello"]);
+});

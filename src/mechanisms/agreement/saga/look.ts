@@ -55,12 +55,13 @@ export function etagOf({ run, jobs = [], items = [] }: FoundRun): string {
     : [];
   const progress: (string | number)[] = run.endedAt === undefined ? [] : [run.state];
   for (const [index, step] of run.steps.entries()) {
-    if (!isActive(step)) continue;
-    const { hasChildren, counts, stuckChildren = 0, corrections = 0 } = step.items ?? {};
-    progress.push(action, index, corrections);
+    const { hasChildren, collects, counts, stuckChildren = 0, corrections = 0 } = step.items ?? {};
+    if (isActive(step)) progress.push(action, index, corrections);
+    else if (!stuck.includes(step)) continue;
     const count = hasChildren ? counts?.[stuckChild] : 0;
-    // A decision about a stuck child also covers the children that have failed for good.
-    if (count) trouble.push("child", index, stuckChildren, count, counts?.failed ?? 0);
+    // A decision about a stuck child also covers the failed children, unless the step collects them.
+    const failed = collects ? 0 : (counts?.failed ?? 0);
+    if (count) trouble.push("child", index, stuckChildren, count, failed);
   }
   // A job keeps `refusedAt` while a worker that accepts it runs it.
   const refused = jobs.find(

@@ -243,3 +243,48 @@ test("[SAG-9] ifMatch notices the final failure of a child, and the repair of on
   }
   await clock.advance(30_000);
 });
+
+test("[SAG-9] ifMatch ignores collected failures, and notices the partial repair of a child", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, quiet] = [world, { onError: () => {}, concurrency: 4 }];
+  const [Child, Parent] = [define.saga<number>("child"), define.saga("parent")];
+  const fail = (): never => {
+    throw new JobError("down", { retry: false });
+  };
+  // Child 0 gets stuck. The others fail for good, 5 s apart.
+  const first = async ({ input }: { input: number }): Promise<void> => {
+    if (input > 0) await clock.sleep(input * 5_000).then(fail);
+  };
+  q.saga(Child).work(
+    steps(Child)
+      .step("a", { run: first })
+      .pivot("p", { run: () => {} })
+      .parallel({ x: { run: fail }, y: { run: fail } }),
+    quiet,
+  );
+  const runs = q.saga(Parent);
+  const all = {
+    saga: Child,
+    items: () => [0, 1, 2],
+    concurrency: 3,
+    onFailure: "collect" as const,
+  };
+  runs.work(
+    steps(Parent)
+      .pivot("p", { run: () => {} })
+      .each("all", { ...all, input: ({ item }) => item }),
+    quiet,
+  );
+  await runs.start(null, { id: "r" });
+  await clock.advance(2_000);
+  const seen = { ifMatch: (await runs.get("r"))?.etag };
+  await clock.advance(5_000);
+  assert.equal((await runs.retry("r", seen)).ok, true);
+  await clock.advance(10_000);
+  const ifMatch = (await runs.get("r"))?.etag;
+  const [stuck] = await take(q.saga(Child).list({ state: "needs-attention" }));
+  await q.saga(Child).skip(stuck?.id ?? "", "x");
+  await clock.advance(500);
+  const late = await runs.compensate("r", { ifMatch });
+  assert.equal(late.ok || late.reason, "changed");
+});
