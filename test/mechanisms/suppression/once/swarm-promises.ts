@@ -10,6 +10,7 @@ export interface Call {
   readonly beganAt: number;
   /** The result that was confirmed when the call began. */
   readonly known: Result | undefined;
+  hasTx?: boolean;
   attempt?: Attempt;
   endedAt?: number;
   /** What happened to its process while the call was open. */
@@ -115,6 +116,10 @@ export class KeyHistory {
     const undone = this.attempts.findLast(
       (each) => each.outcome === "undone" && each.effectKey === last.effectKey,
     );
+    // Such a call may have read `effectKey`, although its process did not live to get the reply.
+    const mayBeUndone = this.calls.some(
+      ({ hasTx, attempt, faults }) => hasTx === true && attempt === undefined && faults.size > 0,
+    );
     if (undone !== undefined)
       world.check(
         "effect-key-stays",
@@ -122,7 +127,11 @@ export class KeyHistory {
         what,
       );
     else if (last.outcome === "forgot" && last.number === 1)
-      world.check("forget-changes-effect-key", !isSame && next.number <= 1 + unseen, what);
+      world.check(
+        "forget-changes-effect-key",
+        (!isSame || mayBeUndone) && next.number <= 1 + unseen,
+        what,
+      );
     if (last.outcome !== "threw") return;
     const skipped = next.number - last.number - 1;
     world.check("attempts-are-counted", skipped >= 0 && skipped <= unseen, what);

@@ -268,6 +268,7 @@ class Run {
     const { payload, waitMs } = options;
     const transaction =
       options.tx && this.#policy.onUnknown === "rerun" ? world.transaction : undefined;
+    call.hasTx = transaction !== undefined;
     let [isOpen, isIntact] = [true, () => true];
     const work = async ({
       effectKey: given,
