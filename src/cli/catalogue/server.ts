@@ -67,7 +67,7 @@ With --backend, the server stores nothing. It serves the HTTP protocol over your
         "quorate serve",
         "quorate serve --listen 127.0.0.1:12378 --data-dir ./data --history-keep 1h",
         "quorate serve --backend postgres://app@127.0.0.1/app --token-file ./tokens.json",
-        "quorate serve --name m4 --learner --join quorate://127.0.0.1:2379 --listen 127.0.0.1:42379 --peer-listen 127.0.0.1:42380 --data-dir ./m4",
+        "quorate serve --name m4 --learner --join quorate://127.0.0.1:2379 --listen 127.0.0.1:2679 --peer-listen 127.0.0.1:2680 --data-dir ./m4",
       ],
       load: async () => (await import("../commands/serve.ts")).run,
     },
