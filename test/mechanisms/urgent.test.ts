@@ -4,8 +4,7 @@ import { test } from "node:test";
 import { optimistic } from "../../src/backends/optimistic/pump.ts";
 import type { Bytes } from "../../src/base/bytes.ts";
 import { fail } from "../../src/base/errors.ts";
-import { Limiter } from "../../src/base/limiter.ts";
-import type { CallOptions, Keyspace } from "../../src/contract/keyspace.ts";
+import type { Keyspace } from "../../src/contract/keyspace.ts";
 import { procedure } from "../../src/contract/procedure.ts";
 import { saga } from "../../src/mechanisms/agreement/saga/saga.ts";
 import { twoPhase } from "../../src/mechanisms/agreement/two-phase/two-phase.ts";
@@ -16,7 +15,6 @@ import { topic } from "../../src/mechanisms/ordering/topic/topic.ts";
 import { dispatch } from "../../src/mechanisms/selection/dispatch/dispatch.ts";
 import { inventory } from "../../src/mechanisms/selection/inventory/inventory.ts";
 import { lock } from "../../src/mechanisms/selection/lock/lock.ts";
-import { semaphore } from "../../src/mechanisms/selection/semaphore/semaphore.ts";
 import { waitingRoom } from "../../src/mechanisms/selection/waiting-room/waiting-room.ts";
 import { once } from "../../src/mechanisms/suppression/once/once.ts";
 import { define, steps } from "../../src/sdk/index.ts";
@@ -139,95 +137,6 @@ for (const flood of ["finish", "extend"] as const)
     await clock.runUntil(Promise.all([...calls, ...running]));
     assert.deepEqual([lost.length, lost.filter(Boolean).length], [400, 0]);
   });
-
-/** Returns a connection that runs 1,024 procedures at a time in their order, and takes 1 s for each. */
-function narrow({ q, clock }: Virtual) {
-  const limiter = new Limiter(1_024, q.commitment.clock);
-  return wrapped(q, (inner) => ({
-    run: (...all) => limiter.run("x", {}, () => clock.sleep(1_000).then(() => inner.run(...all))),
-  }));
-}
-
-for (const [what, target] of [
-  ["one lease", () => ["busy", "id"]],
-  ["one lock", (at) => ["busy", `${at}`]],
-  ["many locks", (at) => [`busy-${at}`, "id"]],
-] satisfies [string, (at: number) => [string, string]][])
-  test(`[PROC-URGENT] a flood of extendLease on ${what} delays no other lease or release`, async () => {
-    await using world = await virtual();
-    const [{ clock }, on] = [world, narrow(world)];
-    const lease = await world.q.semaphore("s", { permits: 1 }).lease({ ttlMs: 2_500 });
-    const held = await clock.runUntil(lock(on, "held").acquire());
-    assert.ok(
-      lease.ok && (await world.q.semaphore("s", { permits: 1 }).extendLease(lease.id, 2_500)).ok,
-    );
-    const flood = Array.from({ length: 4_000 }, (_, at) => {
-      const [name, id] = target(at);
-      return lock(on, name).extendLease(id, 1_000);
-    });
-    const extending = semaphore(on, "s", { permits: 1 }).extendLease(lease.id, 5_000);
-    const releasing = held.release();
-    await clock.advance(1_500);
-    assert.ok((await world.q.lock("held").tryAcquire()).ok);
-    assert.ok((await clock.runUntil(extending)).ok);
-    await clock.runUntil(Promise.all([releasing, ...flood]));
-  });
-
-test("[PROC-URGENT] a lease call that ends while it waits for its turn is definite, and is never sent", async () => {
-  await using world = await virtual();
-  const [{ clock }, on, abort] = [world, narrow(world), new AbortController()];
-  const lease = await world.q.lock("a").lease({ ttlMs: 60_000 });
-  assert.ok(lease.ok);
-  const flood = Array.from({ length: 900 }, () => lock(on, "busy").extendLease("id", 1_000));
-  const release = (call: CallOptions, code: string) =>
-    assert.rejects(lock(on, "a").releaseLease(lease.id, call), { code, outcome: "definite" });
-  const ended = [
-    release({ timeoutMs: 500 }, "TIMEOUT"),
-    release({ timeoutMs: 1_100 }, "TIMEOUT"),
-    release({ signal: abort.signal }, "ABORTED"),
-  ];
-  abort.abort();
-  await clock.runUntil(Promise.all([...flood, ...ended]));
-  await clock.advance(2_000);
-  assert.ok((await clock.runUntil(lock(on, "a").releaseLease(lease.id))).ok);
-});
-
-test("[PROC-URGENT] a flood of an inventory's extend delays neither a sale nor another hold's extension", async () => {
-  await using world = await virtual();
-  const direct = world.q.inventory("seats");
-  await direct.stock(3);
-  const [busy, other] = [await direct.hold(1, { for: "a" }), await direct.hold(1, { for: "b" })];
-  assert.ok(busy.ok && other.ok);
-  const [seats, soon] = [inventory(distant(world, 200), "seats"), { timeoutMs: 1_500 }];
-  const flood = Array.from({ length: 3_000 }, () => seats.extend(busy.id));
-  const sale = async (): Promise<boolean[]> => [
-    (await seats.extend(other.id, soon)).ok,
-    (await seats.confirm(other.id, { key: "payment", ...soon })).ok,
-    (await seats.hold(1, { for: "c", ...soon })).ok,
-  ];
-  assert.deepEqual(await world.clock.runUntil(sale()), [true, true, true]);
-  await world.clock.runUntil(Promise.all(flood));
-});
-
-test("[PROC-URGENT] the extensions of an inventory fill whole batches", async () => {
-  await using world = await virtual();
-  const seats = inventory(distant(world, 200), "seats");
-  await world.q.inventory("seats").stock(1);
-  const hold = await world.q.inventory("seats").hold(1, { for: "a" });
-  assert.ok(hold.ok);
-  const calls = Array.from({ length: 1_280 }, () => seats.extend(hold.id, { timeoutMs: 3_000 }));
-  assert.ok((await world.clock.runUntil(Promise.all(calls))).every(({ ok }) => ok));
-});
-
-test("[PROC-URGENT] a flood of releaseLease on many locks delays no extension", async () => {
-  await using world = await virtual();
-  const [{ clock }, on] = [world, narrow(world)];
-  const lease = await world.q.lock("a").lease({ ttlMs: 2_500 });
-  assert.ok(lease.ok);
-  const flood = Array.from({ length: 4_000 }, (_, at) => lock(on, `${at}`).releaseLease("id"));
-  assert.ok((await clock.runUntil(lock(on, "a").extendLease(lease.id, 5_000))).ok);
-  await clock.runUntil(Promise.all(flood));
-});
 
 test("[PROC-URGENT] the turns of many busy workers starve no outcome", async () => {
   await using world = await virtual();

@@ -190,32 +190,3 @@ test("[WRK-3] a commit whose reply is lost costs no other call its claim", OPTIO
     assert.deepEqual([swallowed > 0, signal.aborted], [true, false]);
   });
 });
-
-for (const [what, commits] of [
-  ["its connection", ["a result"]],
-  ["its connection and then the spare one", ["a result", '"until"']],
-] as const)
-  test(`[PROC-SPARE] an outcome keeps its claim if ${what} dies silently`, OPTIONS, async (t) => {
-    const server = await startEtcd();
-    t.after(() => server.stop());
-    const proxy = await TcpProxy.start(`etcd://${server.endpoint}`);
-    t.after(() => proxy.close());
-    await using other = await connect(`etcd://${server.endpoint}`);
-    await using q = await connect(proxy.url);
-    const kept = { keepResultMs: 60_000 };
-    const [jobs, others] = [q.queue("q", kept), other.queue("q", kept)];
-    await others.add(0);
-    const [job] = (await jobs.claim()).jobs;
-    assert.ok(job);
-    const toDrop: string[] = [...commits];
-    proxy.onSent = (text) =>
-      toDrop[0] !== undefined && text.includes(toDrop[0]) && toDrop.shift() ? "drop" : undefined;
-    const complete = () => jobs.complete(job.claimId, { result: "a result" });
-    const [taken] = await Promise.all([
-      others.claim({ waitMs: 12_000 }),
-      assert.rejects(complete(), { outcome: "indefinite" }),
-    ]);
-    assert.deepEqual(taken.jobs, []);
-    assert.deepEqual(toDrop, []);
-    assert.ok((await complete()).ok);
-  });

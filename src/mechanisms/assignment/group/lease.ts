@@ -7,7 +7,6 @@ import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { keepClaim } from "../../kit/keep-claim.ts";
 import { finishBeforeClose, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import * as is from "../../kit/schema.ts";
 import type { FencingToken } from "../../kit/token.ts";
@@ -119,10 +118,7 @@ export function groupLeases(on: PrimitiveObject, count: Partitioning["count"]): 
         throw on.invalidValue("released", options.released, remedy);
       }
       const ended = released.map(({ partition, token }) => [String(partition), token] as const);
-      const keep = { prefix: on.prefix, id, intent: "keep", ended: [], ttlMs } as const;
-      return await keepClaim(on, id, run({ id, intent: "stay", ended, ttlMs }, options), (call) =>
-        on.urgent.run(leaseStep, keep, call).then(() => undefined),
-      );
+      return await run({ id, intent: "stay", ended, ttlMs }, options);
     },
     releaseLease: async (id, options = {}) => {
       requireCallOptions(on.object, options, {});

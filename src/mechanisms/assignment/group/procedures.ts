@@ -5,7 +5,6 @@
  * - I1 A member with a deadline has exactly one record in the deadline index, which deletes it.
  * - I2 The calls of a lease never change a member that has a session.
  */
-import { must } from "../../../base/assert.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { YEAR_MS } from "../../kit/arguments.ts";
 import { byPrefix, deadlineProcedure, lockProcedure, procedure } from "../../kit/procedure.ts";
@@ -35,8 +34,7 @@ const leaseStepSchema = is.shape({
   id,
   profile,
   ended,
-  /** `keep` only lengthens the lease, and has no result. */
-  intent: is.oneOf("join", "stay", "leave", "keep"),
+  intent: is.oneOf("join", "stay", "leave"),
   /** How long the member lasts from now. */
   ttlMs: is.integerBetween(1, YEAR_MS),
 });
@@ -55,19 +53,13 @@ export const leaseStep: Procedure<LeaseStep, { readonly lease?: LeaseStepped }> 
     if (kv === undefined ? args.intent !== "join" : kv.lease !== 0n) return {};
     const stored =
       kv && (args.intent === "leave" ? memberRecord.read(kv) : memberRecord.decode(kv));
-    const [{ intent }, expiresAt] = [args, Math.ceil(tx.now + args.ttlMs)];
-    if (intent === "keep" && (stored?.expiresAt ?? Infinity) >= expiresAt) return {};
+    const expiresAt = Math.ceil(tx.now + args.ttlMs);
     if (stored?.expiresAt !== undefined) {
       if (stored.expiresAt <= tx.now) return {};
       tx.cancelDeadline(stored.expiresAt, key);
     }
     const member = { prefix: args.prefix, id: args.id };
-    if (intent === "keep") {
-      tx.put(key, memberRecord.encode({ ...must(stored, "the member"), expiresAt }));
-      tx.setDeadline(expiresAt, key, expire, member);
-      return {};
-    }
-    const stepped = stepMember(tx, { ...args, intent }, { plan: assignPartitions, expiresAt });
+    const stepped = stepMember(tx, args, { plan: assignPartitions, expiresAt });
     if (stepped.isMember) tx.setDeadline(expiresAt, key, expire, member);
     const partitions = (stored ?? args.profile)?.partitions ?? 0;
     return { lease: { ...stepped, expiresAt, partitions } };

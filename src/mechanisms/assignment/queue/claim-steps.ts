@@ -33,9 +33,7 @@ import { goIdle, IDLE_MS, IDLE_TURN_MS, type Turn } from "./turn.ts";
 import {
   arrive,
   countWorker,
-  type Heartbeat,
   removeWorker,
-  renewWorker,
   storeWorker,
 } from "./worker-records.ts";
 import { policySchema } from "./policy.ts";
@@ -211,17 +209,6 @@ export function renew(jobs: Jobs, step: RenewStep): Renewed {
   if (step.value !== undefined || step.lines !== undefined)
     storeNotes(jobs, job, { ...step, is: "progress", claim: entry.modRevision }, true);
   return { is: "renewed", until };
-}
-
-/** Like `renewWorker`, but keeps I2 and I4 for a claim by id. */
-export function applyHeartbeat(jobs: Jobs, step: Heartbeat): number {
-  const [name, { token = 0 }, { now }] = [jobOfHolder(step.worker), step, jobs.tx];
-  if (name === undefined) return renewWorker(jobs, step);
-  const entry = entryOf(jobs, { job: name, token });
-  const record = workerOf(jobs.get(keys.worker(step.worker)));
-  // `isCancelled` would conflict with the cancellation of any other job.
-  if (entry === undefined || record === undefined || jobs.get(keys.cancelled(name))) return 0;
-  return renewWorker(jobs, step, claimEnd(record, triesOf(entry.value).startedAt ?? now, Infinity));
 }
 
 /** If `worker` is a claim by id that has reached its job's `timeoutMs`, fails that attempt. */

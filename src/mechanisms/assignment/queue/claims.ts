@@ -13,19 +13,13 @@ import { QuorateError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
-import {
-  type CallOptions,
-  HEARTBEAT,
-  type Keyspace,
-  TIMEOUT_MS,
-} from "../../../contract/keyspace.ts";
+import { type CallOptions, type Keyspace, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import { isDuration } from "../../../contract/retry-options.ts";
 import { processName } from "../../kit/attempt-history.ts";
 import { exceedsLimit } from "../../kit/batch.ts";
 import { attemptMs, CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText, shortStack } from "../../kit/error-text.ts";
-import { afterOutcome, keepClaim, keepForOutcome, keepForUpload } from "../../kit/keep-claim.ts";
 import { waitForKey } from "../../kit/follow.ts";
 import {
   finishBeforeClose,
@@ -67,12 +61,11 @@ import {
 } from "./claim-steps.ts";
 import { keepsResult } from "./claiming.ts";
 import type { QueueDefinition } from "./definition.ts";
-import { CALLER_SIGN, formatJobNumber, holderOf, keys, LOG_LINES_MAX } from "./layout.ts";
-import { queueSideCalls, queueSteps, queueTurns } from "./procedures.ts";
+import { CALLER_SIGN, formatJobNumber, keys, LOG_LINES_MAX } from "./layout.ts";
+import { queueSteps, queueTurns } from "./procedures.ts";
 import { factsOf, progressOf } from "./running-job.ts";
 import { CLAIM_MS_MIN, policyOf } from "./policy.ts";
 import { type Define, PolicyCalls } from "./policy-calls.ts";
-import type { Heartbeat } from "./worker-records.ts";
 import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 
 /** The maximum number of jobs that one call claims. */
@@ -83,11 +76,6 @@ const STAGED_MAX = 1_000;
 const OUTCOME_WAIT_MS = 500;
 /** A waiting call asks for no jobs in the last tenth of its `timeoutMs`, up to this long. */
 const REPLY_MS_MAX = 250;
-/**
- * A call that has lost against other writers for `afterMs` extends its claim to `claimMs` from then.
- * It does not know the claim's deadline, so it cannot wait until that is near.
- */
-const CONTENDED = { afterMs: 200, everyMs: 5_000, claimMs: 10_000 };
 /** A claim id is the name of the job and the token. */
 const CLAIM_ID = /^([a-k][0-9a-z]{1,11})-(\d{1,16})$/;
 
@@ -97,7 +85,6 @@ const EXTENSIONS = new WeakMap<Keyspace, Map<string, Promise<unknown>>>();
 type ClaimStep = CallerStep & { readonly do: "claim" };
 type RenewStep = CallerStep & { readonly do: "renew" };
 type Notes = Pick<RenewStep, "value" | "lines">;
-type Length = Pick<Heartbeat, "claimMs" | "withinMs">;
 type Outcome = Omit<ReportStep, keyof ClaimRef>;
 
 export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
@@ -106,14 +93,16 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
 
   constructor(on: PrimitiveObject, definition: QueueDefinition<unknown, T>, define: Define) {
     super(on, definition, define);
-    [this.#on, this.#definition] = [on.unordered, definition];
+    this.#on = on.unordered;
+    this.#definition = definition;
   }
 
   async claim(options: ClaimOptions = {}): Promise<Claimed<T>> {
     const on = this.#on;
     const { clock, closing } = on.layer;
     const step = this.#claimStep(options);
-    const [{ signal }, time] = [options, new CallTime(clock, options, Infinity)];
+    const { signal } = options;
+    const time = new CallTime(clock, options, Infinity);
     const isStopped = (): boolean => signal?.aborted === true || closing.aborted;
     const refused = new Set<string>();
     // A further request must have time for its reply. Otherwise it could claim a job for nobody.
@@ -170,11 +159,10 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
       throw this.#on.invalidValue("logs", logs, "Give a list of strings.");
     const lines = logs?.slice(-LOG_LINES_MAX).map((line) => errorText(line));
     const value = progress === undefined ? undefined : progressOf(this.#on, progress);
-    const [{ signal, timeoutMs }, ref] = [options, this.#parse(claimId)];
+    const { signal, timeoutMs } = options;
+    const ref = this.#parse(claimId);
     const step = { do: "renew", ...ref, claimMs: this.#claimMsOf(options) } as const;
-    const reply = await afterOutcome(this.#on, claimId, { signal, timeoutMs }, (call) =>
-      this.#renew(claimId, step, { value, lines }, call),
-    );
+    const reply = await this.#renew(claimId, step, { value, lines }, { signal, timeoutMs });
     if (reply.is === "renewed") return { ok: true, expiresAt: dateOf(reply.until) };
     return this.#refusal(ref, reply);
   }
@@ -183,22 +171,9 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const sending = this.#send<Renewed>({ ...step, ...notes }, call).catch((error: unknown) =>
       QuorateError.is(error, "QUOTA") ? this.#send<Renewed>(step, call) : Promise.reject(error),
     );
-    // Storing notes can upload the payload again, as an outcome can.
-    if (notes.value !== undefined || notes.lines !== undefined) {
+    if (notes.value !== undefined || notes.lines !== undefined)
       this.#trackExtension(claimId, sending);
-      const lengthen = this.#lengthen.bind(this, step);
-      return keepForUpload(this.#on, notes, sending, lengthen);
-    }
-    return keepClaim(this.#on, claimId, sending, async (options) => {
-      if (this.#extensionsOf(claimId) === undefined)
-        await this.#lengthen(step, { claimMs: step.claimMs }, options);
-      return undefined;
-    });
-  }
-
-  #lengthen({ job, token }: ClaimRef, length: Length, call: CallOptions): Promise<number> {
-    const step = { prefix: this.#on.prefix, worker: holderOf(job), token, ...length };
-    return this.#on.urgent.step(queueSideCalls.heartbeats, step, call);
+    return sending;
   }
 
   #extensionsOf(claimId: string): Promise<unknown> | undefined {
@@ -348,7 +323,9 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
   }
 
   async #report(claimId: string, outcome: Outcome, call: CallOptions = {}): Promise<Settled> {
-    const [ref, { signal }, { clock, keyspace }] = [this.#parse(claimId), call, this.#on.layer];
+    const ref = this.#parse(claimId);
+    const { signal } = call;
+    const { clock, keyspace } = this.#on.layer;
     const time = new CallTime(clock, call, Infinity);
     const extensions = this.#extensionsOf(claimId);
     const waitMs = Math.min(OUTCOME_WAIT_MS, Math.ceil(time.requestTimeoutMs / 2));
@@ -359,13 +336,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     if (extended) await extended;
     const timeoutMs = call.timeoutMs && time.requestTimeoutMs;
     const step = { do: "report", ...ref, ...outcome } as const;
-    const reply = await keepForOutcome(
-      this.#on,
-      claimId,
-      { outcome, call: { signal, timeoutMs } },
-      (options) => this.#send<Reported>(step, options),
-      this.#lengthen.bind(this, ref),
-    );
+    const reply = await this.#send<Reported>(step, { signal, timeoutMs });
     if (reply.is === "ok") return { ok: true, duplicate: reply.duplicate };
     const reason = reply.reason === "timeout" ? "lost" : reply.reason;
     return { ...this.#refusal(ref, reply), reason };
@@ -394,24 +365,8 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
   }
 
   #send<R>(step: CallerStep, options?: CallOptions): Promise<R> {
-    const whole = { ...step, prefix: this.#on.prefix };
-    if (step.do === "claim") return this.#on.step(queueTurns, whole, options) as Promise<R>;
-    // A pause would count towards the job's `timeoutMs`.
-    const call = { ...options, [HEARTBEAT]: { send: this.#heartbeatOf(step), mayPause: false } };
-    return this.#on.urgent.step(queueTurns, whole, call) as Promise<R>;
-  }
-
-  #heartbeatOf({ job, token }: ClaimRef): () => Promise<boolean> {
-    const [{ prefix, layer, urgent }, { afterMs, everyMs, claimMs }] = [this.#on, CONTENDED];
-    let dueAt = layer.clock.monotonicMs() + afterMs;
-    return async () => {
-      if (layer.clock.monotonicMs() < dueAt) return false;
-      dueAt = layer.clock.monotonicMs() + everyMs;
-      const step = { prefix, worker: holderOf(job), token, claimMs };
-      // The call itself meets the same error or loss, and reports it.
-      await urgent.step(queueSideCalls.heartbeats, step, { timeoutMs: everyMs }).catch(() => {});
-      return true;
-    };
+    const on = step.do === "claim" ? this.#on : this.#on.urgent;
+    return on.step(queueTurns, { ...step, prefix: on.prefix }, options) as Promise<R>;
   }
 }
 

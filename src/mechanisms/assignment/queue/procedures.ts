@@ -8,7 +8,6 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { type FlowSize, flowSizeSchema } from "./backlog.ts";
 import {
-  applyHeartbeat,
   callerStepFields,
   claim,
   renew,
@@ -86,7 +85,13 @@ import { prefixEnd } from "../../kit/name.ts";
 import { deleteNotice, dropLatestNotice, keepNotice, keepNoticesThroughRetry } from "./notices.ts";
 import { ACTIONS, etagOf, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
-import { expireArgs, expireWorker, type Heartbeat, heartbeatSchema } from "./worker-records.ts";
+import {
+  expireArgs,
+  expireWorker,
+  type Heartbeat,
+  heartbeatSchema,
+  renewWorker,
+} from "./worker-records.ts";
 import {
   type DefinedPolicy,
   type JobPart,
@@ -454,7 +459,7 @@ export function sideCalls(primitive: string, ownExpire: Deadlines["expire"]): Si
     heartbeats: batchProcedure(
       `${primitive}/heartbeats@1`,
       heartbeatSchema,
-      (tx, step) => applyHeartbeat(open(tx, step), step),
+      (tx, step) => renewWorker(open(tx, step), step),
       { renewalOf: () => "automatic" },
     ),
     handOvers: batchProcedure(`${primitive}/hand-overs@1`, handOverSchema, (tx, step) =>

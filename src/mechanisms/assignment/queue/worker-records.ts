@@ -75,29 +75,18 @@ export function storeWorker(
 export const heartbeatSchema = is.shape({
   prefix: is.prefix,
   worker: workerId,
-  /** Default: the length with which a claim by id began, but at least `HEARTBEAT_MS`. */
-  claimMs: is.optional(is.durationMs),
-  /** If the claims have more time left than this, nothing is written. Implies `isLong`. */
-  withinMs: is.optional(is.durationMs),
+  claimMs: is.durationMs,
   /** Set before a long turn. The deadline then moves too, or it could fire and conflict with that turn. */
   isLong: is.optional(is.flag),
-  /** Set if the worker is a claim by id. */
-  token: is.optional(is.count),
 });
 export type Heartbeat = is.Read<typeof heartbeatSchema>;
 
-const HEARTBEAT_MS = 10_000;
-
-/** Renews all claims of a worker, but not beyond `endsAt`. Returns the ms that they have left, or 0. */
-export function renewWorker(jobs: Jobs, step: Heartbeat, endsAt: number = Infinity): number {
-  const [{ worker, withinMs, isLong = withinMs !== undefined }, { now }] = [step, jobs.tx];
+/** Renews all claims of a worker. Returns the ms that they have left, or 0. */
+export function renewWorker(jobs: Jobs, { worker, claimMs, isLong }: Heartbeat): number {
+  const { now } = jobs.tx;
   const record = workerOf(jobs.get(keys.worker(worker)));
-  if (record === undefined || endsAt <= now) return 0;
-  const wantedMs = step.claimMs ?? Math.max(record.claimMs ?? 0, HEARTBEAT_MS);
-  const claimMs = Math.min(wantedMs, endsAt - now);
+  if (record === undefined) return 0;
   const until = Math.max(record.until, Math.ceil(now + claimMs));
-  if (withinMs !== undefined && (record.until - now > withinMs || until === record.until))
-    return record.until - now;
   if (isLong) jobs.tx.cancelDeadline(record.dueAt, jobs.prefix + keys.worker(worker));
   const dueAt = isLong ? undefined : record.dueAt;
   storeWorker(jobs, worker, { ...record, until, graceMs: outageGraceMs(claimMs) }, dueAt);

@@ -93,31 +93,20 @@ export const register = lockProcedure(
 
 interface Leasing extends Place, Announced {
   readonly ttlMs: number;
-  /** Only moves the deadline of an existing member, and only to a later time. */
-  readonly onlyLonger?: boolean | undefined;
 }
 
 /** Writes or renews a member that ends at a deadline. Returns the deadline. */
 export const lease: Procedure<Leasing, number> = lockProcedure(
   "membership/registry/lease@1",
-  is.shape({
-    ...PLACE,
-    ...ANNOUNCED,
-    ttlMs: is.integerBetween(1, YEAR_MS),
-    onlyLonger: is.optional(is.flag),
-  }),
-  (tx, { prefix, address, ttlMs, onlyLonger, ...given }) => {
+  is.shape({ ...PLACE, ...ANNOUNCED, ttlMs: is.integerBetween(1, YEAR_MS) }),
+  (tx, { prefix, address, ttlMs, ...given }) => {
     const place = { prefix, address };
     const kv = tx.get(memberKey(place));
     const own = kv?.lease === 0n ? memberRecord.read(kv) : undefined;
     const isSame =
       own?.healthy === given.healthy && JSON.stringify(own.meta) === JSON.stringify(given.meta);
     const atMs = Math.ceil(tx.now + ttlMs);
-    if (onlyLonger) {
-      const deadline = tx.get(deadlineKey(place));
-      if (((deadline && deadlineRecord.read(deadline))?.atMs ?? Infinity) >= atMs) return atMs;
-    } else if (!isSame)
-      putMember(tx, place, { ...given, joinedAtMs: own?.joinedAtMs ?? tx.now }, 0n);
+    if (!isSame) putMember(tx, place, { ...given, joinedAtMs: own?.joinedAtMs ?? tx.now }, 0n);
     clearDeadline(tx, place);
     tx.put(deadlineKey(place), deadlineRecord.encode({ atMs }));
     tx.setDeadline(atMs, deadlineKey(place), expire, place);

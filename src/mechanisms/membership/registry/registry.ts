@@ -15,7 +15,6 @@ import { processName } from "../../kit/attempt-history.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { keepingAlive } from "../../kit/follow.ts";
-import { keepClaim } from "../../kit/keep-claim.ts";
 import { latestOf } from "../../kit/latest.ts";
 import { type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
@@ -156,10 +155,7 @@ export function registry(
       const { ttlMs, signal, timeoutMs } = member;
       requireDuration(stored, "ttlMs", ttlMs);
       // Not urgent: this call also joins, and a burst of joins would delay real renewals.
-      const leasing = stored.run(lease, { ...args, ttlMs }, { signal, timeoutMs });
-      const atMs = await keepClaim(stored, args.address, leasing, (call) =>
-        stored.run(lease, { ...args, ttlMs, onlyLonger: true }, call).then(() => undefined),
-      );
+      const atMs = await stored.run(lease, { ...args, ttlMs }, { signal, timeoutMs });
       return { ok: true, expiresAt: dateOf(atMs) };
     },
     releaseLease: async (address, call) => {

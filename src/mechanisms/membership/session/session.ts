@@ -22,7 +22,6 @@ import { epochOf } from "../../../contract/epoch.ts";
 import { isStoreGone } from "../../../contract/gone.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
-import { whileBlocked } from "../../../contract/spare.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import { type Cancel, type Clock, idle, sleep } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
@@ -248,14 +247,12 @@ class Heartbeat implements OwnedSession {
     const [sentAt, renewal] = [this.#clock.monotonicMs(), new AbortController()];
     this.#renewals.add(renewal);
     this.#scheduleRenewal(this.ttlMs * RENEW_SHARE);
-    const [keyspace, clock] = [this.#keyspace, this.#clock];
-    const send = (on: Keyspace) =>
-      on.call(
-        { kind: "leaseKeepAlive", id: this.lease },
-        { signal: renewal.signal, timeoutMs: Math.max(1, Math.ceil(this.remainingMs())) },
-      );
+    const timeoutMs = Math.max(1, Math.ceil(this.remainingMs()));
     try {
-      const renewed = await whileBlocked({ keyspace, clock }, send(keyspace), send);
+      const renewed = await this.#keyspace.call(
+        { kind: "leaseKeepAlive", id: this.lease },
+        { signal: renewal.signal, timeoutMs },
+      );
       if (!this.#renewals.delete(renewal) || this.#check()) return;
       if (renewed.ttlMs <= 0) return this.markExpired();
       this.#confirmedAt = Math.max(this.#confirmedAt, sentAt);

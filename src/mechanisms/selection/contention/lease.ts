@@ -27,7 +27,6 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { LEASE_TTL_MS_MAX } from "../../../contract/validate.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { inTurn } from "../../kit/fair-queue.ts";
 import { limitWait } from "../../kit/follow.ts";
 import { asUrgent, attachObjectName, finishBeforeClose, type Refused } from "../../kit/object.ts";
 import { undoLateRequest, waitBounded } from "../../kit/retry-release.ts";
@@ -47,8 +46,6 @@ import { type Claim, Ticket } from "./ticket.ts";
 
 /** How long a request may continue after its caller has aborted or closed the connection. */
 const GRACE_MS = 3_000;
-/** This leaves room for joins and for the releases of other holds. See `Admission`. */
-const CALLS_BY_ID_MAX = 900;
 
 export interface LeaseOptions extends QueueingOptions {
   /**
@@ -194,9 +191,7 @@ async function extendLease(
 ): Promise<ExtendLeaseResult> {
   requireTtl(on, ttlMs);
   requireCallOptions(on.object, options, {});
-  const { expiresAt } = await byId(on, "extend", id, options, (ticket, left) =>
-    ticket.extend(ttlMs, left),
-  );
+  const { expiresAt } = await ticketOf(on, id).extend(ttlMs, options);
   return expiresAt === undefined ? notFound(id) : { ok: true, expiresAt: dateOf(expiresAt) };
 }
 
@@ -207,24 +202,13 @@ async function releaseLease(
 ): Promise<ReleaseLeaseResult> {
   requireCallOptions(on.object, options, {});
   // The id comes from a grant, so this request cannot pass the join of its lease.
-  const leaving = byId(on, "release", id, options, (ticket, left) =>
-    ticket.leave("lease", asUrgent(left)),
-  );
+  const leaving = ticketOf(on, id).leave("lease", asUrgent(options));
   const { left } = await finishBeforeClose(on, leaving);
   return left ? { ok: true } : notFound(id);
 }
 
-/** Sends a call for the lease `id`. Actions, namespaces, primitives, objects and leases take turns. */
-function byId<R>(
-  on: Queues,
-  action: "extend" | "release",
-  id: string,
-  options: CallOptions | undefined,
-  send: (ticket: Ticket, left: CallOptions) => Promise<R>,
-): Promise<R> {
-  const path = [action, on.layer.prefix, on.primitive, on.prefix, String(id)];
-  const place = { queue: "leases", inFlightMax: CALLS_BY_ID_MAX, path };
-  return inTurn(on, place, options, (left) => send(new Ticket(on, utf8(String(id))), left));
+function ticketOf(on: Queues, leaseId: string): Ticket {
+  return new Ticket(on, utf8(String(leaseId)));
 }
 
 /**

@@ -393,7 +393,7 @@ export const expire = deadlineProcedure(
  */
 export const extend = lockProcedure(
   "selection/contention/extend@2",
-  is.shape({ key: is.key, others, ttlMs: is.durationMs, onlyLonger: is.optional(is.flag) }),
+  is.shape({ key: is.key, others, ttlMs: is.durationMs }),
   (tx, args): { readonly expiresAt?: number } => {
     const kvs = readHold(tx, args, (kv) => (decodeRecord(kv).expiresAt ?? 0) > tx.now);
     if (kvs[0] === undefined) return {};
@@ -405,8 +405,6 @@ export const extend = lockProcedure(
         what: `has a lease on ${leased.length} locks, and the call does not name them all`,
         remedy: "Extend it with q.locks and the same names, or give the other names in `with`.",
       });
-    const { expiresAt = 0 } = decodeRecord(kvs[0]);
-    if (args.onlyLonger && expiresAt >= tx.now + args.ttlMs) return { expiresAt };
     return setDeadlines(tx, kvs, args.ttlMs, {});
   },
   (args) => args.key,

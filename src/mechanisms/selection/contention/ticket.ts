@@ -8,7 +8,6 @@
 import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
-import { keepClaim } from "../../kit/keep-claim.ts";
 import { asUrgent, runProcedure, withObjectName } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import type { HoldInit } from "../../kit/session-hold.ts";
@@ -268,10 +267,7 @@ export class Ticket {
   }
 
   extend(ttlMs: number, call?: CallOptions): Promise<Deadline> {
-    const args = { ...this.#named, ttlMs };
-    return keepClaim(this.on, this.id, this.#run(extend, args, asUrgent(call)), (options) =>
-      this.#run(extend, { ...args, onlyLonger: true }, asUrgent(options)).then(() => undefined),
-    );
+    return this.#run(extend, { ...this.#named, ttlMs }, asUrgent(call));
   }
 
   whyBlocked(position: QueuePosition): string {

@@ -14,12 +14,10 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { requireId } from "../../kit/arguments.ts";
-import { inTurn } from "../../kit/fair-queue.ts";
 import { keepingAlive } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { finishBeforeClose, objectOf, type Kind, type PrimitiveObject } from "../../kit/object.ts";
 import { isDefinition } from "../../kit/definition.ts";
-import { keepClaim } from "../../kit/keep-claim.ts";
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
 import { withRefusals } from "../../kit/sql-transaction.ts";
@@ -37,7 +35,6 @@ import { followUnits, summaryOf, unitExplanationOf, unitStateOf } from "./observ
 import {
   type ConfirmStep,
   type HoldStep,
-  inventorySteps,
   type Reply,
   type Step,
 } from "./procedures.ts";
@@ -53,8 +50,6 @@ export const INVENTORY: Kind = {
 
 /** How many chunks of unit names `stock()` sends per round trip. */
 const STEPS_AT_ONCE = 8;
-/** Customers can repeat `extend` without limit. So many fill two batches, and delay `confirm` no longer. */
-const EXTENSIONS_MAX = 256;
 const DUPLICATE_NOTE =
   "this hold already existed, so no more stock was taken; for a second hold, give another line";
 
@@ -146,15 +141,7 @@ class Inventory implements Api.InventoryHandle {
     const { maxHoldMs } = this.#definition;
     const holdMs = this.#parseHoldMs(options);
     const step = { do: "extend", id: this.#parseHoldId(id), holdMs, maxHoldMs } as const;
-    const on = this.#on.urgent;
-    const queue = `extensions of holds ${on.layer.prefix}`;
-    const place = { queue, inFlightMax: EXTENSIONS_MAX, path: [on.prefix, step.id] };
-    const sending = send(on, step, options, (sent, call) =>
-      inTurn(on, place, call, (left) => on.step(inventorySteps, [on.prefix, sent], left)),
-    );
-    const reply = await keepClaim(on, step.id, sending, (call) =>
-      on.unordered.step(inventorySteps, [on.prefix, step], call).then(() => undefined),
-    );
+    const reply = await send(this.#on.urgent, step, options);
     return resultOf(id, reply, "held", { capped: reply.is === "capped" });
   }
 

@@ -8,7 +8,6 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
-import { afterOutcome, keepClaim, keepForOutcome, type Lengthening } from "../../kit/keep-claim.ts";
 import { finishBeforeClose, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import type { Accepted } from "../../kit/results.ts";
 import { type BeginOptions, claimKey, newClaim, type OnceRefusal } from "./begin.ts";
@@ -120,20 +119,8 @@ async function send<Fields>(
     throw on.invalid(`claimId is ${formatValue(claimId).slice(0, 80)}`, remedy);
   }
   const key = recordKey(on, name);
-  const sendWith = (call: CallOptions | undefined, given = step): Promise<OnceReply> =>
-    sendStep(on, { key, claim, ...given }, claimMs, call);
-  const lengthen = async (length: Lengthening, call: CallOptions): Promise<number> => {
-    const extended = await sendWith(call, { do: "extend", ...length });
-    return extended.is === "applied" ? (extended.leftMs ?? length.claimMs) : 0;
-  };
-  const renew = (call: CallOptions): Promise<OnceReply> =>
-    keepClaim(on, claimId, sendWith(call), sendWith);
-  const reply = await (step.do === "extend"
-    ? afterOutcome(on, claimId, options ?? {}, renew)
-    : finishBeforeClose(
-        on,
-        keepForOutcome(on, claimId, { outcome: step, call: options }, sendWith, lengthen),
-      ));
+  const sending = sendStep(on, { key, claim, ...step }, claimMs, options);
+  const reply = await (step.do === "extend" ? sending : finishBeforeClose(on, sending));
   if (reply.is === "applied") return { ok: true, ...fieldsOf(reply) };
   return { ok: false, reason: "lost", why: `${name} is no longer held by this claim` };
 }

@@ -43,8 +43,6 @@ export type OnceStep = {
   | {
       readonly do: "extend";
       readonly claimMs: number;
-      /** If the claim has more time left than this, nothing is written, and the reply has `leftMs`. */
-      readonly withinMs?: number | undefined;
       readonly isAutomatic?: boolean | undefined;
       readonly isResolvable?: boolean | undefined;
     }
@@ -87,7 +85,6 @@ export const onceStep = is.variants<OnceStep, "do", "key" | "claim" | "marginMs"
     },
     extend: {
       claimMs: is.durationMs,
-      withinMs: is.optional(is.durationMs),
       isAutomatic: is.optional(is.flag),
       isResolvable: is.optional(is.flag),
     },
@@ -112,12 +109,7 @@ export type OnceReply =
   /** The namespace has no salt, and `begin` has brought none. */
   | { readonly is: "unsalted" }
   /** A step other than `begin` has taken effect, now or earlier. `until` is the claim's deadline. */
-  | {
-      readonly is: "applied";
-      readonly until: number;
-      readonly duplicate?: true;
-      readonly leftMs?: number;
-    }
+  | { readonly is: "applied"; readonly until: number; readonly duplicate?: true }
   /**
    * The step has not run. The key is reserved until `until`. The caller must check whether a
    * transaction has locked it, and resend the step.
@@ -151,8 +143,6 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     if (found.done === true || (step.do === "decide" && isRunning && found.isResolvable !== true))
       return { is: "lost" };
     if (hasFailed && (step.do === "extend" || step.do === "forget")) return { is: "lost" };
-    if (step.do === "extend" && found.until - tx.now > (step.withinMs ?? Infinity))
-      return { is: "applied", until: found.until, leftMs: found.until - tx.now };
     const stopped = stopIfLate(tx, key, step, found);
     if (stopped !== undefined) return stopped;
     const change = (changed: Partial<OnceState>): void => {
