@@ -65,13 +65,11 @@ const decoder = new TextDecoder();
 
 interface Sharing {
   readonly isForSubscribers?: boolean;
-  /** A connection does not join an attempt that is older than this. */
-  readonly joinMsMax?: number;
 }
 
 /** Returns a function whose connections share the sockets that `dial` opens. */
 export function shareSockets(dial: Dial, sharing: Sharing = {}): OpenNode {
-  const { isForSubscribers = false, joinMsMax = Infinity } = sharing;
+  const { isForSubscribers = false } = sharing;
   const sockets = new Map<string, SharedSocket>();
   const attempts = new Map<string, SharedSocket>();
   const pauses = new Map<string, { error: RedisError; ms: number; from: number }>();
@@ -107,9 +105,7 @@ export function shareSockets(dial: Dial, sharing: Sharing = {}): OpenNode {
     // A refused login ends `connect`, so nobody gets an old refusal.
     if (leftMs > 0) await sleep(hostClock, leftMs, signal);
     if (signal?.aborted === true) throw new RedisError("unsent", "the attempt was ended");
-    const pending = attempts.get(key);
-    const mayJoin = pending !== undefined && hostClock.monotonicMs() - pending.dialedAt < joinMsMax;
-    return await (mayJoin ? pending : attempt(key, options)).join(events, limitMs, signal);
+    return await (attempts.get(key) ?? attempt(key, options)).join(events, limitMs, signal);
   };
 }
 

@@ -68,23 +68,18 @@ async function loadIoredis() {
   }
 }
 
-const shared: Partial<Record<"main" | "spare", OpenNode>> = {};
-/** A spare connection dials again if its handshake hangs, and must then get a socket of its own. */
-const SHARING = { main: {}, spare: { joinMsMax: 1_500 } };
+let shared: OpenNode | undefined;
 
-/**
- * Returns the function that opens connections. Only connections with the same `use` share sockets.
- * Errors: BACKEND_MISSING (definite).
- */
-export async function loadRedisDriver(use: keyof typeof shared = "main"): Promise<OpenNode> {
+/** Returns the function that opens connections. Errors: BACKEND_MISSING (definite). */
+export async function loadRedisDriver(): Promise<OpenNode> {
   const { default: Redis } = await loadIoredis();
   const create = Redis as unknown as new (options: NodeOptions) => Client;
-  return (shared[use] ??= shareSockets((options, events) => {
+  return (shared ??= shareSockets((options, events) => {
     const connectionName = options["connectionName"] ?? "quorate";
     // If its own SELECT fails, `ioredis` goes on in database 0.
     const client = new create({ ...options, ...PLAIN, db: 0, connectionName });
     return socketOf(client, Number(options["db"] ?? 0), events);
-  }, SHARING[use]));
+  }));
 }
 
 function socketOf(client: Client, db: number, events: RedisEvents): RedisSocket {

@@ -26,7 +26,6 @@ export interface Backend {
     signal?: AbortSignal | undefined,
     logger?: CommitmentLayer["logger"],
     identity?: CommitmentLayer["identity"],
-    sessionTtlMs?: number,
   ): Promise<Keyspace>;
   /**
    * Set if the backend has SQL. Returns the `join` for the time in which `lazy` is still opening.

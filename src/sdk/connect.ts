@@ -161,8 +161,8 @@ async function openChecked(
 ): Promise<Keyspace> {
   if (options.signal?.aborted) throw connectAbortedError(backend.label, options.signal.reason);
   const logger = safeLogger(options.logger);
-  const { identity, sessionTtlMs } = quorateOptions(options);
-  const keyspace = await backend.open(options.signal, logger, identity, sessionTtlMs);
+  const { identity } = quorateOptions(options);
+  const keyspace = await backend.open(options.signal, logger, identity);
   try {
     requireLevels(keyspace, options.atLeast ?? {});
     requireGuarantee({ keyspace, accept: options.accept }, ofPrimitives, "connection");

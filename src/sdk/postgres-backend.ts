@@ -29,7 +29,7 @@ export function postgresBackend(
       );
       return async (...args) => await (await join)(...args);
     },
-    open: async (signal, logger, identity, sessionTtlMs) => {
+    open: async (signal, logger, identity) => {
       const [connect, { openPostgres }, { allProcedures }, { pollerProcedures }] =
         await Promise.all([
           driver(),
@@ -41,9 +41,9 @@ export function postgresBackend(
         ? `${identity.service}@${identity.host} (pid ${identity.pid})`
         : "unnamed";
       const given = { connect, schema, createsSchema, label, logger, policy, clientName };
-      const ports = { clock: hostClock, entropy: hostEntropy, connectSpare: besidePool };
+      const ports = { clock: hostClock, entropy: hostEntropy };
       const procedures = procedureSet([...allProcedures, ...pollerProcedures]);
-      return await openPostgres({ ...given, ...ports, procedures, sessionTtlMs }, signal);
+      return await openPostgres({ ...given, ...ports, procedures }, signal);
     },
   };
 }

@@ -2,16 +2,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fail } from "../../src/base/errors.ts";
-import { DEADLINE_END, DEADLINE_PREFIX } from "../../src/contract/deadline.ts";
 import { HEARTBEAT } from "../../src/contract/keyspace.ts";
 import { saga } from "../../src/mechanisms/agreement/saga/saga.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { define, steps } from "../../src/sdk/index.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
-import { blockable } from "../support/blockable.ts";
 import { lostReply, wrapped } from "../support/wrapped.ts";
 import { checkQueue } from "./assignment/queue/invariants.ts";
-import { startRuns } from "./stopped-runs.ts";
 
 const RESULT = "r".repeat(20_000);
 
@@ -160,26 +157,6 @@ test("[WRK-22] a saga goes on after a step whose turn keeps losing", async () =>
   assert.deepEqual(end.ok && end.results, { first: 1, second: 2 });
   await clock.runUntil(done);
   assert.deepEqual(ran, ["first", "second"]);
-});
-
-test("[PROC-SPARE] after a long renewal, the claims of a saga's worker still expire as those of a saga", async () => {
-  await using world = await virtual();
-  const [{ clock, q }, { on, link }, stop] = [world, blockable(world), new AbortController()];
-  const { work } = await startRuns(world, 6, 40_000);
-  const options = { signal: stop.signal, concurrency: 3 };
-  const done = Promise.all([1, 2].map(() => work(on, () => clock.sleep(1_500), options).done));
-  await clock.advance(1_000);
-  Object.assign(link, { spareDelayMs: 1_000 }).block(60_000);
-  stop.abort();
-  await clock.advance(3_000);
-  assert.ok(link.passed.some((args) => args.includes('"isLong":true')));
-  const range = { kind: "range", key: DEADLINE_PREFIX, end: DEADLINE_END } as const;
-  const names = (await q.commitment.keyspace.call(range)).kvs.flatMap(
-    ({ value }) => /\w+\/expire/.exec(value) ?? [],
-  );
-  assert.deepEqual([...new Set(names)], ["saga/expire"]);
-  await clock.runUntil(done);
-  await clock.advance(120_000);
 });
 
 test("[WRK-22] the error of a handler from before an operator's retry does not use up that retry", async () => {

@@ -349,11 +349,3 @@ test("[REM-24] an earlier pause of the only server does not delay the next dial"
   link.dead = new Set(link.open);
   await putWithin(4_100);
 });
-
-test("[PROC-SPARE] a session outlasts an upload of 20 s", async (t) => {
-  const { keyspace, within, startSession } = await start(t, 1, [1]);
-  const { signal } = await startSession();
-  const large = { ...PUT, value: utf8("v".repeat(200_000)) };
-  await within(25_000, keyspace.call(large, { timeoutMs: 25_000 }));
-  assert.equal(signal.aborted, false);
-});

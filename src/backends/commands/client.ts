@@ -24,7 +24,6 @@ import { TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { MoveRequest, MoveResponse } from "../../contract/move.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
-import type { Spare } from "../../contract/spare.ts";
 import { requestBytes, validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { PollDelay } from "../executor/poll-delay.ts";
@@ -37,7 +36,6 @@ import { Lane, type Entry, type LaneOptions } from "./lane.ts";
 import { type MoveLink, performMove } from "./moves.ts";
 import { parseNotice, type Notice } from "./notices.ts";
 import { isPaged, readPaged } from "./paged-range.ts";
-import type { TransferKind } from "./reply-timer.ts";
 import { addRequest, NO_CLUSTER } from "./requests.ts";
 import { StoreTime } from "./store-time.ts";
 import { Watches } from "./watches.ts";
@@ -87,8 +85,6 @@ export abstract class CommandClient implements keyspace.Keyspace {
   protected abstract readonly listener: Subscriber;
   protected abstract readonly runner: Runner;
   protected abstract readonly moves: MoveLink;
-  /** Undefined in the client that is the spare of another. */
-  protected abstract readonly renewals: Spare | undefined;
   protected readonly watches: Watches;
   protected readonly time: StoreTime;
   protected readonly losses: Epoch = new Epoch(() => {
@@ -123,30 +119,11 @@ export abstract class CommandClient implements keyspace.Keyspace {
 
   /** Reports whether notifications arrive without delay. */
   protected abstract isNotified(): boolean;
-  /** Reports whether a large transfer holds up the commits. */
-  protected abstract isBlocked(): boolean;
   /** Closes the connections for good. */
   protected abstract disconnect(): void;
 
   isReadOnly(): boolean {
     return false;
-  }
-
-  hasSlowQueue(): boolean {
-    return this.runner.hasSlowLink;
-  }
-
-  spare(): keyspace.Keyspace | undefined {
-    return this.renewals?.get(this.isBlocked());
-  }
-
-  /** Implements `TimerOptions.mayBlock`. */
-  mayBlock(transfer: TransferKind): boolean {
-    const isAwaited =
-      transfer === "read"
-        ? this.reads.isAwaited
-        : this.commits.isAwaited || this.runner.awaits(transfer);
-    return isAwaited && this.renewals?.works === true;
   }
 
   epoch(): number {
@@ -262,7 +239,6 @@ export abstract class CommandClient implements keyspace.Keyspace {
     this.#setState("closed");
     this.closing.abort();
     void this.setPolling(false);
-    const spareClosed = this.renewals?.close();
     this.watches.end(closedError(this.label).failure);
     this.#admission.flush();
     const drained = new AbortController();
@@ -274,7 +250,6 @@ export abstract class CommandClient implements keyspace.Keyspace {
     await sleep(this.#options.clock, CLOSE_MS, drained.signal);
     for (const each of [this.runner, ...lanes]) each.end(closedError(this.label).failure);
     this.disconnect();
-    await spareClosed;
   }
 
   protected submit<R extends contract.Request>(

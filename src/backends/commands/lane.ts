@@ -104,7 +104,7 @@ export class Lane {
   }
 
   /** True if a caller waits for the batch in flight. */
-  get isAwaited(): boolean {
+  get #isAwaited(): boolean {
     return this.#sent.some((entry) => entry.isWanted);
   }
 
@@ -207,7 +207,7 @@ export class Lane {
     for (;;) {
       const isRepeated = send !== undefined;
       const beganAt = clock.monotonicMs();
-      if (isRepeated ? !this.isAwaited : !this.#prune()) return;
+      if (isRepeated ? !this.#isAwaited : !this.#prune()) return;
       try {
         await connection.open();
         if (!isRepeated && !this.#take()) return;

@@ -7,7 +7,8 @@ import { asciiJson } from "../../contract/json-data.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type { Reply, RunResponse } from "../../contract/requests.ts";
 import { pack, unpack } from "../commands/escape.ts";
-import { LARGE_BYTES } from "../../contract/spare.ts";
+
+const LARGE_BYTES = 64 << 10;
 
 export interface Call {
   readonly name: string;

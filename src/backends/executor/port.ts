@@ -45,8 +45,6 @@ export interface ExecutorBackend {
   readonly announcesPosts?: boolean;
   /** True if the backend has kept a refused round, so that its next attempt uploads little. */
   readonly hasKeptRound?: boolean;
-  /** True if the link's bandwidth has recently delayed a reply. */
-  readonly downloadsSlowly?: boolean;
   /** Estimates the store's time, in ms since 1970. */
   now(): number;
   /** Throws a definite error if this client may only read. */

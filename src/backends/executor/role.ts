@@ -22,8 +22,6 @@ const SILENCE_MS = 400;
  */
 const COMMIT_MS = 150;
 const SLOWNESS_MAX = 25;
-/** A link counts as fast for this long after a commit that took less than `COMMIT_MS`. */
-const FAST_MS = 2_000;
 /** Each term that ends in a take-over before this time adds 1 to the slowness, up to the maximum. */
 const SHORT_TERM_MS = 1_500;
 const SHORT_TERMS_MAX = 4;
@@ -96,7 +94,6 @@ export class Role {
   #isSampling = false;
   #workMs = 0;
   #commitMs = 0;
-  #fastUntil = -Infinity;
   #roundTripMs = 0;
 
   /** The timers of `clock` must not keep the process alive. */
@@ -137,10 +134,6 @@ export class Role {
     return Math.min(this.#shownSlowness, this.#term?.slowness ?? 1);
   }
 
-  get hasSlowLink(): boolean {
-    return this.#measuredSlowness > 1 && this.#clock.monotonicMs() >= this.#fastUntil;
-  }
-
   /** The claim with which the executor renews its term. */
   get renewal(): Claim | undefined {
     return this.isHeld ? this.#claim(this.#caller, 0) : undefined;
@@ -175,7 +168,6 @@ export class Role {
 
   /** Notes how long the backend took to commit or refuse a round. */
   noteCommit(durationMs: number): void {
-    if (durationMs < COMMIT_MS) this.#fastUntil = this.#clock.monotonicMs() + FAST_MS;
     this.#commitMs = durationMs;
     this.#roundTripMs = Math.min(this.#roundTripMs, durationMs);
   }

@@ -11,8 +11,6 @@
  * - I4 A round that is sent has no call that has timed out or was aborted.
  * - I5 After a slow upload, contention makes no large round take the commit lock. All clients would
  *   wait for its upload. A round that the backend has kept needs no such upload.
- * - I6 A client whose link is too slow for the changes of others is no executor, and fetches its reads
- *   again instead. Those changes would pile up during each reply, and outlast the commit lock.
  *
  * Cost: one round trip if the mirror has the reads, or if its guesses are right. Otherwise one more
  * for each level of dependent reads. Under the commit lock, a round takes two.
@@ -68,8 +66,6 @@ const FETCHES_MAX = 8;
 const EVALUATION_MS = 80;
 /** On the slowest link, such an upload takes about as long as the commit lock lasts. */
 const SLOW_UPLOAD = { bytes: 16 << 10, ms: 500 };
-/** I6 applies for `forMs` after a slow reply has listed this many changes. */
-const SLOW_CHANGES = { count: 64, fullCount: 256, bytesEach: 128, forMs: 10_000 };
 /** Bounds the life of a round whose calls have no timeout. */
 const ROUND_MS_MAX = 60_000;
 
@@ -123,14 +119,11 @@ export class Rounds {
   #roundMs = 0;
   /** True while the attempt bypasses the executor. It then takes neither the role nor the lock. */
   #isBypassing = false;
-  /** True if the last large round was slow, although it did not wait for the lock. A spare client begins so. */
-  #uploadsSlowly: boolean;
-  /** The estimated size of the last slow list of changes (I6). */
-  #slowChanges = { bytes: 0, until: 0 };
+  /** True if the last large round was slow, although it did not wait for the lock. */
+  #uploadsSlowly = false;
 
   constructor(options: RunnerOptions, role: Role, messages: Messages, bypass: Bypass) {
     this.#bypass = bypass;
-    this.#uploadsSlowly = options.isSpare === true;
     this.#goneRows = new GoneRows(options.clock);
     this.#paced = new PacedReads(options.clock);
     this.#options = options;
@@ -181,7 +174,6 @@ export class Rounds {
     // A new client first needs the store's time from a reply.
     if (bid !== undefined || !Number.isFinite(this.#options.backend.now())) {
       this.#observe(await link.sync({ ...this.#request([], []), claim: bid }, false));
-      if (this.#role.isHeld && this.#role.hasSlowLink) this.forgetRefusals();
       isFresh = true;
     }
     for (let input = this.#input(calls); ;) {
@@ -206,15 +198,10 @@ export class Rounds {
       const request =
         resets > 1 ? this.#request([...scans, ...hits], []) : this.#request(scans, hits);
       const sentAt = this.#options.clock.monotonicMs();
-      const since =
-        !isFollowing && this.#hasCheapReads(plan) ? Number.MAX_SAFE_INTEGER : request.since;
-      const snapshot = await this.#sync(link, { ...request, since }, takesLock);
-      // A client that skips the changes by choice must not make the others wait for it at once.
-      if (forgetsAny(snapshot, reads) && (since === request.since || fetches >= FETCHES_MAX))
-        resets++;
+      const snapshot = await this.#sync(link, request, takesLock);
+      if (forgetsAny(snapshot, reads)) resets++;
       if (takesLock && (snapshot.hasWaited || snapshot.revision !== request.since))
         this.#noteContention(snapshot, sentAt);
-      this.#noteChanges(snapshot, reads);
       this.#observe(snapshot);
       if (misses.length > 0) fetches++;
       // Keep the input fixed between fetches where possible. A later time or a new post may need
@@ -232,13 +219,6 @@ export class Rounds {
     return snapshot;
   }
 
-  #hasCheapReads({ evaluation }: Plan): boolean {
-    const { bytes, until } = this.#slowChanges;
-    if (this.#options.clock.monotonicMs() >= until) return false;
-    const kvs = hitsOf(evaluation.reads).flatMap(({ range }) => this.#mirror.entries(range));
-    return kvs.reduce((sum, { value }) => sum + value.length, 0) < bytes;
-  }
-
   /** Reports whether to end the attempt, so that the client can post its calls or take the role. */
   #shouldYield(calls: readonly OwnCall[], mayTakeOver: boolean): boolean {
     const { canUseExecutor } = this.#options.backend;
@@ -246,14 +226,10 @@ export class Rounds {
     return canPost(this.#bypass.firstForExecutor(calls), this.#role, this.#options);
   }
 
-  /**
-   * A round takes new posts if it would answer none of the waiting ones. On a slow link it takes any
-   * new post, because running the calls again costs less than another round.
-   */
+  /** A round takes new posts if it would answer none of the waiting ones. */
   #takesNewPosts({ posted }: Input, fetches: number): boolean {
     if (fetches >= FETCHES_MAX || !this.hasPosts) return false;
-    const isNew = (each: Posted): boolean => !posted.has(each);
-    return this.#role.hasSlowLink ? this.#posted.some(isNew) : this.#posted.every(isNew);
+    return this.#posted.every((each) => !posted.has(each));
   }
 
   #input(calls: readonly OwnCall[]): Input {
@@ -293,11 +269,6 @@ export class Rounds {
 
   /** Only the executor reads far ahead, because only it will run the next calls of all clients. */
   #scansFor(misses: readonly Read[], fetches: number): SyncRequest["scans"] {
-    // Without its mirror, a client would download the neighbouring records again and again (I6).
-    if (this.#options.clock.monotonicMs() < this.#slowChanges.until && fetches < FETCHES_MAX)
-      return scansFor(misses, 0);
-    // On a spare connection, renewals would wait behind the records of neighbouring keys.
-    if (this.#options.isSpare === true) return scansFor(misses, Math.min(fetches, 1));
     return [...scansFor(misses, fetches), ...(this.#role.isHeld ? sequentialScans(misses) : [])];
   }
 
@@ -346,7 +317,6 @@ export class Rounds {
     const wasEarly = round.writes.length === 0 && !this.#areListed;
     if (isOvertaken && !wasEarly) this.#noteRefusal();
     this.#wasRefused = true;
-    this.#noteChanges(reply, plan.evaluation.reads);
     this.#observe(reply);
     if (isCommitted) this.#goneRows.add(round.external);
     if (reply.verdict.kind === "missing") this.#goneRows.add(reply.verdict.external);
@@ -401,17 +371,6 @@ export class Rounds {
 
   #noteContention({ hasWaited }: Snapshot, sentAt: number): void {
     this.#role.noteContention(hasWaited ? this.#options.clock.monotonicMs() - sentAt : 0);
-  }
-
-  /** Implements I6. If others write none of the `reads`, a full mirror is worth its changes up to `fullCount`. */
-  #noteChanges({ changes = [] }: Snapshot, reads: readonly Read[]): void {
-    const { backend, clock } = this.#options;
-    if (changes.length < SLOW_CHANGES.count || backend.downloadsSlowly !== true) return;
-    this.#role.noteError();
-    const fillsLink = changes.length >= SLOW_CHANGES.fullCount;
-    if (!fillsLink && !changes.some(({ key }) => isRead(key, reads))) return;
-    const until = clock.monotonicMs() + SLOW_CHANGES.forMs;
-    this.#slowChanges = { bytes: changes.length * SLOW_CHANGES.bytesEach, until };
   }
 
   #noteRefusal(): void {

@@ -51,8 +51,6 @@ export interface RunnerOptions {
   /** The procedures that clients run for each other. Any other runs only in its caller's process. */
   readonly procedures: ProcedureSet;
   readonly policy: RolePolicy;
-  /** True for the second client of a connection. See `Spare`. */
-  readonly isSpare?: boolean | undefined;
   /** Returns the reason why the backend is not replying, if known. */
   readonly connectionError?: () => QuorateError | undefined;
 }
@@ -66,8 +64,6 @@ export class Runner {
   readonly #bypass: Bypass;
   readonly #shedding = new Shedding();
   readonly #calls = new Set<OwnCall>();
-  /** The calls of the latest message, until its attempt has ended. */
-  #taken: readonly OwnCall[] = [];
   #running: Promise<void> | undefined;
   #lastCallEndedAt: number | undefined;
   #isClosing = false;
@@ -92,19 +88,6 @@ export class Runner {
     this.#bypass = new Bypass(options.clock, options.backend.bypassing);
     this.#rounds = new Rounds(options, this.#role, messages, this.#bypass);
     this.#posts = new Posts(options, this.#role, messages);
-  }
-
-  get hasSlowLink(): boolean {
-    return this.#role.hasSlowLink;
-  }
-
-  /**
-   * Reports whether a caller needs the transfer in flight. An urgent call is repeated after a timeout,
-   * and then finds its download in the mirror.
-   */
-  awaits(transfer: "upload" | "download"): boolean {
-    if (transfer === "download") return this.#taken.some((call) => !call.isOver || call.isUrgent);
-    return [...this.#calls].some((call) => call.state.sent);
   }
 
   /** Implements `Keyspace.run`. */
@@ -270,7 +253,7 @@ export class Runner {
     const [posts, isBypassing, wasHeld] = [way === "post", way === "bypass", role.isHeld];
     let taken: readonly OwnCall[] = [];
     const take = (): readonly OwnCall[] =>
-      (this.#taken = taken = fitting(
+      (taken = fitting(
         isBypassing ? this.#bypass.take(this.#calls, CALLS_MAX) : this.#take(posts),
       ));
     if (posts) this.#rounds.forgetRefusals();
@@ -291,7 +274,6 @@ export class Runner {
       else for (const call of taken) call.finish({ ok: false, failure: asFailure(error, label) });
       throw error;
     } finally {
-      this.#taken = [];
       // The calls of an unanswered post are sent again. One stall must not count as two slow batches.
       if (!posts || taken.some(({ isOver }) => isOver))
         this.#shedding.noteBatch(taken.length, clock.monotonicMs() - beganAt);
@@ -370,12 +352,7 @@ function fitting(calls: readonly OwnCall[]): readonly OwnCall[] {
     ({ args, timeoutMs, goesAlone }) =>
       goesAlone === true || (args.length > SLOW_UPLOAD_BYTES && timeoutMs > TIMEOUT_MS),
   );
-  // A renewal on the spare connection would make a small urgent call conflict, and the upload too.
-  const urgent = calls.findIndex(
-    (call, at) => large >= 0 && at > large && call.isUrgent && !isLarge(call),
-  );
-  const ends = [slow === 0 ? 1 : slow, urgent].filter((at) => at > 0);
-  const first = calls.slice(0, Math.min(...ends));
+  const first = slow < 0 ? calls : calls.slice(0, Math.max(1, slow));
   return (small.some(({ isUrgent }) => isUrgent) ? small : first).filter((call, at) => {
     bytes += call.args.length;
     count += call.count;

@@ -17,7 +17,7 @@
 import type { Clock } from "../../base/ports/clock.ts";
 import type { SqlConnect, SqlEvents, SqlRow, SqlSession } from "../../base/ports/sql.ts";
 import { withTimeout, type Dialer } from "../commands/dialer.ts";
-import { ReplyTimer, type TimerOptions } from "../commands/reply-timer.ts";
+import { ReplyTimer } from "../commands/reply-timer.ts";
 import { isCancelled, isTransient } from "./errors.ts";
 
 const CONNECT_MS = 10_000;
@@ -33,14 +33,14 @@ export const ISOLATION = "transaction isolation level read committed";
 export const DATA = "current_setting('quorate.data')";
 const SET_DATA = "select where set_config('quorate.data', $1, true) is null";
 
-interface ConnectionOptions extends TimerOptions {
+interface ConnectionOptions {
   readonly events?: SqlEvents;
 }
 
 export class Connection {
   /** While this is set, a query with data does not commit. An error or `release` resets it. */
   keepsTransaction = false;
-  readonly timer: ReplyTimer;
+  readonly #timer: ReplyTimer;
   readonly #connect: SqlConnect;
   readonly #clock: Clock;
   readonly #events: SqlEvents | undefined;
@@ -54,7 +54,7 @@ export class Connection {
     this.#connect = connect;
     this.#clock = clock;
     this.#events = options.events;
-    this.timer = new ReplyTimer(clock, options);
+    this.#timer = new ReplyTimer(clock);
   }
 
   get isOpen(): boolean {
@@ -86,23 +86,22 @@ export class Connection {
     const rows = this.#last.then(async () => {
       const session = await this.open();
       const sentBytes = (json ?? text).length;
-      const holdsLock = this.#inTransaction || this.keepsTransaction;
-      const transfer = { socket: session, sentBytes, limitMs: timeoutMs, holdsLock };
+      const request = { socket: session, sentBytes, limitMs: timeoutMs };
       try {
         if (json === undefined)
-          return await this.timer.wait(session.query(limits + text), transfer);
+          return await this.#timer.wait(session.query(limits + text), request);
         const begin = this.#inTransaction ? [] : [{ text: `begin ${ISOLATION}` }];
         const before = [...begin, { text: SET_DATA, values: [json] }];
         const end = this.keepsTransaction ? "" : "; commit";
         this.#inTransaction = true;
         const sent = session.query(limits + text + end, before);
-        const found = await this.timer.wait(sent, transfer);
+        const found = await this.#timer.wait(sent, request);
         if (end !== "") this.#inTransaction = false;
         return found;
       } catch (error) {
         if (isTransient(error) && !isCancelled(error)) this.drop();
         else if (this.#inTransaction)
-          await this.timer
+          await this.#timer
             .wait(session.query("rollback"), { socket: session, sentBytes: 0, limitMs: 0 })
             .catch(() => this.drop());
         this.#inTransaction = this.keepsTransaction = false;

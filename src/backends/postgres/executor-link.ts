@@ -91,10 +91,6 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     return this.#options.isNotified();
   }
 
-  get downloadsSlowly(): boolean {
-    return this.#options.connection.timer.downloadsSlowly;
-  }
-
   get hasKeptRound(): boolean {
     return this.#kept.exists;
   }

@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - I1 The client keeps three connections: one each for commits, reads and LISTEN. Slow reads use
- *   the third. A slow transfer adds a fourth, for renewals. A busy pool cannot block the client.
+ *   the third. A busy pool cannot block the client.
  * - I2 A read-only client leaves expired leases and staged calls to the others. See `access.ts`.
  *
  * Not supported: users, alarms and quotas. Use PostgreSQL's own features instead.
@@ -19,7 +19,6 @@ import type * as keyspace from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { connectAbortedError, closedError, connectStep } from "../../contract/await-reply.ts";
 import { procedureSet, type ProcedureSet } from "../../contract/procedure.ts";
-import { Spare } from "../../contract/spare.ts";
 import { retry } from "../../base/ports/backoff.ts";
 import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
 import { id63, type Entropy } from "../../base/ports/entropy.ts";
@@ -29,8 +28,7 @@ import { Command, type Executed } from "../commands/commands.ts";
 import { Dialer } from "../commands/dialer.ts";
 import type { Entry, Lane, LaneOptions, Send } from "../commands/lane.ts";
 import type { MoveLink } from "../commands/moves.ts";
-import type { TransferKind } from "../commands/reply-timer.ts";
-import { NEVER, type RolePolicy } from "../executor/role.ts";
+import type { RolePolicy } from "../executor/role.ts";
 import { Runner } from "../executor/runner.ts";
 import { Access } from "./access.ts";
 import { Connection, dialing, LIMIT_MS } from "./connection.ts";
@@ -70,10 +68,6 @@ const NO_NOTIFICATIONS =
 
 export interface PostgresOptions {
   readonly connect: SqlConnect;
-  /** Connects for renewals. */
-  readonly connectSpare?: SqlConnect | undefined;
-  /** True for the client that carries the renewals of another. It has only one connection. */
-  readonly isSpare?: boolean;
   /** An SQL identifier that needs no quoting. */
   readonly schema: string;
   readonly createsSchema: boolean;
@@ -88,8 +82,6 @@ export interface PostgresOptions {
   readonly policy: RolePolicy;
   /** Names this client in `status` while it is the executor. */
   readonly clientName: string;
-  /** Bounds the extra time for a slow reply. See `ReplyTimer`. */
-  readonly sessionTtlMs?: number | undefined;
   readonly logger?: CommitmentLayer["logger"];
 }
 
@@ -128,9 +120,7 @@ async function openOnce(options: PostgresOptions, signal?: AbortSignal): Promise
   const redial: SqlConnect = (events) => dial(events);
   const dialer = new Dialer(options);
   let opened: Postgres | undefined;
-  const mayBlock = (kind: TransferKind): boolean =>
-    kind === "download" && opened?.mayBlock("read") === true;
-  const reading = new Connection(redial, clock, { ...options, mayBlock });
+  const reading = new Connection(redial, clock);
   try {
     const find = options.createsSchema ? ensureStore : requireStore;
     const store = await connectStep(label, signal, () => find(reading, schema, label));
@@ -146,12 +136,6 @@ async function openOnce(options: PostgresOptions, signal?: AbortSignal): Promise
   }
 }
 
-function spareOf(main: keyspace.Keyspace, options: PostgresOptions): Spare | undefined {
-  const { connectSpare: connect, ...shared } = options;
-  const own = { ...shared, isSpare: true, createsSchema: false, policy: NEVER };
-  return connect && new Spare(main, own.clock, (signal) => openOnce({ ...own, connect }, signal));
-}
-
 class Postgres extends CommandClient {
   readonly guarantee: Guarantee = GUARANTEE;
   readonly schema: string;
@@ -160,7 +144,6 @@ class Postgres extends CommandClient {
   protected readonly listener: Listener;
   protected readonly runner: Runner;
   protected readonly moves: MoveLink;
-  protected readonly renewals: Spare | undefined;
   readonly #store: Store;
   readonly #access: Access;
   readonly #mover: Mover;
@@ -183,12 +166,7 @@ class Postgres extends CommandClient {
     this.#options = options;
     this.#sql = Promise.resolve(this.#createSqlSupport());
     this.#readConnection = reading;
-    this.#commitConnection = options.isSpare
-      ? reading
-      : new Connection(connect, clock, {
-          ...options,
-          mayBlock: (transfer) => this.mayBlock(transfer),
-        });
+    this.#commitConnection = new Connection(connect, clock);
     this.#messages = new Messages(
       schema,
       caller,
@@ -248,12 +226,10 @@ class Postgres extends CommandClient {
       procedures: procedureSet([...options.procedures.values(), this.#mover.move]),
       connectionError: () => this.connectionError(),
     });
-    this.renewals = spareOf(this, options);
   }
 
   async start(): Promise<void> {
     const [reading, committing] = [this.#readConnection, this.#commitConnection];
-    if (this.#options.isSpare) return await this.#access.check(reading);
     await Promise.all([
       this.#access.check(reading),
       committing.open(),
@@ -344,10 +320,6 @@ class Postgres extends CommandClient {
   protected isNotified(): boolean {
     // A slow read holds up the notifications on its connection.
     return this.listener.works && !this.#slowReads.isBusy;
-  }
-
-  protected isBlocked(): boolean {
-    return this.#commitConnection.timer.isBlocked;
   }
 
   protected override requireWritable(): void {

@@ -22,7 +22,7 @@ import type { Dialer } from "../commands/dialer.ts";
 import type { Epoch } from "../commands/epoch.ts";
 import { KeptRound } from "../commands/kept-round.ts";
 import { parseNotice } from "../commands/notices.ts";
-import { ReplyTimer, type TimerOptions } from "../commands/reply-timer.ts";
+import { ReplyTimer } from "../commands/reply-timer.ts";
 import type { StoreTime } from "../commands/store-time.ts";
 import { codeOf, isTransient, Postponed } from "./errors.ts";
 import { LIMITS_BODY } from "./limits/script.ts";
@@ -56,9 +56,9 @@ export interface Store {
 }
 
 /** The hashes of both scripts, by variant. */
-export type Hashes = Readonly<Record<string, readonly string[]>>;
+type Hashes = Readonly<Record<string, readonly string[]>>;
 
-export interface ConnectionOptions extends TimerOptions {
+export interface ConnectionOptions {
   readonly connect: RedisConnect;
   readonly prefix: string;
   readonly creates: boolean;
@@ -66,7 +66,6 @@ export interface ConnectionOptions extends TimerOptions {
   readonly entropy: Entropy;
   readonly dialer: Dialer;
   readonly time: StoreTime;
-  readonly hashes?: Hashes | undefined;
   readonly onReply: (reply: Reply) => void;
   /** If it returns false, a reply's notice is not decoded. */
   readonly usesNotices: () => boolean;
@@ -116,8 +115,8 @@ export class Connection {
   store: Store | undefined;
   /** True while the last reply showed an ended lease that still has keys. */
   hasEndedLease = false;
-  hashes: Hashes | undefined;
-  readonly timer: ReplyTimer;
+  #hashes: Hashes | undefined;
+  readonly #timer: ReplyTimer;
   readonly keptRound: KeptRound;
   readonly #headers: typeof HEADERS;
   readonly #options: ConnectionOptions;
@@ -131,8 +130,7 @@ export class Connection {
   constructor(options: ConnectionOptions) {
     this.client = String(id63(options.entropy));
     this.#options = options;
-    this.hashes = options.hashes;
-    this.timer = new ReplyTimer(options.clock, options);
+    this.#timer = new ReplyTimer(options.clock);
     this.keptRound = new KeptRound(options.clock, this.client);
     this.#keys = KEY_NAMES.map((name) => options.prefix + name);
     // An uncached `hello` script indicates a new server. The prefix gives each store its own
@@ -188,7 +186,7 @@ export class Connection {
   }
 
   async #greet(socket: RedisConnection): Promise<void> {
-    this.hashes ??= await this.#askHashes(socket);
+    this.#hashes ??= await this.#askHashes(socket);
     const { creates, entropy } = this.#options;
     const hello = { op: "hello", newId: creates ? String(id63(entropy)) : undefined };
     await this.#run(socket, hello, { variant: "hello" });
@@ -197,7 +195,7 @@ export class Connection {
   /** Rejects on a replica. The scripts are large, so they are sent only for the first connection. */
   async #askHashes(socket: RedisConnection): Promise<Hashes> {
     const variants = Object.keys(HEADERS);
-    const scripts = this.hashes ? [] : [BODY, LIMITS_BODY, ...Object.values(this.#headers)];
+    const scripts = this.#hashes ? [] : [BODY, LIMITS_BODY, ...Object.values(this.#headers)];
     const args = [HASHES_LUA, 1, this.#keys[0] as string, ...scripts];
     const hashes = (await this.#ask(socket, "EVAL", args)) as readonly List[];
     return Object.fromEntries(hashes.map((both, at) => [variants[at], both.map(bytesOf)]));
@@ -214,7 +212,7 @@ export class Connection {
   async #run(socket: RedisConnection, request: Request, options: SendOptions): Promise<RedisReply> {
     const { time, epoch, onReply, usesNotices } = this.#options;
     const { variant = "usual", text = "", limitMs } = options;
-    const [isLimit, limits] = [request.op === "take", { limitMs, isRead: request.op === "read" }];
+    const isLimit = request.op === "take";
     const jsonWith = (isUncached?: true): string => {
       const { client, store } = this;
       const all = {
@@ -237,18 +235,19 @@ export class Connection {
       isAscii(json as Bytes) ? json : toArray(json as Bytes),
       text,
     ];
-    const [noteTime, checkEpoch] = [time.measure(), epoch.expectReply()];
-    const hash = this.hashes?.[variant]?.[Number(isLimit)] as string;
+    const noteTime = time.measure();
+    const checkEpoch = epoch.expectReply();
+    const hash = this.#hashes?.[variant]?.[Number(isLimit)] as string;
     const load = async (error: unknown): Promise<RedisReply> => {
       if (codeOf(error) !== "NOSCRIPT") throw error;
       // A replica must not cache `hello`, or its promotion could go unnoticed.
       if (variant === "hello") await this.#askHashes(socket);
       // EVAL loads and runs in one step, so another SCRIPT FLUSH cannot come between.
       const script = this.#headers[variant] + (isLimit ? LIMITS_BODY : BODY);
-      return await this.#ask(socket, "EVAL", [script, ...argsOf(jsonWith(true))], limits);
+      return await this.#ask(socket, "EVAL", [script, ...argsOf(jsonWith(true))], limitMs);
     };
     const send = (json: string): Promise<RedisReply> =>
-      this.#ask(socket, "EVALSHA", [hash, ...argsOf(json)], limits).catch(load);
+      this.#ask(socket, "EVALSHA", [hash, ...argsOf(json)], limitMs).catch(load);
     const reply = await (request.op === "round"
       ? this.keptRound.send(jsonWith(), { send, hasCommitted, lacksBase })
       : send(jsonWith()));
@@ -268,11 +267,11 @@ export class Connection {
     socket: RedisConnection,
     command: string,
     args: readonly RedisArgument[],
-    { limitMs = 0, isRead = false } = {},
+    limitMs = 0,
   ): Promise<RedisReply> {
     let sentBytes = 0;
     for (const each of args) if (typeof each !== "number") sentBytes += each.length;
-    return this.timer.wait(socket.send(command, args), { socket, sentBytes, limitMs, isRead });
+    return this.#timer.wait(socket.send(command, args), { socket, sentBytes, limitMs });
   }
 
   /** Prepares the next attempt if `work` fails. */

@@ -77,10 +77,6 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     return this.#options.isNotified();
   }
 
-  get downloadsSlowly(): boolean {
-    return this.#options.connection.timer.downloadsSlowly;
-  }
-
   get hasKeptRound(): boolean {
     return this.#options.connection.keptRound.exists;
   }

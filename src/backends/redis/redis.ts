@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - I1 The client keeps two connections: one for the script, and one for notifications. Other
- *   clients of the process may share their sockets. A slow transfer adds a third, for renewals.
+ *   clients of the process may share their sockets.
  * - I2 Only the first `hello` of a client may create the store. If the store is lost later, every
  *   call and watch fails with DAMAGED until the same store is back.
  *
@@ -32,7 +32,6 @@ import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import { selectRange } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
-import { Spare } from "../../contract/spare.ts";
 import { take } from "../../mechanisms/aggregation/limit/procedures.ts";
 import { CommandClient } from "../commands/client.ts";
 import type { Executed } from "../commands/commands.ts";
@@ -41,11 +40,11 @@ import { Dialer } from "../commands/dialer.ts";
 import type { Entry, Lane } from "../commands/lane.ts";
 import type { MoveLink } from "../commands/moves.ts";
 import { isPaged } from "../commands/paged-range.ts";
-import { NEVER, type RolePolicy } from "../executor/role.ts";
+import type { RolePolicy } from "../executor/role.ts";
 import { Runner } from "../executor/runner.ts";
 import { Capacity } from "./capacity.ts";
 import { CommitLock } from "./commit-lock.ts";
-import { Connection, type Hashes } from "./connection.ts";
+import { Connection } from "./connection.ts";
 import { failureOf, FAULTS, isTransient, Postponed } from "./errors.ts";
 import { ExecutorLink } from "./executor-link.ts";
 import { takeCommand } from "./limits/calls.ts";
@@ -72,10 +71,6 @@ const NO_NOTIFICATIONS =
 
 export interface RedisOptions {
   readonly connect: RedisConnect;
-  /** Connects for renewals. It must share no socket with `connect`. */
-  readonly connectSpare?: RedisConnect | undefined;
-  /** Saves uploading the scripts to get their hashes. */
-  readonly hashes?: Hashes | undefined;
   /** The start of every key and channel, such as `{quorate}:`. On a Cluster it needs a hash tag. */
   readonly prefix: string;
   /** If false, `openRedis` throws CONFIG if the store is missing. */
@@ -88,11 +83,8 @@ export interface RedisOptions {
   /** The procedures that this client runs for others while it is the executor. */
   readonly procedures: ProcedureSet;
   readonly policy: RolePolicy;
-  readonly isSpare?: boolean;
   /** Names this client in `status` while it is the executor. */
   readonly clientName: string;
-  /** Bounds the extra time for a slow reply. See `ReplyTimer`. */
-  readonly sessionTtlMs?: number | undefined;
   readonly logger?: CommitmentLayer["logger"];
 }
 
@@ -128,7 +120,6 @@ class Redis extends CommandClient {
   protected readonly listener: Listener;
   protected readonly runner: Runner;
   protected readonly moves: MoveLink;
-  protected readonly renewals: Spare | undefined;
   readonly #limits: Lane;
   readonly #clock: Clock;
   readonly #history: HistoryDropper;
@@ -144,7 +135,6 @@ class Redis extends CommandClient {
     const connection = (this.#connection = new Connection({
       ...shared,
       dialer,
-      mayBlock: (transfer) => this.mayBlock(transfer),
       onReply: (reply) => this.onReply(reply),
       usesNotices: () => this.listener.isSubscribed || this.needsNotices(),
       epoch: this.losses,
@@ -196,19 +186,6 @@ class Redis extends CommandClient {
       backend: new ExecutorLink({ ...shared, ...senders, name, lane: this.commits }),
       connectionError: () => this.connectionError(),
     });
-    const { connectSpare: connect } = options;
-    const spare = {
-      ...options,
-      connectSpare: undefined,
-      creates: false,
-      policy: NEVER,
-      isSpare: true,
-    };
-    this.renewals =
-      connect &&
-      new Spare(this, options.clock, (signal) =>
-        openRedis({ ...spare, connect, hashes: connection.hashes }, signal),
-      );
   }
 
   /** A renewal may need several round trips. On a slow link, each would wait behind another page. */
@@ -283,10 +260,6 @@ class Redis extends CommandClient {
 
   protected isNotified(): boolean {
     return this.listener.works;
-  }
-
-  protected isBlocked(): boolean {
-    return this.#connection.timer.isBlocked;
   }
 
   protected disconnect(): void {

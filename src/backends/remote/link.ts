@@ -52,7 +52,6 @@ import {
   handshakeError,
 } from "./link-errors.ts";
 import type { RemoteOptions } from "./remote.ts";
-import { Transfer } from "./transfer.ts";
 
 /** The time between the starts of two connection attempts. It allows at most 38 attempts in 20 s. */
 export const DIAL_BACKOFF = { minMs: 20, maxMs: 1_280 } as const;
@@ -183,7 +182,6 @@ export class Link {
   #cancelLivenessCheck: Cancel = () => {};
   /** True after the server has sent `goAway`. It accepts no new requests. */
   isServerDraining = false;
-  transfer: Transfer = new Transfer();
 
   constructor(options: RemoteOptions, events: LinkEvents) {
     this.#options = options;
@@ -305,7 +303,6 @@ export class Link {
   #flush(): void {
     if (this.#writer.length === 0 || this.#stream === undefined) return;
     const gathered = this.#writer.take();
-    this.transfer.noteWrite(gathered.length);
     this.#backlog = this.#stream.write(gathered) ? 0 : this.#backlog + gathered.length;
   }
 
@@ -420,10 +417,7 @@ export class Link {
         if (this.#stream === stream) this.#onSignOfLife();
         try {
           reader.push(bytes);
-          const bufferedBytes = reader.bufferedBytes;
           reader.take(onMessage);
-          if (this.#stream === stream && reader.bufferedBytes === bufferedBytes)
-            this.transfer.notePart(this.#lastReceivedMs);
         } catch (error) {
           // The data is malformed, so drop the connection. Requests in flight are resent after the
           // reconnect.
@@ -464,7 +458,7 @@ export class Link {
     this.#current = address;
     if (cluster !== (this.#cluster ?? cluster)) this.#events.replaced();
     this.#cluster = cluster;
-    [this.#backlog, this.transfer] = [0, new Transfer()];
+    this.#backlog = 0;
     this.#leaveAtMs = undefined;
     this.#leaderToTry = [];
     // The handshake does not show whether the login works again.
@@ -627,7 +621,6 @@ export class Link {
         this.#pingedAtMs = undefined;
         return;
       case "alive":
-        return this.transfer.noteAlive(this.#lastReceivedMs);
       case "hello":
       case "ordered":
       // The link never requests a snapshot.

@@ -45,7 +45,6 @@ import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Address, Network } from "../../base/ports/network.ts";
 import { Admission, isUrgent } from "../../contract/admission.ts";
 import { changesState, closedError, type CallState } from "../../contract/await-reply.ts";
-import { Spare } from "../../contract/spare.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { encodingError } from "../../wire/native/framing.ts";
 import {
@@ -76,8 +75,6 @@ interface PendingRequest {
    * How many times the request was sent, not counting attempts that were certainly not executed.
    */
   sends: number;
-  /** When it was last sent, by the monotonic clock. */
-  sentAtMs: number;
   /** The highest revision seen when the call began. Replies can arrive out of order. */
   seen: number;
   /** True while the application waits for the reply. */
@@ -154,7 +151,6 @@ class Remote implements Keyspace {
   readonly #watches: RemoteWatches;
   readonly #callers: CallerWindow;
   readonly #followerReads: FollowerReads;
-  readonly #spare: Spare;
   readonly #waiting = new Slots<PendingRequest>();
   #epoch = 0;
   /** The highest revision at which this client has seen keys in this epoch. */
@@ -205,14 +201,6 @@ class Remote implements Keyspace {
         openRemote({ ...options, addresses: first, cluster: this.#link.cluster }, signal),
       read: (request, limit) => this.#call(request, limit),
     });
-    this.#spare = new Spare(this, options.clock, (signal) =>
-      openRemote({ ...options, cluster: this.#link.cluster }, signal),
-    );
-  }
-
-  spare(): Keyspace | undefined {
-    const isBlocked = this.#link.transfer.blocks(this.#options.clock.monotonicMs());
-    return this.#spare.get(isBlocked && this.#waiting.size > 0);
   }
 
   lineage(): Lineage {
@@ -301,7 +289,6 @@ class Remote implements Keyspace {
   async #close(): Promise<void> {
     const reason = closedError(this.label).failure;
     this.#followerReads.close();
-    void this.#spare.close();
     this.#watches.endAll(reason);
     this.#failAll(reason);
     const { current } = this.#callers;
@@ -371,7 +358,6 @@ class Remote implements Keyspace {
       id: 0,
       place: ++this.#places,
       sends: 0,
-      sentAtMs: 0,
       seen: this.#seen,
       isParked: false,
       ...call,
@@ -388,7 +374,7 @@ class Remote implements Keyspace {
     let sent: SendResult;
     try {
       const forward = this.#link.needsForwarding || undefined;
-      const timing = timingOf(waiting, (waiting.sentAtMs = this.#options.clock.monotonicMs()));
+      const timing = timingOf(waiting, this.#options.clock.monotonicMs());
       sent = this.#link.send({ kind: "request", id, request, caller, forward, timing });
     } catch (error) {
       return this.#failLocally(waiting, encodingError(`${request.kind} at ${this.label}`, error));
@@ -454,7 +440,6 @@ class Remote implements Keyspace {
   #onReply(id: number, reply: Reply): void {
     const waiting = this.#waiting.get(id);
     if (waiting === undefined) return;
-    this.#link.transfer.noteReply(waiting.sentAtMs);
     if (!reply.ok && this.#retryIfSafe(waiting, reply.failure)) return;
     this.#remove(waiting);
     if (reply.ok) {

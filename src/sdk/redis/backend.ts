@@ -1,6 +1,5 @@
 /** Creates the Redis backend, for `quorate/redis`, for URLs and for the CLI. */
 import { policyFor, type RolePolicy } from "../../backends/executor/role.ts";
-import type { RedisConnect } from "../../base/ports/redis.ts";
 import { procedureSet } from "../../contract/procedure.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
@@ -31,7 +30,7 @@ export function redisBackend(
     accept,
     foreign: true,
     withLogin: (given) => redisBackend(options, given, { creates, policy }),
-    open: async (signal, logger, identity, sessionTtlMs) => {
+    open: async (signal, logger, identity) => {
       const [openNode, { openRedis }, { allProcedures }, { pollerProcedures }] = await Promise.all([
         loadRedisDriver(),
         import("../../backends/redis/redis.ts"),
@@ -45,8 +44,6 @@ export function redisBackend(
         : "unnamed";
       const given = {
         connect: monitor.connect,
-        connectSpare: async (...all: Parameters<RedisConnect>) =>
-          (await new Locator(await loadRedisDriver("spare"), target).connect(...all)).connection,
         prefix,
         creates,
         label,
@@ -56,10 +53,7 @@ export function redisBackend(
       };
       const ports = { clock: hostClock, entropy: hostEntropy };
       const procedures = procedureSet([...allProcedures, ...pollerProcedures]);
-      return await openRedis(
-        { ...given, ...ports, procedures, sessionTtlMs, server: monitor },
-        signal,
-      );
+      return await openRedis({ ...given, ...ports, procedures, server: monitor }, signal);
     },
   };
 }

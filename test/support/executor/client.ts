@@ -28,7 +28,6 @@ export class Client implements port.ExecutorBackend, port.Link {
   /** The requests that this client has sent, in order. */
   readonly requests: (keyof port.Link)[] = [];
   isNotified: boolean;
-  downloadsSlowly = false;
   /** The number of changes that the replies to `sync` have listed. */
   syncedChanges = 0;
   readonly #hasNotifications: boolean;
