@@ -40,3 +40,6 @@ export const FORMAT_WITH_MEMBER_STATE = 3;
 export const FORMAT_WITH_TOKEN_BASE = 3;
 /** The first format in which a store can be the source or the target of a move. */
 export const FORMAT_WITH_MOVES = 4;
+
+/** The format of the records that primitives store, on every backend. Each has a frozen fixture. */
+export const DATA_FORMAT = 2;

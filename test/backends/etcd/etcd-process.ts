@@ -2,7 +2,7 @@
  * Runs a single-member etcd for a test file, on free ports and with a temporary data directory. The
  * program is either the real etcd or `quorate etcd`, which takes the same flags.
  */
-import { spawnSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -17,6 +17,8 @@ export interface EtcdProcess {
   /** Sends SIGKILL and keeps the data directory. */
   kill(): Promise<void>;
   restart(): Promise<void>;
+  /** Restarts with the data of a file from `etcdctl snapshot save`. */
+  restore(snapshot: string): Promise<void>;
   stop(): Promise<void>;
 }
 
@@ -60,6 +62,14 @@ export async function startEtcd(
     kill: () => running.kill(),
     restart: async () => {
       await running.kill();
+      running = await start();
+    },
+    restore: async (snapshot) => {
+      await running.kill();
+      await rm(directory, { recursive: true });
+      const own = flags.filter((flag) => /^--(data-dir|initial-)/.test(flag));
+      const tool = spawnSync("etcdutl", ["version"]).error === undefined ? "etcdutl" : "etcdctl";
+      execFileSync(tool, ["snapshot", "restore", snapshot, ...own], { stdio: "ignore" });
       running = await start();
     },
     stop: async () => {

@@ -1,78 +1,87 @@
 /**
- * Reads and writes the fixtures of releases. Each folder of `fixtures/` has a `release.json`, the
- * files of a data directory, and dumps of PostgreSQL and Redis. The data is compressed.
+ * Reads and writes the fixtures. `fixtures/format-N` holds what a release of data format N has stored:
+ * the files of a data directory, a backup and an export of it, and dumps of PostgreSQL, Redis and etcd.
+ * The files are compressed.
  */
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { execFile } from "node:child_process";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
-import { gunzipSync, gzipSync } from "node:zlib";
+import { promisify } from "node:util";
+import { brotliCompressSync, brotliDecompressSync } from "node:zlib";
+import type { Clock } from "../../../src/base/ports/clock.ts";
 import { hostClock } from "../../../src/host/clock.ts";
 import { hostDisk } from "../../../src/host/disk.ts";
 import { hostEntropy } from "../../../src/host/entropy.ts";
-import { descriptors } from "../../../src/mechanisms/descriptors.ts";
-import { allProcedures } from "../../../src/mechanisms/procedures.ts";
 import { openReplica } from "../../../src/sdk/embedded.ts";
 import { Quorate } from "../../../src/sdk/index.ts";
-import { PROTOCOL } from "../../../src/wire/native/messages.ts";
+import { CLI } from "../../support/cli.ts";
+import { HOUR_MS } from "./samples.ts";
 
 const FIXTURES = join(import.meta.dirname, "../../../../test/system/releases/fixtures");
-/** The only folder that may be rewritten. A release copies it to its version. */
-export const UNRELEASED = "unreleased";
-/** The wall clock while a fixture is written. */
+/** The wall clock while a fixture is written, and while it is checked. */
 export const WRITTEN_AT_MS = Date.UTC(2026, 0, 1);
-/** Each sample is stored twice: once in a snapshot, and once in the log after that snapshot. */
-export const NAMESPACES = ["snapshot", "log"] as const;
+export const CHECKED_AT_MS: number = WRITTEN_AT_MS + 2 * HOUR_MS;
+/** The namespace that has the samples and the unfinished work. */
+export const NAMESPACE = "app";
+/** A data directory also has the samples in this namespace, in a snapshot. The rest is in its log. */
+export const IN_SNAPSHOT = "snapshot";
 
 export interface Release {
-  readonly protocol: number;
-  readonly primitives: readonly string[];
-  /** The procedures that clients call. */
-  readonly calls: readonly string[];
-  /** The procedures that deadlines run. */
-  readonly deadlines: readonly string[];
+  /** The commit that has written the fixture. */
+  readonly commit: string;
+  /** The samples that it holds. */
+  readonly samples: readonly string[];
+  readonly work: readonly string[];
 }
 
-export function currentRelease(): Release {
-  const namesOf = (list: readonly { readonly name: string }[]): readonly string[] =>
-    list.map(({ name }) => name).sort();
-  return {
-    protocol: PROTOCOL,
-    primitives: namesOf(descriptors),
-    calls: namesOf(allProcedures.filter(({ isDeadline }) => isDeadline !== true)),
-    deadlines: namesOf(allProcedures.filter(({ isDeadline }) => isDeadline === true)),
-  };
+/** Returns the formats that have a fixture, oldest first. */
+export function frozenFormats(): readonly number[] {
+  return readdirSync(FIXTURES)
+    .map((name) => Number(name.slice("format-".length)))
+    .sort((a, b) => a - b);
 }
 
-/** Returns the released versions, oldest first. */
-export function releasedVersions(): readonly string[] {
-  const versions = readdirSync(FIXTURES).filter((name) => name !== UNRELEASED);
-  return versions.sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
+export function folderOf(format: number): string {
+  return join(FIXTURES, `format-${format}`);
 }
 
-export function readRelease(version: string): Release {
-  return JSON.parse(readFileSync(join(FIXTURES, version, "release.json"), "utf8")) as Release;
+export function readRelease(format: number): Release {
+  return JSON.parse(readFileSync(join(folderOf(format), "release.json"), "utf8")) as Release;
 }
 
-/** Replaces the unreleased fixture with the current release and the files of `directory`. */
-export function writeUnreleased(directory: string): void {
-  const folder = join(FIXTURES, UNRELEASED);
-  rmSync(join(folder, "data"), { recursive: true, force: true });
+export function writeRelease(format: number, release: Release): void {
+  write(join(folderOf(format), "release.json"), `${JSON.stringify(release, undefined, 2)}\n`);
+}
+
+export function readFile(format: number, file: string): Buffer {
+  return brotliDecompressSync(readFileSync(join(folderOf(format), `${file}.br`)));
+}
+
+export function writeFile(format: number, file: string, content: Buffer): void {
+  write(join(folderOf(format), `${file}.br`), brotliCompressSync(content));
+}
+
+export function packData(format: number, directory: string): void {
   for (const path of listFiles(directory))
-    write(join(folder, "data", `${path}.gz`), gzipSync(readFileSync(join(directory, path))));
-  write(join(folder, "release.json"), `${JSON.stringify(currentRelease(), undefined, 2)}\n`);
+    writeFile(format, join("data", path), readFileSync(join(directory, path)));
 }
 
-export function writeDump(file: string, dump: Buffer): void {
-  write(join(FIXTURES, UNRELEASED, `${file}.gz`), gzipSync(dump));
+export function unpackData(format: number, directory: string): void {
+  for (const packed of listFiles(join(folderOf(format), "data"))) {
+    const path = packed.replace(/\.br$/, "");
+    write(join(directory, path), readFile(format, join("data", path)));
+  }
 }
 
-export function readDump(version: string, file: string): Buffer {
-  return gunzipSync(readFileSync(join(FIXTURES, version, `${file}.gz`)));
+export function temporaryDirectory(): string {
+  return mkdtempSync(join(tmpdir(), "quorate-fixture-"));
 }
 
-export function unpackData(version: string, directory: string): void {
-  const data = join(FIXTURES, version, "data");
-  for (const path of listFiles(data))
-    write(join(directory, path.replace(/\.gz$/, "")), gunzipSync(readFileSync(join(data, path))));
+/** Returns a clock that starts at `nowMs`. */
+export function clockAt(nowMs: number): Clock {
+  const offsetMs = nowMs - Date.now();
+  return { ...hostClock, wallMs: () => Date.now() + offsetMs };
 }
 
 /** Opens `directory` with the wall clock set to `nowMs`. Its session outlasts any test. */
@@ -81,12 +90,18 @@ export async function openAt(
   nowMs: number,
   warn: (message: string) => void,
 ): Promise<Quorate> {
-  const offsetMs = nowMs - hostClock.wallMs();
-  const clock = { ...hostClock, wallMs: () => hostClock.wallMs() + offsetMs };
+  const clock = clockAt(nowMs);
   const options = { label: "fixture", program: "fixture", strict: false, clock, logger: { warn } };
   const { keyspace } = await openReplica(hostDisk(directory), options);
   const identity = { service: "fixture", host: "fixture", pid: 1 };
   return new Quorate(keyspace, { identity, sessionTtlMs: 600_000, clock, entropy: hostEntropy });
+}
+
+/** Runs the `quorate` command with the wall clock set to `nowMs`. */
+export async function quorateAt(nowMs: number, ...args: readonly string[]): Promise<void> {
+  const shift = `const { now } = Date; const by = ${nowMs} - now(); Date.now = () => now() + by;`;
+  const preload = `--import=data:text/javascript,${encodeURIComponent(shift)}`;
+  await promisify(execFile)(process.execPath, [preload, CLI, ...args]);
 }
 
 /** Lists the files that hold data. The directory's lock describes a running process. */

@@ -1,44 +1,28 @@
-/** Checks this version against the fixtures of all releases, and against its own. */
+/** Opens the data directory of every frozen format. */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { test } from "node:test";
+import { rmSync } from "node:fs";
+import { describe, test } from "node:test";
+import { descriptors } from "../../../src/mechanisms/descriptors.ts";
 import { SAMPLES } from "../../mechanisms/tables.ts";
+import { checkStore, SIDE_BY_SIDE } from "./checks.ts";
 import * as fixture from "./fixture.ts";
-import { HOUR_MS } from "./samples.ts";
 
-const current = fixture.currentRelease();
-const released = fixture.releasedVersions();
-const missing = (names: readonly string[], from: readonly string[]): readonly string[] =>
-  names.filter((name) => !from.includes(name));
-
-test("[UPG-4] the unreleased fixture has every primitive and procedure", () => {
-  assert.deepEqual(missing(current.primitives, Object.keys(SAMPLES)), [], "run: npm run lists");
-  assert.deepEqual(fixture.readRelease(fixture.UNRELEASED), current, "run: npm run fixtures");
+test("[UPG-4] every primitive has a sample", () => {
+  const missing = descriptors.filter(({ name }) => SAMPLES[name] === undefined);
+  assert.deepEqual(missing, [], "run: npm run lists");
 });
 
-for (const version of released.slice(-1))
-  test(`[UPG-1] the server has the protocol and the procedures that clients of ${version} use`, () => {
-    const { protocol, calls } = fixture.readRelease(version);
-    assert.equal(current.protocol, protocol);
-    assert.deepEqual(missing(calls, current.calls), []);
-  });
-
-for (const version of [...released, fixture.UNRELEASED])
-  test(`[UPG-4] a data directory opens, fires its deadlines and keeps working (${version})`, async (t) => {
-    const { primitives, deadlines } = fixture.readRelease(version);
-    assert.deepEqual(missing(deadlines, current.deadlines), []);
-    const directory = mkdtempSync(join(tmpdir(), "quorate-fixture-"));
-    t.after(() => rmSync(directory, { recursive: true }));
-    fixture.unpackData(version, directory);
-    const warnings: string[] = [];
-    const nowMs = fixture.WRITTEN_AT_MS + 2 * HOUR_MS;
-    await using q = await fixture.openAt(directory, nowMs, (warning) => warnings.push(warning));
-    for (const name of primitives)
-      await t.test(name, { timeout: 60_000 }, async () => {
-        for (const namespace of fixture.NAMESPACES)
-          await (SAMPLES[name] ?? assert.fail("no sample")).check(q.namespace(namespace), name);
-      });
-    assert.deepEqual(warnings, []);
-  });
+describe("a data directory", SIDE_BY_SIDE, () => {
+  for (const format of fixture.frozenFormats())
+    test(`[UPG-4] of format ${format} opens, and its work ends`, SIDE_BY_SIDE, async (t) => {
+      const directory = fixture.temporaryDirectory();
+      t.after(() => rmSync(directory, { recursive: true }));
+      fixture.unpackData(format, directory);
+      const warnings: string[] = [];
+      const warn = (warning: string): number => warnings.push(warning);
+      await using q = await fixture.openAt(directory, fixture.CHECKED_AT_MS, warn);
+      await checkStore(t, q, format, warnings);
+      for (const name of fixture.readRelease(format).samples)
+        await SAMPLES[name]?.check(q.namespace(fixture.IN_SNAPSHOT), name);
+    });
+});

@@ -20,6 +20,12 @@ export async function eventually(holds: () => Promise<boolean>): Promise<void> {
   while (!(await holds())) await sleep(5, undefined, { ref: false });
 }
 
+export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const list = [];
+  for await (const item of items) list.push(item);
+  return list;
+}
+
 export const untilStored = (q: Primitives, prefix: string): Promise<void> =>
   eventually(async () => (await q.kv.range({ prefix })).entries.length > 0);
 

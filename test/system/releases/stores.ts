@@ -1,12 +1,14 @@
 /**
- * Writes and restores the dumps of a release: the samples on PostgreSQL and on Redis. A restored
- * store's time is two hours after the dump's, on whichever day the test runs.
+ * Writes and restores the dumps of PostgreSQL, Redis and etcd. A restored store's time is two hours
+ * after the dump's, on whichever day the test runs.
  */
 import { execFileSync } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { schemaSql } from "../../../src/backends/postgres/schema.ts";
+import { hostClock } from "../../../src/host/clock.ts";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
+import { ETCD, etcdctlMissing, startEtcd } from "../../backends/etcd/etcd-process.ts";
 import { quorate } from "../../backends/postgres/fixture.ts";
 import {
   postgresMissing,
@@ -14,24 +16,24 @@ import {
   startPostgres,
 } from "../../backends/postgres/postgres-process.ts";
 import { redisMissing, startRedis, type RedisProcess } from "../../backends/redis/redis-process.ts";
-import { WRITTEN_AT_MS } from "./fixture.ts";
+import { CHECKED_AT_MS, clockAt, temporaryDirectory, WRITTEN_AT_MS } from "./fixture.ts";
 import { HOUR_MS } from "./samples.ts";
 
-interface Store {
+export interface Store {
   readonly url: string;
   dump(): Promise<Buffer>;
   stop(): Promise<void>;
 }
 
-interface Dumped {
-  /** The name of the dump in a release's folder. */
+export interface Dumped {
+  /** The name of the dump in a fixture's folder. */
   readonly file: string;
   readonly skip: string | false;
   /** Starts a server with `dump`, or with an empty store. */
   start(dump?: Buffer): Promise<Store>;
 }
 
-const onPostgres: Dumped = {
+export const onPostgres: Dumped = {
   file: "postgres.sql",
   skip: postgresMissing,
   async start(dump) {
@@ -47,6 +49,8 @@ const onPostgres: Dumped = {
       $$ select floor(date_part('epoch', clock_timestamp()) * 1000)::bigint + ${offsetMs} $$;
       ${dump === undefined ? "update quorate.history set at = 0" : ""}`);
     const save = (): Promise<Buffer> => {
+      // A commit that is on its way holds a lock on this table.
+      psql("begin; lock table quorate.staged in share mode; commit");
       const sql = execFileSync(programPath("pg_dump"), ["--no-owner", url], { encoding: "utf8" });
       // Only the newest versions of psql know these lines.
       return Promise.resolve(Buffer.from(sql.replaceAll(/^\\(un)?restrict .*\n/gm, "")));
@@ -58,7 +62,7 @@ const onPostgres: Dumped = {
 /** A script cannot replace Redis's clock, but a store's time never goes back from a later one. */
 const REDIS_WRITTEN_AT_MS = Date.UTC(2080, 0, 1);
 
-const onRedis: Dumped = {
+export const onRedis: Dumped = {
   file: "redis.rdb",
   skip: redisMissing,
   async start(dump) {
@@ -82,7 +86,32 @@ async function setTime(server: RedisProcess, timeMs: number): Promise<void> {
   await server.command("HSET", meta, "time", `${timeMs}`, "lead", "0");
 }
 
-export const DUMPED: readonly Dumped[] = [onPostgres, onRedis];
+/** The time of etcd is that of its clients, so `start` sets the wall clock of this process. */
+export const onEtcd: Dumped = {
+  file: "etcd.db",
+  skip: etcdctlMissing,
+  async start(dump) {
+    const { wallMs } = hostClock;
+    const directory = temporaryDirectory();
+    const path = join(directory, "etcd.db");
+    if (dump !== undefined) writeFileSync(path, dump);
+    const server = await startEtcd(ETCD, directory);
+    if (dump !== undefined) await server.restore(path);
+    const startMs = dump === undefined ? WRITTEN_AT_MS : CHECKED_AT_MS;
+    Object.assign(hostClock, { wallMs: clockAt(startMs).wallMs });
+    const save = (): Promise<Buffer> => {
+      const args = [`--endpoints=${server.endpoint}`, "snapshot", "save", path];
+      execFileSync("etcdctl", args, { stdio: "ignore" });
+      return Promise.resolve(readFileSync(path));
+    };
+    const stop = async (): Promise<void> => {
+      Object.assign(hostClock, { wallMs });
+      await server.stop();
+      rmSync(directory, { recursive: true });
+    };
+    return { url: `etcd://${server.endpoint}`, dump: save, stop };
+  },
+};
 
 /** The writer's session outlasts the two hours. */
 export function connectTo({ url }: Store, warn: (message: string) => void): Promise<Quorate> {
