@@ -8,8 +8,6 @@ import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type { Reply, RunResponse } from "../../contract/requests.ts";
 import { pack, unpack } from "../commands/escape.ts";
 
-const LARGE_BYTES = 64 << 10;
-
 export interface Call {
   readonly name: string;
   /** Undefined if another release posted the call, and this one lacks the procedure. */
@@ -28,8 +26,6 @@ export interface OwnCall extends Call {
   /** The monotonic time at which the call times out. */
   readonly deadline: number;
   readonly isUrgent?: boolean;
-  /** True once its upload has been slow. It then shares no message. */
-  goesAlone?: boolean;
   readonly state: CallState;
   /** How often the call may still be posted. With 0, only this process runs it. */
   postsLeft: number;
@@ -81,8 +77,4 @@ export function decodeAnswer(text: string): readonly Reply[] {
       ? { ok: true, response: { revision: each[0], result: unpack(each[1]) ?? each[1] } }
       : { ok: false, failure: each },
   );
-}
-
-export function isLarge({ args }: Call): boolean {
-  return args.length > LARGE_BYTES;
 }

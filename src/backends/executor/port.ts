@@ -43,8 +43,6 @@ export interface ExecutorBackend {
   readonly bypassing?: readonly string[] | undefined;
   /** True if the executor learns of each post from a notification or from its next snapshot. */
   readonly announcesPosts?: boolean;
-  /** True if the backend has kept a refused round, so that its next attempt uploads little. */
-  readonly hasKeptRound?: boolean;
   /** Estimates the store's time, in ms since 1970. */
   now(): number;
   /** Throws a definite error if this client may only read. */

@@ -9,8 +9,6 @@
  *   does not depend on who the executor is, or on the commit lock.
  * - I3 A round whose outcome is unknown is withdrawn before its calls run again.
  * - I4 A round that is sent has no call that has timed out or was aborted.
- * - I5 After a slow upload, contention makes no large round take the commit lock. All clients would
- *   wait for its upload. A round that the backend has kept needs no such upload.
  *
  * Cost: one round trip if the mirror has the reads, or if its guesses are right. Otherwise one more
  * for each level of dependent reads. Under the commit lock, a round takes two.
@@ -64,8 +62,6 @@ const FETCHES_MAX = 8;
  * other clients could consider the executor unresponsive and take over its role.
  */
 const EVALUATION_MS = 80;
-/** On the slowest link, such an upload takes about as long as the commit lock lasts. */
-const SLOW_UPLOAD = { bytes: 16 << 10, ms: 500 };
 /** Bounds the life of a round whose calls have no timeout. */
 const ROUND_MS_MAX = 60_000;
 
@@ -119,8 +115,6 @@ export class Rounds {
   #roundMs = 0;
   /** True while the attempt bypasses the executor. It then takes neither the role nor the lock. */
   #isBypassing = false;
-  /** True if the last large round was slow, although it did not wait for the lock. */
-  #uploadsSlowly = false;
 
   constructor(options: RunnerOptions, role: Role, messages: Messages, bypass: Bypass) {
     this.#bypass = bypass;
@@ -164,7 +158,10 @@ export class Rounds {
     isBypassing: boolean,
   ): Promise<Recovery | undefined> {
     this.#isBypassing = isBypassing;
-    let [isFresh, isLocked, fetches, resets] = [false, false, 0, 0];
+    let isFresh = false;
+    let isLocked = false;
+    let fetches = 0;
+    let resets = 0;
     this.#ownFirst = !this.#ownFirst;
     this.#attemptBeganAt = this.#options.clock.monotonicMs();
     this.#paced.beginAttempt();
@@ -185,8 +182,7 @@ export class Rounds {
       // The executor cannot renew its term under the lock. So it fetches first, or it would seem silent.
       const mayLock =
         !isBypassing && !(this.#role.isHeld && misses.length > 0 && fetches < FETCHES_MAX);
-      const isSlow = this.#uploadsSlowly && !this.#options.backend.hasKeptRound && writesMuch(plan);
-      const isContended = plan.needsCommit && this.#lockedRounds > 0 && mayLock && !isSlow;
+      const isContended = plan.needsCommit && this.#lockedRounds > 0 && mayLock;
       const takesLock: boolean = isLocked || resets >= RESETS_MAX || isContended;
       const mayGuess = fetches === 0 && !this.#wasRefused && isSmall(plan.evaluation);
       if (plan.needsCommit && takesLock === isLocked && (misses.length === 0 || mayGuess))
@@ -208,7 +204,8 @@ export class Rounds {
       // other keys, so the fetches might never end.
       if (fetches === 0 || takesLock !== isLocked || this.#takesNewPosts(input, fetches))
         input = this.#input(calls);
-      [isFresh, isLocked] = [true, takesLock];
+      isFresh = true;
+      isLocked = takesLock;
     }
   }
 
@@ -285,15 +282,9 @@ export class Rounds {
     for (const { state } of writers) state.sent = true;
     const sentAt = this.#options.clock.monotonicMs();
     let reply: Snapshot & { readonly verdict: Verdict };
-    const { hasKeptRound } = this.#options.backend;
-    const noteUpload = (hasWaited: boolean): void => {
-      const isSlow = this.#options.clock.monotonicMs() - sentAt >= SLOW_UPLOAD.ms;
-      if (writesMuch(plan) && (isSlow || !hasKeptRound)) this.#uploadsSlowly = isSlow && !hasWaited;
-    };
     try {
       reply = await this.#paced.fetch(request, false, (all) => link.commit(all, round));
     } catch (error) {
-      noteUpload(false);
       // This process may be too slow to keep the lock.
       this.#lockedRounds = 0;
       if (error instanceof Interrupted && error.mayTakeEffect && round.isAnswered)
@@ -304,7 +295,6 @@ export class Rounds {
       for (const call of writers) call.finish({ ok: false, failure });
       return undefined;
     }
-    noteUpload(reply.hasWaited);
     this.#role.noteCommit(this.#options.clock.monotonicMs() - sentAt);
     this.#roundMs = this.#options.clock.monotonicMs() - this.#attemptBeganAt;
     const moved = reply.revision - request.since;
@@ -336,7 +326,7 @@ export class Rounds {
     // read-only round: its answers are valid at the mirror's revision if the mirror is newer than
     // the posts.
     const onlyReadsFresh = this.#areListed && writes.length + needs.size + misses.length === 0;
-    // Large values must not prevent a shift. On a slow link, the store would move during every retry.
+    // Large values must not prevent a shift, or the store could move during every upload.
     const canShift =
       (posts.length === 0 || onlyReadsFresh) && !hasSeenOwnRevision && reads.length <= SMALL_READS;
     const listsReads = headroom > 0 ? isSmall(evaluation, HEADROOM_SIZES) : canShift;
@@ -387,7 +377,8 @@ export class Rounds {
   /** Applies a committed round to the mirror, which must be at the revision before the round. */
   #apply(plan: Plan, moved: number): undefined {
     const mirror = this.#mirror;
-    const [since, shift] = [mirror.revision - moved, shiftOf(plan, moved)];
+    const since = mirror.revision - moved;
+    const shift = shiftOf(plan, moved);
     mirror.revision = since + plan.headroom + shift;
     for (const write of plan.evaluation.writes) {
       mirror.set(write.key, shifted(write, since, shift));
@@ -415,10 +406,6 @@ export class Rounds {
 
 function isComplete({ needsCommit, evaluation }: Plan): boolean {
   return !needsCommit && evaluation.misses.length === 0;
-}
-
-function writesMuch({ evaluation: { writes } }: Plan): boolean {
-  return writes.reduce((sum, { kv }) => sum + (kv?.value.length ?? 0), 0) > SLOW_UPLOAD.bytes;
 }
 
 function hitsOf(reads: readonly Read[]): readonly Read[] {

@@ -8,8 +8,7 @@
  *
  * Invariants:
  * - I1 A call takes effect at most once. A call that fails with a definite error has no effect.
- * - I2 Calls of one procedure run in the order in which they were made. Only a large urgent call that
- *   was slow gives way. Its batcher sends nothing meanwhile that must follow it.
+ * - I2 Calls of one procedure run in the order in which they were made.
  * - I3 An executor without work does not keep the process alive.
  */
 import type { Bytes } from "../../base/bytes.ts";
@@ -21,10 +20,9 @@ import { Admission, type SendRequest } from "../../contract/admission.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import { TIMEOUT_MS, type ProcedureResult, type RunOptions } from "../../contract/keyspace.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
-import { SLOW_UPLOAD_BYTES } from "../../contract/send-window.ts";
 import { Shedding, shedFailure } from "../../contract/shedding.ts";
 import { Bypass } from "./bypass.ts";
-import { firesDeadline, isLarge, type OwnCall } from "./calls.ts";
+import { firesDeadline, type OwnCall } from "./calls.ts";
 import { inDoubt, Messages, PAUSES } from "./messages.ts";
 import { Interrupted, type ExecutorBackend, type Post } from "./port.ts";
 import { canPost, Posts, POSTS_MAX } from "./posts.ts";
@@ -34,7 +32,6 @@ import { Rounds } from "./rounds.ts";
 /** The maximum number of this client's calls in one message. A long round would delay heartbeats. */
 const CALLS_MAX = 128;
 const ARGS_BYTES_MAX = 1 << 20;
-const SLOW_ATTEMPT_MS = 1_000;
 /** An idle executor renews its term this often. Without `announcesPosts`, it polls sooner. */
 const LOOK_MS_MAX = 64;
 /** The longest pause of an executor that gets no notifications. */
@@ -250,7 +247,9 @@ export class Runner {
     const { backend, clock, label } = this.#options;
     const beganAt = clock.monotonicMs();
     const role = this.#role;
-    const [posts, isBypassing, wasHeld] = [way === "post", way === "bypass", role.isHeld];
+    const posts = way === "post";
+    const isBypassing = way === "bypass";
+    const wasHeld = role.isHeld;
     let taken: readonly OwnCall[] = [];
     const take = (): readonly OwnCall[] =>
       (taken = fitting(
@@ -279,29 +278,13 @@ export class Runner {
         this.#shedding.noteBatch(taken.length, clock.monotonicMs() - beganAt);
       if (isBypassing) this.#bypass.noteRound(taken, beganAt);
       else this.#noteSurvivors(taken);
-      // Deadlines have had their share of a round, so the other calls go first.
-      if (taken.some((call) => call.isOver && firesDeadline(call))) this.#requeue(firesDeadline);
-      if (clock.monotonicMs() - beganAt > SLOW_ATTEMPT_MS) this.#yieldAfterUpload(taken);
+      if (taken.some((call) => call.isOver && firesDeadline(call))) this.#moveDeadlinesToBack();
     }
   }
 
-  /**
-   * Lets the other calls pass a large outcome before it is sent again. The client also gives up the
-   * role, because a round that answers posts could not commit after such a delay.
-   * A kept round first gets quick attempts, because another large call would replace it.
-   */
-  #yieldAfterUpload(taken: readonly OwnCall[]): void {
-    const large = taken.filter((call) => !call.isOver && call.isUrgent && isLarge(call));
-    if (large.length === 0) return;
-    const { hasKeptRound } = this.#options.backend;
-    this.#requeue((call) => large.includes(call) && (!hasKeptRound || call.goesAlone === true));
-    for (const call of large) call.goesAlone = true;
-    this.#survivors = undefined;
-    this.#role.noteError();
-  }
-
-  #requeue(matches: (call: OwnCall) => boolean): void {
-    for (const call of [...this.#calls].filter(matches)) {
+  /** A round has fired deadlines. If the remaining ones stayed in front, they could starve the user's calls. */
+  #moveDeadlinesToBack(): void {
+    for (const call of [...this.#calls].filter(firesDeadline)) {
       this.#calls.delete(call);
       this.#calls.add(call);
     }
@@ -343,17 +326,9 @@ export class Runner {
 
 /** Returns the first calls that fit into one message, and at least one. */
 function fitting(calls: readonly OwnCall[]): readonly OwnCall[] {
-  let [bytes, count] = [0, 0];
-  // A renewal must not wait for the upload of a later call.
-  const large = calls.findIndex(isLarge);
-  const small = calls.slice(0, Math.max(0, large));
-  // A message expires with its first call. So an upload that may take long goes alone.
-  const slow = calls.findIndex(
-    ({ args, timeoutMs, goesAlone }) =>
-      goesAlone === true || (args.length > SLOW_UPLOAD_BYTES && timeoutMs > TIMEOUT_MS),
-  );
-  const first = slow < 0 ? calls : calls.slice(0, Math.max(1, slow));
-  return (small.some(({ isUrgent }) => isUrgent) ? small : first).filter((call, at) => {
+  let bytes = 0;
+  let count = 0;
+  return calls.filter((call, at) => {
     bytes += call.args.length;
     count += call.count;
     return at === 0 || (bytes <= ARGS_BYTES_MAX && count <= CALLS_MAX);

@@ -6,7 +6,6 @@ import { asciiJson } from "../../contract/json-data.ts";
 import type { Reply } from "../commands/client.ts";
 import { keyValue, hasNotRun, type Row } from "../commands/dialect.ts";
 import { escapeBytes, unescapeBytes } from "../commands/escape.ts";
-import { KeptRound } from "../commands/kept-round.ts";
 import type { Lane } from "../commands/lane.ts";
 import { summarize } from "../commands/notices.ts";
 import type * as port from "../executor/port.ts";
@@ -16,7 +15,6 @@ import type { Access } from "./access.ts";
 import { TURN_MS } from "./commit-sql.ts";
 import { type Connection, DATA, ISOLATION } from "./connection.ts";
 import { failureOf, isTransient, sqlState, FAULTS } from "./errors.ts";
-import { NO_BASE } from "./executor-sql.ts";
 import type { Messages } from "./messages.ts";
 import { KEY_BYTES_MAX } from "./read-sql.ts";
 import { DIALECT } from "./rows.ts";
@@ -70,13 +68,11 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   tokenBase: number;
   readonly keyBytesMax: number = KEY_BYTES_MAX;
   readonly #options: LinkOptions;
-  readonly #kept: KeptRound;
 
   constructor(options: LinkOptions) {
     this.caller = options.caller;
     this.tokenBase = options.tokenBase;
     this.#options = options;
-    this.#kept = new KeptRound(options.clock, options.caller);
   }
 
   get skips(): port.ExecutorBackend["skips"] {
@@ -89,10 +85,6 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
 
   get isNotified(): boolean {
     return this.#options.isNotified();
-  }
-
-  get hasKeptRound(): boolean {
-    return this.#kept.exists;
   }
 
   requireWritable(): void {
@@ -137,16 +129,8 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
       skips: this.skips,
     };
     connection.keepsTransaction = false;
-    const whole = JSON.stringify(data);
     const send = (limitMs: number): Promise<RoundReply> =>
-      this.#kept.send<RoundReply>(whole, {
-        send: (json) => {
-          const text = messages.call("commit_round", json === whole ? "jsonb" : "json");
-          return messages.send(connection, text, json, limitMs);
-        },
-        hasCommitted: ({ isCommitted }) => isCommitted,
-        lacksBase: (error) => sqlState(error) === NO_BASE,
-      });
+      messages.send(connection, messages.call("commit_round"), data, limitMs);
     const reply = await this.#attempt(send, true);
     this.tokenBase = reply.tokenBase;
     this.#options.lane.noteWritten();

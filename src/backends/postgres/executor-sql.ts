@@ -22,8 +22,6 @@ const CHANGES_BYTES_MAX = 256 << 10;
 /** The executor's requests renew its term at most this often. */
 const RENEW_MS = 20;
 const CHANNEL = "quorate caller ";
-/** The SQLSTATE of a patch whose kept round is gone. */
-export const NO_BASE = "P0002";
 
 /**
  * Returns a client's channel. Its notifications carry values, so its name is known only to that
@@ -356,32 +354,6 @@ begin
     'base', begun.head, 'changes', seen.changes, 'pages', seen.pages, 'term', term,
     'posts', posts_for(request->>'caller', term, now_ms), 'hasWaited', begun.has_waited,
     'tokenBase', base, 'isCommitted', is_valid, 'missing', missing);
-end $$;
-
--- The same for a round that is a patch, or that is kept if it does not commit (commands/kept-round.ts).
--- A kept round is a row of "replies" with a negative sequence.
-create or replace function ${schema}.commit_round(sent json) returns text language plpgsql
-${settingsSql(schema)} as $$
-declare
-  request jsonb := sent::jsonb;
-  sender bigint := request->>'caller';
-  base bytea; reply text;
-begin
-  if request ? 'patch' then
-    select convert_to(results::text, 'UTF8') into base from replies
-      where caller = sender and sequence = -(request->'base')::bigint;
-    if not found then raise sqlstate '${NO_BASE}' using message = 'the kept round is gone'; end if;
-    select string_agg(case when jsonb_typeof(piece) = 'string' then piece#>>'{}'
-      else convert_from(substr(base, (piece->0)::integer + 1, (piece->1)::integer), 'UTF8') end, '' order by n)::json
-      into sent from jsonb_array_elements(request->'patch') with ordinality given (piece, n);
-    request := sent::jsonb;
-  end if;
-  reply := commit_round(request);
-  delete from replies where caller = sender and sequence < 0;
-  if request ? 'keeps' and reply::json->>'isCommitted' is distinct from 'true' then
-    insert into replies values (sender, -(request->'keeps')::bigint, now_ms(), sent);
-  end if;
-  return reply;
 end $$;
 `;
 

@@ -79,21 +79,20 @@ export class Messages {
   }
 
   /** Returns the statement that calls the SQL function `name` with the data of `send`. */
-  call(name: string, type: "json" | "jsonb" = "jsonb"): string {
+  call(name: string): string {
     const skips = `${this.#schema}.skips_of('${this.#store.id}') as skips`;
-    return ` select ${this.#schema}.${name}(${DATA}::${type}) as reply, ${skips}`;
+    return ` select ${this.#schema}.${name}(${DATA}::jsonb) as reply, ${skips}`;
   }
 
   async send<R extends Reply>(
     connection: Connection,
     text: string,
-    data: object | string,
+    data: object,
     limitMs: number,
   ): Promise<R> {
     const noteTime = this.time.measure();
     const checkEpoch = this.#store.epoch.expectReply();
-    const json = typeof data === "string" ? data : JSON.stringify(data);
-    const [row] = await connection.query(text, json, limitMs);
+    const [row] = await connection.query(text, JSON.stringify(data), limitMs);
     const reply = JSON.parse(row?.["reply"] as string) as R;
     noteTime(reply.time);
     this.skips = JSON.parse(row?.["skips"] as string) as Skips;

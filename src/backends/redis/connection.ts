@@ -20,7 +20,6 @@ import type { Skips } from "../../contract/epoch.ts";
 import type { Reply } from "../commands/client.ts";
 import type { Dialer } from "../commands/dialer.ts";
 import type { Epoch } from "../commands/epoch.ts";
-import { KeptRound } from "../commands/kept-round.ts";
 import { parseNotice } from "../commands/notices.ts";
 import { ReplyTimer } from "../commands/reply-timer.ts";
 import type { StoreTime } from "../commands/store-time.ts";
@@ -92,15 +91,6 @@ type Hello = [
   skips: Uint8Array,
 ];
 
-function hasCommitted(reply: RedisReply): boolean {
-  const result = (reply as Envelope)[4];
-  return Array.isArray(result) && result[5] === 1;
-}
-
-function lacksBase(error: unknown): boolean {
-  return codeOf(error) === "NOBASE";
-}
-
 /** Rejects with the reason why a new client could not use the store. Changes nothing. */
 export async function checkStore(socket: RedisConnection, prefix: string): Promise<void> {
   const keys = KEY_NAMES.map((name) => prefix + name);
@@ -117,7 +107,6 @@ export class Connection {
   hasEndedLease = false;
   #hashes: Hashes | undefined;
   readonly #timer: ReplyTimer;
-  readonly keptRound: KeptRound;
   readonly #headers: typeof HEADERS;
   readonly #options: ConnectionOptions;
   readonly #keys: readonly string[];
@@ -131,7 +120,6 @@ export class Connection {
     this.client = String(id63(options.entropy));
     this.#options = options;
     this.#timer = new ReplyTimer(options.clock);
-    this.keptRound = new KeptRound(options.clock, this.client);
     this.#keys = KEY_NAMES.map((name) => options.prefix + name);
     // An uncached `hello` script indicates a new server. The prefix gives each store its own
     // script. Otherwise only the first store on that server would notice the change.
@@ -246,11 +234,8 @@ export class Connection {
       const script = this.#headers[variant] + (isLimit ? LIMITS_BODY : BODY);
       return await this.#ask(socket, "EVAL", [script, ...argsOf(jsonWith(true))], limitMs);
     };
-    const send = (json: string): Promise<RedisReply> =>
-      this.#ask(socket, "EVALSHA", [hash, ...argsOf(json)], limitMs).catch(load);
-    const reply = await (request.op === "round"
-      ? this.keptRound.send(jsonWith(), { send, hasCommitted, lacksBase })
-      : send(jsonWith()));
+    const args = [hash, ...argsOf(jsonWith())];
+    const reply = await this.#ask(socket, "EVALSHA", args, limitMs).catch(load);
     const [revision, now, nextExpiry, notice, result] = reply as Envelope;
     noteTime(now);
     const hasLost = variant === "hello" && this.#meet(result as Hello);

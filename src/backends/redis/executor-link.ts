@@ -77,10 +77,6 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     return this.#options.isNotified();
   }
 
-  get hasKeptRound(): boolean {
-    return this.#options.connection.keptRound.exists;
-  }
-
   get requireRoom(): port.ExecutorBackend["requireRoom"] {
     const { full } = this.#options.capacity;
     if (full === undefined) return undefined;

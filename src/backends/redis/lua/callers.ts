@@ -105,22 +105,6 @@ function operations.post()
   return current
 end
 
--- Keeps the request of a round that has not committed. Like a post, it may be lost.
-local function keepRound(hasCommitted)
-  local name = caller .. 'k'
-  if hasCommitted or request.isFull then return deletePosts({name}) end
-  call('ZADD', CALLERS, now, name)
-  pcall(redis.set_repl, redis.REPL_NONE)
-  call('HSET', POSTS, name, digits(request.keeps), name .. '+', requestText)
-  pcall(redis.set_repl, redis.REPL_ALL)
-end
-
-local function dropKeptRounds()
-  for _, name in ipairs(call('HKEYS', POSTS)) do
-    if sub(name, -1) == 'k' then deletePosts({name}) end
-  end
-end
-
 local function isWaiting(of, sequence) return tonumber(call('HGET', POSTS, of)) == sequence end
 
 function operations.inquire()

@@ -76,7 +76,6 @@ const MAIN_LUA = `
 -- Frees memory. Returns the first reserve of a full Redis that has room, and whether the newest
 -- commit was trimmed too.
 function operations.trim()
-  dropKeptRounds()
   trimHistory(true)
   local hasNewest = request.includesNewest and isServing() and trimNewestEntry()
   return {openReserve(), hasNewest or false}
@@ -110,7 +109,6 @@ local function main(op)
     if isCommit or request['do'] == 'load' then noteGrowth() end
     if isCommit or notice then tidy() end
   end
-  if request.keeps then keepRound(type(result) == 'table' and result[6] == 1) end
   saveMeta()
   if type(result) == 'table' and result.err then return result end
   local expiry = isServing() and nextExpiry()

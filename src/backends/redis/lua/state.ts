@@ -30,7 +30,7 @@ const LASTING = [
 /** The names of a store's keys, after its prefix. */
 export const KEY_NAMES: readonly string[] = [
   ...LASTING,
-  "posts", // hash: caller → sequence, and "caller+" → calls. The name "callerk" has its kept round.
+  "posts", // hash: caller → sequence, and "caller+" → calls
   "heads", // hash: key → its row without the value, for large rows only
   "urgency", // sorted set: the callers in `posts` by the time at which their post expires
   "waiters", // sorted set: the clients that wait for the commit lock, by arrival
@@ -77,17 +77,7 @@ local ${KEY_NAMES.map((name) => name.toUpperCase()).join(", ")} = unpack(KEYS)
 local LASTING = ${LASTING.length}
 local call, byte, sub, match = redis.call, string.byte, string.sub, string.match
 local request = cjson.decode(ARGV[1])
-local caller, requestText = request.caller, ARGV[1]
--- See commands/kept-round.ts.
-if request.patch then
-  local number, base = unpack(call('HMGET', POSTS, caller .. 'k', caller .. 'k+'))
-  if tonumber(number or 0) ~= request.base then return redis.error_reply('NOBASE the kept round is gone') end
-  for i, piece in ipairs(request.patch) do
-    if type(piece) == 'table' then request.patch[i] = sub(base, piece[1] + 1, piece[1] + piece[2]) end
-  end
-  requestText = table.concat(request.patch)
-  request = cjson.decode(requestText)
-end
+local caller = request.caller
 
 local function given(value) if value ~= cjson.null then return value end end
 local function digits(number) return string.format('%d', number) end
