@@ -109,8 +109,7 @@ export function parseDeadline(key: Bytes, value: Bytes): DeadlineRecord {
   return { layout: 1, procedure: record.procedure, args, prefix, scope, user };
 }
 
-/** Only an executor returns "postponed", while it downloads values that the deadline needs. */
-export type FireResult = "fired" | "gone" | "early" | "postponed";
+export type FireResult = "fired" | "gone" | "early";
 
 export interface FireArgs {
   /** The key of the deadline to fire, as a byte string. */

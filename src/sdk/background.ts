@@ -10,6 +10,7 @@
  * - I3 No work inherits the async context of a caller. The loops that send calls are shared, and
  *   under load they never end.
  */
+import { pollDeadlines } from "../backends/deadline-poller.ts";
 import { must } from "../base/assert.ts";
 import { sleep } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
@@ -18,7 +19,7 @@ import { TIMEOUT_MS, type CallOptions, type Keyspace, type Watch } from "../cont
 import type { CommitmentLayer } from "../contract/layer.ts";
 import type { SqlSupport } from "../contract/sql.ts";
 import { hostClock, idleClock } from "../host/clock.ts";
-import { pollDeadlines } from "./deadline-poller.ts";
+import { hostEntropy } from "../host/entropy.ts";
 import { platform } from "./platform.ts";
 
 const IDLE_MS = 5_000;
@@ -29,7 +30,7 @@ export async function withBackgroundWork(
   keyspace: Keyspace,
   logger: CommitmentLayer["logger"],
 ): Promise<Keyspace> {
-  const deadlines = pollDeadlines(keyspace, logger);
+  const deadlines = pollDeadlines(keyspace, { clock: hostClock, entropy: hostEntropy, logger });
   const activity = new Activity((isOn) =>
     Promise.all([keyspace.setPolling?.(isOn), deadlines.setPolling(isOn)]),
   );

@@ -35,7 +35,7 @@ export function postgresBackend(
           driver(),
           import("../backends/postgres/postgres.ts"),
           import("../mechanisms/procedures.ts"),
-          import("./deadline-poller.ts"),
+          import("../backends/deadline-poller.ts"),
         ]);
       const clientName = identity
         ? `${identity.service}@${identity.host} (pid ${identity.pid})`

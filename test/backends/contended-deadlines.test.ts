@@ -11,7 +11,7 @@ import { hostClock as clock } from "../../src/host/clock.ts";
 import { hostEntropy as entropy } from "../../src/host/entropy.ts";
 import { sweepLater } from "../../src/mechanisms/kit/sweep.ts";
 import { sweep } from "../../src/mechanisms/suppression/once/procedures.ts";
-import { pollDeadlines } from "../../src/sdk/deadline-poller.ts";
+import { pollDeadlines } from "../../src/backends/deadline-poller.ts";
 import { openDriver } from "../../src/store/driver/driver.ts";
 import { until } from "../support/until.ts";
 
@@ -51,7 +51,7 @@ async function setUp(t: TestContext, interfere: (store: Keyspace) => Promise<unk
   });
   for (const prefix of [BUSY, QUIET]) await run(schedule, prefix);
   now += 2_000;
-  void pollDeadlines({ ...store, run }, undefined).setPolling(true);
+  void pollDeadlines({ ...store, run }, { clock, entropy }).setPolling(true);
   const swept = (prefix: string): Promise<unknown> =>
     until(
       async () => (await store.call({ kind: "range", key: utf8(prefix) })).kvs.length === 0,

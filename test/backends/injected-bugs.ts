@@ -10,7 +10,7 @@ import { schemaSql } from "../../src/backends/postgres/schema.ts";
 import { BODY } from "../../src/backends/redis/lua/script.ts";
 import { allProcedures } from "../../src/mechanisms/procedures.ts";
 import type { Backend } from "../../src/sdk/backend.ts";
-import { pollerProcedures } from "../../src/sdk/deadline-poller.ts";
+import { pollerProcedures } from "../../src/backends/deadline-poller.ts";
 import { connect, type Quorate } from "../../src/sdk/index.ts";
 import { postgresBackend } from "../../src/sdk/postgres-backend.ts";
 import { redisBackend } from "../../src/sdk/redis/backend.ts";

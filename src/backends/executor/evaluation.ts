@@ -7,7 +7,6 @@
  * - I3 A read outside the known ranges is a miss. It returns the mirror's guess, and the call goes
  *   on, so that one round trip can fetch or confirm all misses.
  * - I4 `end` restores the mirror.
- * - I5 A deadline that must wait for a download changes nothing, and returns "postponed".
  */
 import { after, type Bytes } from "../../base/bytes.ts";
 import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
@@ -22,12 +21,10 @@ import {
 } from "../../contract/procedure-tx.ts";
 import { QuotaTx } from "../../contract/quota-tx.ts";
 import type { KeyValue, Reply } from "../../contract/requests.ts";
-import { Suspension } from "../../contract/suspension.ts";
 import { keyTooLong, leaseNotFound, unversionedKey } from "../../contract/validate.ts";
 import { firesDeadline, type Call } from "./calls.ts";
 import type { GoneRows } from "./gone-rows.ts";
 import type { Mirror } from "./mirror.ts";
-import type { PacedReads } from "./paced-reads.ts";
 import type { ExecutorBackend, Expectation, Range, Scan, Write } from "./port.ts";
 
 /** A round takes no further call once it has reached one of these sizes. */
@@ -60,8 +57,6 @@ export interface Read {
   readonly missing: Range | undefined;
   /** True if the mirror lacks a key that the call writes without reading it. */
   readonly isBlindMiss?: boolean;
-  /** True if a deadline made the read. */
-  readonly isPaced?: boolean;
 }
 
 export class Evaluation implements ReadSource {
@@ -85,15 +80,11 @@ export class Evaluation implements ReadSource {
   /** The entry that each written key had before the round. */
   readonly #undo = new Map<Bytes, KeyValue | undefined>();
   readonly #keysRead = new Set<Bytes>();
-  readonly #paced: PacedReads;
   #revision: number;
-  /** The state of the running call, if it fires a deadline. It is "exact" until its first miss. */
-  #deadline: "exact" | "guessing" | "postponed" | undefined;
-  #hasRunDeadline = false;
 
   constructor(
     mirror: Mirror,
-    { goneRows, paced }: { readonly goneRows: GoneRows; readonly paced: PacedReads },
+    goneRows: GoneRows,
     { backend, clock }: { readonly backend: ExecutorBackend; readonly clock: Clock },
     now: number,
     headroom: number,
@@ -102,7 +93,6 @@ export class Evaluation implements ReadSource {
     this.skips = backend.skips;
     this.#mirror = mirror;
     this.#goneRows = goneRows;
-    this.#paced = paced;
     this.#backend = backend;
     this.#clock = clock;
     this.#now = now;
@@ -121,11 +111,12 @@ export class Evaluation implements ReadSource {
     for (const call of calls) {
       if (this.isFull) break;
       if (firesDeadline(call)) {
-        const [writes, ms] = [this.writes.length, this.#clock.monotonicMs()];
+        const writes = this.writes.length;
+        const ms = this.#clock.monotonicMs();
         end ??= { writes: writes + DEADLINES_MAX.writes, ms: ms + DEADLINES_MAX.ms };
         if (writes >= end.writes || ms >= end.ms) break;
       }
-      this.outcomes.push(firesDeadline(call) ? this.#fire(call) : this.#run(call));
+      this.outcomes.push(this.#run(call));
     }
     return this.outcomes.slice(first) as (Outcome & { readonly call: C })[];
   }
@@ -195,21 +186,6 @@ export class Evaluation implements ReadSource {
     return kvs;
   }
 
-  get #isPostponed(): boolean {
-    return this.#deadline === "postponed";
-  }
-
-  #fire(call: Call): Outcome {
-    this.#deadline = "exact";
-    const [outcome, isPostponed] = [this.#run(call), this.#isPostponed];
-    this.#deadline = undefined;
-    this.#hasRunDeadline ||= !isPostponed;
-    if (!isPostponed) return outcome;
-    const [result, revision] = ["postponed", this.#revision];
-    const response = { revision, result: encodeResult(result, revision, call.name) };
-    return { call, reply: { ok: true, response }, hasWritten: false, result };
-  }
-
   #run(call: Call): Outcome {
     const { name, procedure } = call;
     if (procedure === undefined)
@@ -218,7 +194,6 @@ export class Evaluation implements ReadSource {
       const tx = this.#begin(procedure);
       const result = tx.run(procedure, call.args, call.prefix);
       const { changes, needs } = this.#check(tx.writes);
-      if (this.#isPostponed) throw new Suspension();
       const gone = call.missing?.find((need) => needs.includes(need));
       if (gone !== undefined)
         throw typeof gone === "bigint" ? new QuorateError(leaseNotFound(gone)) : externalRowGone();
@@ -251,7 +226,8 @@ export class Evaluation implements ReadSource {
 
   /** Returns the writes that change the keyspace, and what must exist. Throws if one cannot commit. */
   #check(writes: readonly TxWrite[]): { changes: TxWrite[]; needs: (bigint | Bytes)[] } {
-    const [changes, needs]: [TxWrite[], (bigint | Bytes)[]] = [[], []];
+    const changes: TxWrite[] = [];
+    const needs: (bigint | Bytes)[] = [];
     const { keyBytesMax } = this.#backend;
     for (const write of writes) {
       const { key } = write;
@@ -301,15 +277,7 @@ export class Evaluation implements ReadSource {
 
   #record(scan: Scan, range: Range, isBlind = false): void {
     const missing = this.#mirror.unknownPart(range);
-    if (missing !== undefined && this.#deadline === "exact") {
-      const mustWait =
-        this.#paced.needsDownload(missing, scan.reverse) ||
-        (this.#hasRunDeadline && this.#paced.isSpent);
-      this.#deadline = mustWait ? "postponed" : "guessing";
-    }
-    if (this.#isPostponed) throw new Suspension();
-    const isPaced = this.#deadline !== undefined;
-    const read = { scan, range, missing, isBlindMiss: isBlind && missing !== undefined, isPaced };
+    const read = { scan, range, missing, isBlindMiss: isBlind && missing !== undefined };
     this.reads.push(read);
     if (read.missing !== undefined) this.misses.push(read);
   }

@@ -20,9 +20,6 @@ import type { KeyValue } from "../../contract/requests.ts";
 /** A backend ignores a term that has not been renewed for this long, times its `slowness`. */
 export const TERM_MS = 1_000;
 
-/** A paced scan never omits a value up to this size. */
-export const PACED_VALUE_BYTES = 512;
-
 export interface ExecutorBackend {
   /** A random id of this client. */
   readonly caller: string;
@@ -150,17 +147,11 @@ export interface Scan extends Range {
    * them that has a large value.
    */
   readonly readsAhead?: "next" | "all";
-  /** True if `SyncRequest.pacedBytes` limits this scan. */
-  readonly isPaced?: boolean | undefined;
-  /** In a paced scan: asks for as much of the value as fits, from this byte on. */
-  readonly offset?: number;
 }
 
 /** All keys of a range, in key order. */
 export interface Page extends Range {
   readonly kvs: readonly KeyValue[];
-  /** For a paced scan: the size of each stored value. A value in `kvs` may be shorter. */
-  readonly sizes?: readonly number[] | undefined;
 }
 
 export interface SyncRequest {
@@ -169,11 +160,6 @@ export interface SyncRequest {
   readonly scans: readonly Scan[];
   /** More scans, which the backend runs only if it returns no `changes`. */
   readonly rescans: readonly Scan[];
-  /**
-   * The room for the keys and values of all paced scans. A value above `PACED_VALUE_BYTES` that does
-   * not fit is returned empty. After twice this size, each paced scan ends with its next key.
-   */
-  readonly pacedBytes?: number;
   readonly claim: Claim | undefined;
 }
 

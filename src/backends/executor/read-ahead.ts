@@ -20,9 +20,8 @@ export function scansFor(reads: readonly Read[], fetches: number): readonly Scan
   const extra = Math.min(EXTRA_KEYS_MAX, EXTRA_KEYS_MIN * 2 ** fetches);
   const scans = new Map<string, Scan>();
   for (const read of reads) {
-    const wide = widen(read, extra, fetches);
-    const scan = read.isPaced ? { ...wide, isPaced: true } : wide;
-    const name = `${scan.reverse} ${scan.readsAhead} ${scan.isPaced} ${nameOf(scan)}`;
+    const scan = widen(read, extra, fetches);
+    const name = `${scan.reverse} ${scan.readsAhead} ${nameOf(scan)}`;
     const other = scans.get(name);
     if (other === undefined || (scan.limit ?? Infinity) > (other.limit ?? Infinity))
       scans.set(name, scan);
@@ -37,16 +36,8 @@ export function scansFor(reads: readonly Read[], fetches: number): readonly Scan
 export function sequentialScans(misses: readonly Read[]): readonly Scan[] {
   const counts = new Map<string, number>();
   const scans = new Map<Bytes, Scan>();
-  const isPaced = misses.some((read) => read.isPaced);
   const add = (from: Bytes, to: Bytes): void =>
-    void scans.set(to, {
-      from,
-      to,
-      limit: EXTRA_KEYS_MAX,
-      reverse: false,
-      readsAhead: "next",
-      isPaced,
-    });
+    void scans.set(to, { from, to, limit: EXTRA_KEYS_MAX, reverse: false, readsAhead: "next" });
   for (const { from } of misses.map(({ scan }) => scan).filter(isOneKey)) {
     const stem = from.slice(0, -1);
     counts.set(stem, (counts.get(stem) ?? 0) + 1);
@@ -72,12 +63,11 @@ export function pageOf(
   isComplete: boolean,
   kvs: KeyValue[],
   largeKey: Bytes | undefined,
-  sizes: number[] | undefined,
 ): Page {
-  if (largeKey !== undefined) return { from, to: largeKey, kvs, sizes };
+  if (largeKey !== undefined) return { from, to: largeKey, kvs };
   const last = isComplete ? undefined : kvs.at(-1)?.key;
-  if (reverse) return { from: last ?? from, to, kvs: kvs.reverse(), sizes: sizes?.reverse() };
-  return { from, to: last === undefined ? to : after(last), kvs, sizes };
+  if (reverse) return { from: last ?? from, to, kvs: kvs.reverse() };
+  return { from, to: last === undefined ? to : after(last), kvs };
 }
 
 function widen({ scan, missing = scan, isBlindMiss }: Read, extra: number, fetches: number): Scan {

@@ -26,7 +26,6 @@ import { GoneRows } from "./gone-rows.ts";
 import { Headroom } from "./headroom.ts";
 import type { Messages } from "./messages.ts";
 import { Mirror } from "./mirror.ts";
-import { PacedReads } from "./paced-reads.ts";
 import {
   Interrupted,
   type Link,
@@ -97,7 +96,6 @@ export class Rounds {
   readonly #messages: Messages;
   readonly #bypass: Bypass;
   readonly #goneRows: GoneRows;
-  readonly #paced: PacedReads;
   readonly #headroom = new Headroom();
   readonly #mirror = new Mirror();
   #posted: readonly Posted[] = [];
@@ -119,7 +117,6 @@ export class Rounds {
   constructor(options: RunnerOptions, role: Role, messages: Messages, bypass: Bypass) {
     this.#bypass = bypass;
     this.#goneRows = new GoneRows(options.clock);
-    this.#paced = new PacedReads(options.clock);
     this.#options = options;
     this.#role = role;
     this.#messages = messages;
@@ -164,7 +161,6 @@ export class Rounds {
     let resets = 0;
     this.#ownFirst = !this.#ownFirst;
     this.#attemptBeganAt = this.#options.clock.monotonicMs();
-    this.#paced.beginAttempt();
     // Claim the role before requesting the commit lock. Clients whose claim fails then post their
     // calls. If they queued for the lock, they would delay the new executor until it seemed silent.
     const bid = this.#options.backend.canUseExecutor && !isBypassing ? this.#role.bid : undefined;
@@ -210,8 +206,8 @@ export class Rounds {
   }
 
   #sync(link: Link, request: SyncRequest, takesLock: boolean): Promise<Snapshot> {
-    const snapshot = this.#paced.fetch(request, takesLock, (all) => link.sync(all, takesLock));
-    // A slow download is cut off under the lock, so the next attempt must fetch without it.
+    const snapshot = link.sync(request, takesLock);
+    // The request may have failed because it outlasted the lock, so the next attempt must fetch without it.
     if (takesLock) snapshot.catch(() => (this.#lockedRounds = 0));
     return snapshot;
   }
@@ -243,8 +239,7 @@ export class Rounds {
     const needsHeadroom =
       mayBeBypassed && (this.hasPosts || this.#bypass.firstForExecutor(calls) !== undefined);
     const headroom = needsHeadroom && mayWrite ? this.#headroom.at(beganAt) : 0;
-    const known = { goneRows: this.#goneRows, paced: this.#paced };
-    const evaluation = new Evaluation(this.#mirror, known, this.#options, now, headroom);
+    const evaluation = new Evaluation(this.#mirror, this.#goneRows, this.#options, now, headroom);
     const runOwn = (): Plan["own"] => evaluation.run(calls.filter(({ isOver }) => !isOver));
     const first = this.#ownFirst ? runOwn() : undefined;
     const posts: Plan["posts"][number][] = [];
@@ -283,7 +278,7 @@ export class Rounds {
     const sentAt = this.#options.clock.monotonicMs();
     let reply: Snapshot & { readonly verdict: Verdict };
     try {
-      reply = await this.#paced.fetch(request, false, (all) => link.commit(all, round));
+      reply = await link.commit(request, round);
     } catch (error) {
       // This process may be too slow to keep the lock.
       this.#lockedRounds = 0;

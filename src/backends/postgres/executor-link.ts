@@ -49,7 +49,6 @@ interface SyncReply extends Reply {
     isComplete: boolean,
     rows: readonly Row[],
     largeKey: string | null,
-    sizes: number[] | null,
   ])[];
   readonly term: port.Term | null;
   readonly posts: readonly [caller: string, sequence: number, until: number, calls: string][];
@@ -158,13 +157,12 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     await this.#select("resign", []);
   }
 
-  #encode({ since, scans, rescans, pacedBytes, claim }: port.SyncRequest): object {
+  #encode({ since, scans, rescans, claim }: port.SyncRequest): object {
     return {
       caller: this.caller,
       since,
       scans: scans.map(encodeScan),
       rescans: rescans.map(encodeScan),
-      pacedBytes,
       claim: claim && { ...claim, name: asciiJson(this.#options.name).slice(1, -1) },
     };
   }
@@ -193,15 +191,8 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   }
 }
 
-function encodeScan({ from, to, limit, reverse, readsAhead, isPaced, offset }: port.Scan): unknown {
-  return [
-    escapeBytes(from),
-    escapeBytes(to),
-    limit,
-    reverse,
-    readsAhead,
-    ...(isPaced ? [true, offset] : []),
-  ];
+function encodeScan({ from, to, limit, reverse, readsAhead }: port.Scan): unknown {
+  return [escapeBytes(from), escapeBytes(to), limit, reverse, readsAhead];
 }
 
 function encodeRound(round: port.Round, since: number): object {
@@ -259,13 +250,12 @@ function snapshotOf({ scans, rescans }: port.SyncRequest, reply: SyncReply): por
       if (row.length === 2) return { key, kv: "omitted" };
       return { key, kv: row.length === 1 ? undefined : keyValue(DIALECT, row) };
     }),
-    pages: reply.pages.map(([isComplete, rows, largeKey, sizes], at) =>
+    pages: reply.pages.map(([isComplete, rows, largeKey], at) =>
       pageOf(
         requested[at] as port.Scan,
         isComplete,
         rows.map((row) => keyValue(DIALECT, row)),
         largeKey ? unescapeBytes(largeKey) : undefined,
-        sizes ?? undefined,
       ),
     ),
     term: reply.term ?? undefined,

@@ -12,7 +12,7 @@
  */
 import { FOLLOWED_BYTES_MAX, RETENTION_MS } from "../commands/dialect.ts";
 import { NOTICE_BYTES_MAX } from "../commands/notices.ts";
-import { PACED_VALUE_BYTES, TERM_MS } from "../executor/port.ts";
+import { TERM_MS } from "../executor/port.ts";
 import { FLUSH_SQL } from "./commit-sql.ts";
 import { PAGE_BYTES, ROW_BYTES, settingsSql, valueSql } from "./read-sql.ts";
 
@@ -134,14 +134,12 @@ begin
   return to_json(changes);
 end $$;
 
--- Runs scans of the form [from, to, limit, reverse, readsAhead, isPaced, offset] until the result is
--- large. Each page says whether its scan has reached the end. Then come the rows, the large key that
--- has stopped it, and the sizes of a paced scan's values.
-create or replace function ${schema}.pages(scans jsonb, paced_bytes integer) returns json language plpgsql stable as $$
+-- Runs scans of the form [from, to, limit, reverse, readsAhead] until the result is large. Each page says
+-- whether its scan has reached the end. Then come the rows, and the large key that has stopped it.
+create or replace function ${schema}.pages(scans jsonb) returns json language plpgsql stable as $$
 declare
   low bytea; high bytea; most bigint; scanning refcursor; k ${schema}.keys;
   kept json[]; large bytea; pages json[] := '{}'; size bigint := 0;
-  sizes integer[]; room integer := paced_bytes;
 begin
   for i in 0 .. jsonb_array_length(scans) - 1 loop
     exit when size >= ${PAGE_BYTES};
@@ -151,7 +149,7 @@ begin
     else
       open scanning for select * from keys where key >= low and key < high and key <> '' order by key limit most;
     end if;
-    kept := '{}'; large := null; sizes := case when scans->i->>5 = 'true' then '{}'::integer[] end;
+    kept := '{}'; large := null;
     loop
       fetch scanning into k;
       exit when not found;
@@ -159,18 +157,11 @@ begin
         large := k.key;
         exit;
       end if;
-      if sizes is not null then
-        sizes := sizes || length(k.value);
-        if scans->i->>6 is not null then k.value := substr(k.value, (scans->i->>6)::integer + 1, greatest(room, 0));
-        elsif length(k.value) > greatest(room, ${PACED_VALUE_BYTES}) then k.value := '';
-        end if;
-        room := room - length(k.key) - length(k.value);
-      end if;
       kept := kept || shown(k);
       size := size + ${ROW_BYTES} + length(k.key) + length(k.value);
-      exit when size >= ${PAGE_BYTES} or cardinality(kept) = most or sizes is not null and room < -paced_bytes;
+      exit when size >= ${PAGE_BYTES} or cardinality(kept) = most;
     end loop;
-    pages := pages || json_build_array(not found, kept, encode(large, 'escape'), sizes);
+    pages := pages || json_build_array(not found, kept, encode(large, 'escape'));
     close scanning;
   end loop;
   return to_json(pages);
@@ -186,8 +177,7 @@ begin
   select * into head, now_ms, expiry from present;
   changes := changes_since((request->'since')::bigint, head,
     case when request ? 'claim' then ${CHANGES_BYTES_MAX} else ${FOLLOWED_BYTES_MAX} end);
-  pages := pages(case when changes is null then (request->'scans') || (request->'rescans') else request->'scans' end,
-    (request->>'pacedBytes')::integer);
+  pages := pages(case when changes is null then (request->'scans') || (request->'rescans') else request->'scans' end);
 end $$;
 
 -- Returns the posts that wait for the sender, the most urgent first.

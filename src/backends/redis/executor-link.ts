@@ -160,7 +160,7 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     await this.#send("resign");
   }
 
-  #encode(op: string, { since, scans, rescans, pacedBytes, claim }: port.SyncRequest): Request {
+  #encode(op: string, { since, scans, rescans, claim }: port.SyncRequest): Request {
     return {
       op,
       caller: this.caller,
@@ -169,7 +169,6 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
       since,
       scans: scans.map(encodeScan),
       rescans: rescans.map(encodeScan),
-      pacedBytes,
       claim: claim && { ...claim, name: utf8(this.#options.name) },
     };
   }
@@ -198,8 +197,8 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   }
 }
 
-function encodeScan({ from, to, limit, reverse, readsAhead, isPaced, offset }: port.Scan): unknown {
-  return [from, to, limit, reverse, readsAhead, ...(isPaced ? [true, offset] : [])];
+function encodeScan({ from, to, limit, reverse, readsAhead }: port.Scan): unknown {
+  return [from, to, limit, reverse, readsAhead];
 }
 
 function encodeRound(round: port.Round, since: number): object {
@@ -258,13 +257,12 @@ function snapshotOf(request: port.SyncRequest, { reply, hasWaited }: Sent): port
   return {
     revision,
     changes: changes === null ? undefined : mapPairs(changes, changeOf),
-    pages: pages.map(([isComplete, rows, largeKey, sizes], at) =>
+    pages: pages.map(([isComplete, rows, largeKey], at) =>
       pageOf(
         requested[at] as port.Scan,
         isComplete === 1,
         mapPairs(rows, kvOf),
         largeKey ? bytesOf(largeKey) : undefined,
-        (sizes as number[] | null) ?? undefined,
       ),
     ),
     term: termOf(term),

@@ -35,7 +35,7 @@ export function redisBackend(
         loadRedisDriver(),
         import("../../backends/redis/redis.ts"),
         import("../../mechanisms/procedures.ts"),
-        import("../deadline-poller.ts"),
+        import("../../backends/deadline-poller.ts"),
       ]);
       const warn = (message: string): void => logger?.warn(message);
       const monitor = new Monitor(new Locator(openNode, target), target, hostClock, warn);

@@ -122,12 +122,6 @@ test("[EXE-7] a call that reads two large values ends although they change in tu
   assert.deepEqual(locks, [false, false, false], "three requests, without the commit lock");
 });
 
-const append = procedure(
-  "test/key/append@1",
-  (tx, value: string) =>
-    tx.put("log" as Bytes, `${tx.get("log" as Bytes)?.version}${value}` as Bytes),
-  () => "",
-);
 const upload = procedure(
   "test/key/upload@1",
   (tx, value: string) => tx.put("large" as Bytes, value as Bytes),

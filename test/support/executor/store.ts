@@ -4,7 +4,7 @@
  */
 import { after, type Bytes } from "../../../src/base/bytes.ts";
 import type * as port from "../../../src/backends/executor/port.ts";
-import { PACED_VALUE_BYTES, TERM_MS } from "../../../src/backends/executor/port.ts";
+import { TERM_MS } from "../../../src/backends/executor/port.ts";
 import type { KeyValue } from "../../../src/contract/requests.ts";
 
 /** The safeguards of the store. An injected bug turns one off. */
@@ -32,8 +32,6 @@ export interface StoreOptions {
   readonly omitsValue?: (() => boolean) | undefined;
   /** A snapshot takes no further page, and a page no further key, after this many keys. */
   readonly pageKeysMax: number;
-  /** Caps `pacedBytes`, as a slow link would. */
-  readonly pacedBytesMax?: number;
   readonly now: () => number;
   readonly notify: (caller: string, notice: Notice) => void;
 }
@@ -111,10 +109,7 @@ export class Store {
       c.kv && omitsValue?.() ? ({ key: c.key, kv: "omitted" } as const) : c,
     );
     const changes = all.length <= changesMax && since <= this.revision ? listed : undefined;
-    const pages = this.#pages(
-      changes === undefined ? [...scans, ...rescans] : scans,
-      Math.min(request.pacedBytes ?? 0, this.#options.pacedBytesMax ?? Infinity),
-    );
+    const pages = this.#pages(changes === undefined ? [...scans, ...rescans] : scans);
     const [term, posts] = [this.#term(caller), this.#postsFor(caller)];
     return { revision: this.revision, changes, pages, term, posts };
   }
@@ -271,35 +266,24 @@ export class Store {
     else this.kvs.set(change.key, change.kv);
   }
 
-  #pages(scans: readonly port.Scan[], pacedBytes: number): port.Page[] {
+  #pages(scans: readonly port.Scan[]): port.Page[] {
     const pages: port.Page[] = [];
     let room = this.#options.pageKeysMax;
-    let pacedRoom = pacedBytes;
-    const pace = (kv: KeyValue, offset: number | undefined): KeyValue => {
-      let value: string = kv.value;
-      if (offset !== undefined) value = value.slice(offset, offset + Math.max(0, pacedRoom));
-      else if (value.length > Math.max(pacedRoom, PACED_VALUE_BYTES)) value = "";
-      pacedRoom -= kv.key.length + value.length;
-      return { ...kv, value: value as Bytes };
-    };
-    for (const { from, to, limit = Infinity, reverse, isPaced, offset } of scans) {
+    for (const { from, to, limit = Infinity, reverse } of scans) {
       if (room === 0) break;
       const all = this.#within({ from, to });
       const most = Math.min(limit, room);
       const kvs: KeyValue[] = [];
       let edge: Bytes | undefined;
       for (const kv of reverse ? all.reverse() : all) {
-        kvs.push(isPaced ? pace(kv, offset) : kv);
-        if (kvs.length < most && !(isPaced && pacedRoom < -pacedBytes)) continue;
+        kvs.push(kv);
+        if (kvs.length < most) continue;
         edge = kv.key;
         break;
       }
       if (reverse) kvs.reverse();
-      const sizes = isPaced
-        ? kvs.map(({ key }) => this.kvs.get(key)?.value.length ?? 0)
-        : undefined;
       const cut = edge !== undefined && (reverse ? { from: edge } : { to: after(edge) });
-      pages.push({ from, to, kvs, sizes, ...cut });
+      pages.push({ from, to, kvs, ...cut });
       room -= kvs.length;
     }
     return pages;

@@ -5,7 +5,6 @@
  * Invariant: all conditions of a round are checked before its first write.
  */
 import { FOLLOWED_BYTES_MAX } from "../../commands/dialect.ts";
-import { PACED_VALUE_BYTES } from "../../executor/port.ts";
 import { PAGE_BYTES, PAGE_KEYS } from "./commands.ts";
 
 /** A snapshot lists no changes if there are more than these. The client then reads its keys again. */
@@ -59,37 +58,16 @@ local function keysOfScan(scan, most)
   return keys, false
 end
 
--- Returns what a paced scan has room for of a row, and the size of the whole value.
-local function pacedRow(key, offset, left)
-  local row = rows[key]
-  local at = select(5, parse(row))
-  local size = #row - at + 1
-  if offset then row = sub(row, 1, at - 1) .. sub(row, at + offset, at + offset + math.max(left.paced, 0) - 1)
-  elseif size > math.max(left.paced, ${PACED_VALUE_BYTES}) then row = sub(row, 1, at - 1) end
-  left.paced = left.paced - #key - (#row - at + 1)
-  return row, size
-end
-
--- Runs scans of the form from, to, limit, reverse, readsAhead, isPaced, offset until the result is
--- large. Each page says whether its scan has reached the end. Then come the rows, the large key that
--- has stopped it, and the sizes of a paced scan's values.
+-- Runs scans of the form from, to, limit, reverse, readsAhead until the result is large. Each page says
+-- whether its scan has reached the end. Then come the rows, and the large key that has stopped it.
 local function addPages(pages, scans, left)
   for _, scan in ipairs(scans) do
     if left.bytes <= 0 or left.keys <= 0 then return end
     local most = math.min(given(scan[3]) or math.huge, left.keys)
     local found, keys, large = {}, keysOfScan(scan, most)
     local covered, bytes = fetch(keys, left.bytes)
-    local sizes = scan[6] and {}
-    for i = 1, covered do
-      local row = rows[keys[i]]
-      if sizes then row, sizes[i] = pacedRow(keys[i], given(scan[7]), left) end
-      append(found, keys[i], row)
-      if sizes and left.paced < -request.pacedBytes then
-        covered = i
-        break
-      end
-    end
-    pages[#pages + 1] = {covered == #keys and covered < most, found, covered == #keys and large, sizes}
+    for i = 1, covered do append(found, keys[i], rows[keys[i]]) end
+    pages[#pages + 1] = {covered == #keys and covered < most, found, covered == #keys and large}
     left.bytes, left.keys = left.bytes - bytes, left.keys - covered - 1
   end
 end
@@ -114,7 +92,7 @@ end
 local function withSnapshot(change)
   claimTerm(request.claim)
   local base, changed, pages = meta.head, changesSince(request.since), {}
-  local left = {keys = ${2 * PAGE_KEYS}, bytes = ${4 * PAGE_BYTES}, paced = request.pacedBytes}
+  local left = {keys = ${2 * PAGE_KEYS}, bytes = ${4 * PAGE_BYTES}}
   addPages(pages, request.scans, left)
   if not changed then addPages(pages, request.rescans, left) end
   local verdict = change() or false

@@ -15,15 +15,15 @@
  * - I5 Waiting for the next poll does not keep the process alive.
  * - I6 Namespaces take turns. The poller lists records faster than it fires them, so it soon finds
  *   those that wait behind the backlog of another namespace.
- * - I7 A record that must download large values does not block others. An executor postpones it, and
- *   it is fired again. On etcd, it fires in the background.
- * - I8 On etcd, records whose commit keeps conflicting go on by object, and the poller does not wait.
+ * - I7 On etcd, records whose commit keeps conflicting go on by object, and the poller does not wait.
  *
  * Cost: about two reads per second for each active client.
  */
 import { must } from "../base/assert.ts";
 import { after, type Bytes } from "../base/bytes.ts";
 import { asFailure, QuorateError } from "../base/errors.ts";
+import { BEAT_MS, type Clock, idle, sleep, toBeat } from "../base/ports/clock.ts";
+import type { Entropy } from "../base/ports/entropy.ts";
 import { DeadlineFailures, reasonOf } from "../contract/deadline-failures.ts";
 import { DeadlineTurns } from "../contract/deadline-turns.ts";
 import {
@@ -43,11 +43,8 @@ import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import { procedure, procedureSet, type Procedure } from "../contract/procedure.ts";
 import type { KeyValue } from "../contract/requests.ts";
-import { idleClock } from "../host/clock.ts";
 import { exceedsLimit } from "../mechanisms/kit/batch.ts";
 import { allProcedures } from "../mechanisms/procedures.ts";
-import { BEAT_MS, sleep, toBeat } from "../base/ports/clock.ts";
-import { type Apart, isTooSlow, SlowDeadlines } from "./slow-deadlines.ts";
 
 const TAKEOVER_MS = 300;
 const POLL_MS = 600;
@@ -77,12 +74,18 @@ interface ListedDeadline {
   readonly ignoresRevisions: true | undefined;
 }
 
+interface PollerOptions {
+  readonly clock: Clock;
+  readonly entropy: Entropy;
+  readonly logger?: CommitmentLayer["logger"];
+}
+
 interface Poller {
+  readonly clock: Clock;
   readonly keyspace: Keyspace;
   readonly signal: AbortSignal;
   readonly failures: DeadlineFailures;
-  readonly slow: SlowDeadlines;
-  /** The keys of the records that are still firing after conflicts (I8), by object. */
+  /** The keys of the records that are still firing after conflicts (I7), by object. */
   readonly contended: Map<string, Set<string>>;
   readonly wake: () => void;
   readonly logger: CommitmentLayer["logger"];
@@ -114,7 +117,9 @@ export interface DeadlinePoller {
 }
 
 /** Processes expired deadlines from the first `setPolling(true)` until `keyspace` is closed. */
-export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): DeadlinePoller {
+export function pollDeadlines(keyspace: Keyspace, options: PollerOptions): DeadlinePoller {
+  const { entropy, logger } = options;
+  const clock = idle(options.clock);
   const closed = new AbortController();
   const { signal } = closed;
   /** Aborting this controller wakes the poll loop. */
@@ -125,9 +130,8 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
     pause.abort();
   });
   const wake = (): void => void (isPolling && pause.abort());
-  const slow = new SlowDeadlines(keyspace, idleClock, wake);
   const poller = {
-    slow,
+    clock,
     wake,
     contended: new Map(),
     keyspace,
@@ -148,7 +152,6 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
   const poll = async (): Promise<number> => {
     if (keyspace.isReadOnly?.() === true) return Infinity;
     const [first] = await list(poller, DEADLINE_PREFIX, 1);
-    if ((first?.inMs ?? Infinity) > 0) slow.forget();
     const hasMoved = first?.key !== firstKey;
     firstKey = first?.key;
     const waitMs = (first?.inMs ?? Infinity) + (isInCharge ? 0 : TAKEOVER_MS);
@@ -157,7 +160,7 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
     const { lead, nextInMs } = await fireDeadlines(poller);
     if (lead !== 0) isInCharge = lead > 0;
     if (lead <= 0) return nextInMs;
-    firedAt = idleClock.monotonicMs();
+    firedAt = clock.monotonicMs();
     // Poll again immediately, because a procedure that just ran may have set a deadline that has
     // already passed.
     return 0;
@@ -165,9 +168,9 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
 
   const onFailedPoll = (error: unknown): number => {
     // The connection itself logs an outage.
-    if (signal.aborted || isTransient(error) || idleClock.monotonicMs() - warnedAt < WARN_EVERY_MS)
+    if (signal.aborted || isTransient(error) || clock.monotonicMs() - warnedAt < WARN_EVERY_MS)
       return POLL_MS;
-    warnedAt = idleClock.monotonicMs();
+    warnedAt = clock.monotonicMs();
     const reason = reasonOf(asFailure(error, "poll"));
     logger?.warn(
       `${keyspace.label}: this client cannot read the deadlines, and fires none: ${reason}`,
@@ -184,9 +187,10 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
       const waitMs = await poll().catch(onFailedPoll);
       for (const resolve of served) resolve();
       retrying ??= retryFailed(poller).finally(() => (retrying = undefined));
-      const isBusy = isInCharge && idleClock.monotonicMs() - firedAt < BUSY_MS;
-      const pauseMs = isBusy ? BUSY_POLL_MS : toBeat(idleClock, POLL_MS - BEAT_MS * Math.random());
-      await sleep(idleClock, isPolling ? Math.min(waitMs, pauseMs) : waitMs, pause.signal);
+      const isBusy = isInCharge && clock.monotonicMs() - firedAt < BUSY_MS;
+      const jitterMs = entropy.u32() % BEAT_MS;
+      const pauseMs = isBusy ? BUSY_POLL_MS : toBeat(clock, POLL_MS - jitterMs);
+      await sleep(clock, isPolling ? Math.min(waitMs, pauseMs) : waitMs, pause.signal);
     }
   };
 
@@ -209,11 +213,14 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
 async function fireDeadlines(
   poller: Poller,
 ): Promise<{ readonly lead: number; readonly nextInMs: number }> {
+  const { clock } = poller;
   const turns = new DeadlineTurns();
   const listed = new Map<Bytes, ListedDeadline>();
-  let [lead, nextInMs, limit, relistAt] = [0, Infinity, PAGE, 0];
+  let lead = 0;
+  let nextInMs = Infinity;
+  let limit = PAGE;
+  let relistAt = 0;
   let from: Bytes | undefined = DEADLINE_PREFIX;
-  const postponed = new Set<Bytes>();
   while (from !== undefined || !turns.isEmpty) {
     if (from !== undefined) {
       const records: readonly ListedDeadline[] = await list(poller, from, limit);
@@ -226,7 +233,7 @@ async function fireDeadlines(
       const last = due[limit - 1];
       from = last && after(last.key);
       nextInMs = records[due.length]?.inMs ?? Infinity;
-      relistAt = idleClock.monotonicMs() + TAKEOVER_MS;
+      relistAt = clock.monotonicMs() + TAKEOVER_MS;
       const largest = Math.max(1, ...records.map(({ bytes }) => bytes));
       limit = Math.min(LISTED_MAX, 4 * limit, Math.ceil(LISTED_BYTES / largest));
     }
@@ -237,19 +244,12 @@ async function fireDeadlines(
       const record = must(listed.get(key), "a record was listed");
       listed.delete(key);
       const result = await fireUnlessHeldUp(poller, record);
-      if (result === "postponed") postponed.add(key);
-      else if (result !== "failed" && result !== "held up") lead += result === "fired" ? 1 : -1;
+      if (result !== "failed" && result !== "held up") lead += result === "fired" ? 1 : -1;
     });
     await Promise.allSettled(firing);
     if (lead < before) return { lead: lead - before, nextInMs };
     // Records can be set for any time, so a long pass begins its listing again.
-    if (lead > before && !turns.isEmpty && idleClock.monotonicMs() > relistAt)
-      from ??= DEADLINE_PREFIX;
-    // No pause is needed, because these requests carry the download that the records wait for.
-    if (from === undefined && turns.isEmpty && postponed.size > 0) {
-      postponed.clear();
-      [from, limit] = [DEADLINE_PREFIX, PAGE];
-    }
+    if (lead > before && !turns.isEmpty && clock.monotonicMs() > relistAt) from ??= DEADLINE_PREFIX;
   }
   return { lead, nextInMs };
 }
@@ -288,23 +288,24 @@ function listingOf(kv: KeyValue, now: number): ListedDeadline {
 
 /** Retries the failed records whose pause is over, one at a time. */
 async function retryFailed(poller: Poller): Promise<void> {
-  const { failures } = poller;
+  const { clock, failures } = poller;
   try {
-    while (failures.next !== undefined && failures.next.atMs <= idleClock.monotonicMs())
+    while (failures.next !== undefined && failures.next.atMs <= clock.monotonicMs())
       if ((await fireUnlessHeldUp(poller, failures.next)) === "held up") return;
   } catch {
     // The next poll continues with the same record.
   }
 }
 
-/** "held up" means that the record fires in the background, or is left to a later poll. */
+/** "held up" means that the record goes on firing after conflicts, or waits for one that does. */
 type Firing = FireResult | "failed" | "held up";
 
 function fireUnlessHeldUp(poller: Poller, record: FireArgs): Promise<Firing> {
-  const [{ contended }, object] = [poller, deadlineObject(record.key)];
+  const { contended } = poller;
+  const object = deadlineObject(record.key);
   return new Promise((resolve, reject) => {
     if (contended.has(object)) return resolve("held up");
-    const firing = fireUnlessSlow(poller, record, () => {
+    const firing = fireRecord(poller, record, () => {
       const keys = contended.get(object) ?? new Set();
       contended.set(object, keys.add(record.key));
       const end = (): void => {
@@ -319,45 +320,29 @@ function fireUnlessHeldUp(poller: Poller, record: FireArgs): Promise<Firing> {
   });
 }
 
-async function fireUnlessSlow(
-  poller: Poller,
-  record: FireArgs,
-  separate: () => string,
-): Promise<Firing> {
-  try {
-    if (!poller.slow.has(record.key)) return await fireRecord(poller, record, { separate });
-  } catch (error) {
-    if (!isTooSlow(error)) throw error;
-  }
-  poller.slow.start(record.key, (apart) => fireRecord(poller, record, apart));
-  return "held up";
-}
-
 /** Fires one record, and logs it if it fails. Throws if the fault lies with the backend. */
 async function fireRecord(
-  { keyspace, signal, failures, logger, slow }: Poller,
+  { clock, keyspace, signal, failures, logger }: Poller,
   {
     key,
     modRevision,
     ignoresRevisions,
   }: FireArgs & Partial<Pick<ListedDeadline, "ignoresRevisions">>,
-  way: Apart | { readonly separate: () => string },
+  separate: () => string,
 ): Promise<FireResult | "failed"> {
   const record = { key, modRevision };
   // A note is only a hint. If it cannot be written, the log still names the record.
   const note = (args: { readonly why?: string }): Promise<unknown> =>
     keyspace.run(noteTrouble, { key, ...args }, { signal }).catch(() => {});
   try {
-    const own = { ...fire, ignoresRevisions, transfer: slow.inForeground, ...way };
-    // In the background each request has a timeout. One for them all would keep the process alive.
-    const timeoutMs = "transfer" in way ? Infinity : undefined;
-    const { result } = await keyspace.run(own, record, { signal, timeoutMs });
-    if (result !== "postponed" && failures.delete(key)) await note({});
+    const own = { ...fire, ignoresRevisions, separate };
+    const { result } = await keyspace.run(own, record, { signal });
+    if (failures.delete(key)) await note({});
     return result;
   } catch (error) {
     if (signal.aborted || isTransient(error)) throw error;
     const failure = asFailure(error, "procedure");
-    const warning = failures.add(record, failure, idleClock.monotonicMs());
+    const warning = failures.add(record, failure, clock.monotonicMs());
     if (warning !== undefined) logger?.warn(`${keyspace.label}: ${warning}`);
     await note({ why: reasonOf(failure) });
     return "failed";
