@@ -219,6 +219,9 @@ export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
     get room() {
       return tx.room;
     },
+    get readBytes() {
+      return tx.readBytes;
+    },
     skips: tx.skips,
     writeBytesMax: tx.writeBytesMax,
     conditionsMax: tx.conditionsMax,

@@ -33,6 +33,21 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
 }
 
+/**
+ * The place of a call in the connection's send queue.
+ *
+ * - `renew` keeps a lease or claim alive, and never waits. Only the library's timers use it, so the
+ *   number of such calls is bounded.
+ * - `finish` ends or continues work that has begun. It is never refused because of an overload.
+ * - `new` begins work.
+ */
+export type Priority = "renew" | "finish" | "new";
+
+export interface SendOptions extends CallOptions {
+  /** Default: `renew` for the heartbeat of a lease, and otherwise `new`. */
+  readonly priority?: Priority | undefined;
+}
+
 export interface WatchRequest {
   readonly key: Bytes;
   readonly end?: Bytes | undefined;
@@ -109,7 +124,7 @@ export interface Keyspace {
   shortfall?(): Shortfall | undefined;
   /** The backend's URL for use in messages, such as `memory:` or `quorate://127.0.0.1:2379`. */
   readonly label: string;
-  call<R extends Request>(request: R, options?: CallOptions): Promise<ResponseOf[R["kind"]]>;
+  call<R extends Request>(request: R, options?: SendOptions): Promise<ResponseOf[R["kind"]]>;
   watch(request: WatchRequest, options?: WatchOptions): Watch;
   /**
    * Runs `procedure` atomically. The backend runs the procedure if it is registered there.
@@ -117,10 +132,7 @@ export interface Keyspace {
    * Throws CONTENTION (definite) after too many conflicts.
    */
   run<A, R>(procedure: Procedure<A, R>, args: A, options?: RunOptions): Promise<ProcedureResult<R>>;
-  /**
-   * True if the backend combines concurrent calls into one commit, so that callers need not batch
-   * them.
-   */
+  /** True if the backend combines concurrent calls into one commit. */
   readonly batchesCalls?: true | undefined;
   /** True if the backend works on one request while this process prepares the next. */
   readonly overlapsRequests?: true | undefined;
@@ -192,7 +204,7 @@ export interface Keyspace {
 /** These are symbols, so that the options of a public method cannot set them. */
 export const HEARTBEAT: unique symbol = Symbol("heartbeat");
 export const SPARE: unique symbol = Symbol("spare");
-export interface RunOptions extends CallOptions {
+export interface RunOptions extends SendOptions {
   /** A prefix for every key that the procedure uses. */
   readonly prefix?: Bytes | undefined;
   /**

@@ -6,6 +6,7 @@ import type { Bytes } from "../base/bytes.ts";
 import type { Clock } from "../base/ports/clock.ts";
 import type { Sha256 } from "../base/ports/digest.ts";
 import type { Entropy } from "../base/ports/entropy.ts";
+import type { ConnectionState } from "./connection-state.ts";
 import type { Channels, Tracer } from "./diagnostics.ts";
 import type { Guarantee } from "./guarantee.ts";
 import type { Keyspace } from "./keyspace.ts";
@@ -67,6 +68,7 @@ export interface LogEntry {
 
 export interface CommitmentLayer {
   readonly keyspace: Keyspace;
+  readonly state: ConnectionState;
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly sha256: Sha256;

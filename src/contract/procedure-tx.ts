@@ -133,6 +133,10 @@ export class ProcedureTx implements Tx {
     return this.#source.skips ?? [];
   }
 
+  get readBytes(): number {
+    return this.#readBytes;
+  }
+
   get writeBytesMax(): number {
     return this.#source.writeBytesMax ?? WRITE_BYTES_MAX;
   }

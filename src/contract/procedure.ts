@@ -83,6 +83,8 @@ export interface Tx {
   readonly tokenBase: number;
   /** The revisions that the store has skipped, because it may have lost them. See `hasLost`. */
   readonly skips: Skips;
+  /** The size of the keys and values that the procedure has read so far. */
+  readonly readBytes: number;
   /** The size of the keys and values that this backend accepts in one transaction. */
   readonly writeBytesMax: number;
   /** Set on etcd, where a commit needs one condition for each range and each key that it has read. */
@@ -148,6 +150,14 @@ export interface Procedure<A, R> {
    * write up to `BATCH_KEYS_MAX` keys.
    */
   readonly isBatch?: true | undefined;
+  /**
+   * True if the argument is a list of steps that run one after another. The result has an entry for
+   * each step that has run: at least the first, and no later one without those before it. The send
+   * queue may then combine the steps of several calls.
+   */
+  readonly hasSteps?: true | undefined;
+  /** Shortens a list of steps, by stating once what neighbours have in common. */
+  readonly fold?: ((steps: never) => unknown) | undefined;
   /** Counts the calls in a batch. Set it if a client can have many such batches in flight. */
   callsIn?(args: A): number;
   /**

@@ -4,6 +4,7 @@
  */
 import { fail, QuorateError } from "../base/errors.ts";
 import type { Bytes } from "../base/bytes.ts";
+import { ConnectionState } from "../contract/connection-state.ts";
 import type { Guarantee } from "../contract/guarantee.ts";
 import { TIMEOUT_MS, type Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer, Identity, Session } from "../contract/layer.ts";
@@ -104,6 +105,7 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
   };
   const layer: OwnedLayer = {
     keyspace,
+    state: new ConnectionState(),
     clock,
     entropy,
     sha256: hostSha256,

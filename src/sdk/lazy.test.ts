@@ -3,9 +3,7 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { MEMORY_GUARANTEE } from "../backends/embedded/embedded.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
-import type { CommitmentLayer } from "../contract/layer.ts";
-import { hostClock } from "../host/clock.ts";
-import { batcherFor, batchProcedure } from "../mechanisms/kit/batch.ts";
+import { batchProcedure } from "../mechanisms/kit/batch.ts";
 import * as is from "../mechanisms/kit/schema.ts";
 import { connect } from "./index.ts";
 import { lazyKeyspace } from "./lazy.ts";
@@ -33,7 +31,7 @@ test("[API-5] observers follow a backend that is reopened, unless they have unsu
 
 const numbered = batchProcedure("numbered", is.count, () => null);
 
-/** Returns a lazy keyspace whose backend batches calls itself, and records the steps that it gets. */
+/** Returns a lazy keyspace whose backend records the steps that it gets. */
 function recording() {
   const opening = Promise.withResolvers<void>();
   const seen: number[] = [];
@@ -42,25 +40,10 @@ function recording() {
     await nextTurn();
     return { result: steps.map(() => ({ result: null })) };
   };
-  const backend = { batchesCalls: true, run, observe: () => () => {} } as unknown as Keyspace;
+  const backend = { run, observe: () => () => {} } as unknown as Keyspace;
   const lazy = lazyKeyspace("test:", MEMORY_GUARANTEE, () => opening.promise.then(() => backend));
   return { lazy, seen, open: opening.resolve };
 }
-
-test("[API-5] a step does not pass the steps that were queued before the backend opened", async () => {
-  const { lazy, seen, open } = recording();
-  const layer = { keyspace: lazy, clock: hostClock, prefix: "" } as unknown as CommitmentLayer;
-  const step = (number: number): Promise<null> => batcherFor(layer, numbered).call(number, {});
-  const steps = [step(0)];
-  await nextTurn();
-  steps.push(step(1));
-  open();
-  await nextTurn();
-  await Promise.all([...steps, step(2)]);
-  assert.deepEqual(seen, [0, 1, 2]);
-  await nextTurn();
-  assert.equal(batcherFor(layer, numbered).isBusy, false);
-});
 
 test("[API-5] calls reach a backend that is opening in their order, with or without options", async () => {
   const { lazy, seen, open } = recording();

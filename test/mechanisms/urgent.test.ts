@@ -1,11 +1,7 @@
 /** Tests in virtual time that begun work is renewed and finished during an overload. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { optimistic } from "../../src/backends/optimistic/pump.ts";
-import type { Bytes } from "../../src/base/bytes.ts";
 import { fail } from "../../src/base/errors.ts";
-import type { Keyspace } from "../../src/contract/keyspace.ts";
-import { procedure } from "../../src/contract/procedure.ts";
 import { saga } from "../../src/mechanisms/agreement/saga/saga.ts";
 import { twoPhase } from "../../src/mechanisms/agreement/two-phase/two-phase.ts";
 import { group } from "../../src/mechanisms/assignment/group/group.ts";
@@ -19,16 +15,11 @@ import { waitingRoom } from "../../src/mechanisms/selection/waiting-room/waiting
 import { once } from "../../src/mechanisms/suppression/once/once.ts";
 import { define, steps } from "../../src/sdk/index.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
+import { distant } from "../support/distant.ts";
 import { wrapped } from "../support/wrapped.ts";
 
 const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
 const REFUSAL = fail("OVERLOADED", { object: "x", what: "is refused", remedy: "" });
-const KEY = "k" as Bytes;
-const read = procedure(
-  "test/read@1",
-  (tx, _args: null) => tx.get(KEY)?.value ?? "",
-  () => "",
-);
 
 /** Returns a connection that, after `overload`, refuses every procedure that is not urgent. */
 function refusing({ q }: Virtual) {
@@ -37,7 +28,7 @@ function refusing({ q }: Virtual) {
     sql: async () => await inner.sql?.(),
     run: (...all) => {
       requests++;
-      if (!isOverloaded || all[2]?.isUrgent === true) return inner.run(...all);
+      if (!isOverloaded || (all[2]?.priority ?? "new") !== "new") return inner.run(...all);
       refusals++;
       return Promise.reject(REFUSAL);
     },
@@ -50,12 +41,10 @@ function refusing({ q }: Virtual) {
   };
 }
 
-test("[PROC-URGENT] a flood of once costs no running work its claim, and delays no result", async () => {
+test("[SEND-PRIORITY] a flood of once costs no running work its claim, and delays no result", async () => {
   await using world = await virtual();
   const { clock } = world;
-  const slow = wrapped(world.q, (inner) => ({
-    run: (...all) => clock.sleep(1_000).then(() => inner.run(...all)),
-  }));
+  const slow = distant(world.q, 1_000);
   const pay = once(slow, "pay", ONCE);
   let wasLost: unknown;
   const calls: Promise<unknown>[] = [
@@ -76,13 +65,10 @@ for (const [flood, other] of [
   ["complete", "extend"],
   ["extend", "complete"],
 ] as const)
-  test(`[PROC-URGENT] a flood of ${flood} calls costs no running job its claim`, async () => {
+  test(`[SEND-PRIORITY] a flood of ${flood} calls costs no running job its claim`, async () => {
     await using world = await virtual();
     const [{ clock }, stop] = [world, new AbortController()];
-    const slow = wrapped(world.q, (inner) => ({
-      batchesCalls: undefined,
-      run: (...all) => clock.sleep(1_000).then(() => inner.run(...all)),
-    }));
+    const slow = distant(world.q, 1_000);
     const jobs = queue(slow, "jobs", { claimMs: 10_000 });
     await world.q.queue("jobs").addMany([{ payload: 1 }, { payload: 2 }, { payload: 3 }]);
     const claimed = await world.q.queue("jobs").claim({ limit: 2, claimMs: 60_000 });
@@ -95,31 +81,22 @@ for (const [flood, other] of [
     const patient = { timeoutMs: 60_000 };
     const calls = Array.from({ length: 2_500 }, () => jobs[flood](first, patient));
     await clock.advance(100);
-    // An extension passes the outcomes. An outcome keeps its place among the extensions.
-    const last = jobs[other](second, other === "extend" ? {} : patient);
+    const last = jobs[other](second, patient);
     await clock.runUntil(Promise.all([...calls, last]));
     stop.abort();
     await clock.advance(30_000);
     assert.deepEqual(lost, [false]);
   });
 
-/** Returns a connection that sends calls in batches of `StepBatcher`, with a round trip of `ms`. */
-function distant({ q, clock }: Virtual, ms: number) {
-  return wrapped(q, (inner) => ({
-    batchesCalls: undefined,
-    run: (...all) => clock.sleep(ms).then(() => inner.run(...all)),
-  }));
-}
-
 for (const flood of ["finish", "extend"] as const)
-  test(`[PROC-URGENT] a flood of ${flood} calls costs hundreds of running once calls no claim`, async () => {
+  test(`[SEND-PRIORITY] a flood of ${flood} calls costs hundreds of running once calls no claim`, async () => {
     await using world = await virtual();
     const { clock } = world;
     const manual = world.q.once("pay", { ...ONCE, claimMs: 60_000 });
     const begun = await Promise.all(
       Array.from({ length: 5_000 }, (_, at) => manual.begin(`m${at}`)),
     );
-    const pay = once(distant(world, 500), "pay", ONCE);
+    const pay = once(distant(world.q, 500), "pay", ONCE);
     const lost: boolean[] = [];
     const running = Array.from({ length: 400 }, (_, at) =>
       pay.run(`${at}`, ({ signal }) =>
@@ -138,12 +115,10 @@ for (const flood of ["finish", "extend"] as const)
     assert.deepEqual([lost.length, lost.filter(Boolean).length], [400, 0]);
   });
 
-test("[PROC-URGENT] the turns of many busy workers starve no outcome", async () => {
+test("[SEND-PRIORITY] the turns of many busy workers starve no outcome", async () => {
   await using world = await virtual();
   const [{ clock }, stop] = [world, new AbortController()];
-  const slow = wrapped(world.q, (inner) => ({
-    run: (...all) => clock.sleep(100).then(() => inner.run(...all)),
-  }));
+  const slow = distant(world.q, 100);
   await world.q.queue("manual").add(1);
   const [job] = (await world.q.queue("manual").claim()).jobs;
   const payloads = Array.from({ length: 5 }, () => ({ payload: 1 }));
@@ -157,10 +132,10 @@ test("[PROC-URGENT] the turns of many busy workers starve no outcome", async () 
   await clock.advance(3_000);
 });
 
-test("[PROC-URGENT] urgent calls that fill every batch starve no other calls", async () => {
+test("[SEND-PRIORITY] urgent calls that fill every batch starve no other calls", async () => {
   await using world = await virtual();
   const { clock } = world;
-  const seats = inventory(distant(world, 200), "seats");
+  const seats = inventory(distant(world.q, 200), "seats");
   await world.q.inventory("seats").stock(1);
   const hold = await world.q.inventory("seats").hold(1, { for: "ann" });
   assert.ok(hold.ok);
@@ -178,32 +153,9 @@ test("[PROC-URGENT] urgent calls that fill every batch starve no other calls", a
   assert.equal(ended.filter(({ status }) => status === "rejected").length, 0);
 });
 
-test("[PROC-URGENT] many renewals let only one new call stay ahead of them", async () => {
+test("[SEND-PRIORITY] a visitor's leave does not pass the same visitor's enter", async () => {
   await using world = await virtual();
-  const [run, order] = [slowPump(world), [] as number[]];
-  const calls = Array.from({ length: 600 }, (_, at) =>
-    run(read, null, { isUrgent: at >= 300, renewal: at >= 300 ? "turn" : undefined }).then(() =>
-      order.push(at),
-    ),
-  );
-  await world.clock.runUntil(Promise.all(calls));
-  assert.deepEqual(order.slice(0, 3), [0, 300, 301]);
-});
-
-test("[PROC-URGENT] a backlog of alternating urgent and other calls runs in groups", async () => {
-  await using world = await virtual();
-  const [run, kinds] = [slowPump(world), [] as number[]];
-  const calls = Array.from({ length: 600 }, (_, at) =>
-    run(read, null, { isUrgent: at % 2 === 1 }).then(() => kinds.push(at % 2)),
-  );
-  await world.clock.runUntil(Promise.all(calls));
-  const changes = kinds.filter((kind, at) => kind !== kinds[at - 1]).length;
-  assert.ok(changes < 10, `the kind of call changed ${changes} times`);
-});
-
-test("[PROC-URGENT] a visitor's leave does not pass the same visitor's enter", async () => {
-  await using world = await virtual();
-  const slow = distant(world, 100);
+  const slow = distant(world.q, 100);
   const room = () => waitingRoom(slow, "sale", { inside: 100, admit: "100000/s" });
   const others = Array.from({ length: 40 }, (_, at) => room().enter(`${at}`));
   const own = [room().enter("ann"), room().leave("ann")];
@@ -212,41 +164,16 @@ test("[PROC-URGENT] a visitor's leave does not pass the same visitor's enter", a
   assert.equal(admitted + waiting, 40);
 });
 
-test("[PROC-URGENT] overlapping enter and leave calls keep each visitor's order, and are sent in groups", async () => {
+test("[SEND-PRIORITY] alternating calls of one visitor share a batch", async () => {
   await using world = await virtual();
-  const actions: string[] = [];
-  const slow = wrapped(distant(world, 100), (inner) => ({
-    batchesCalls: true,
-    run: (...all) => {
-      for (const step of all[1] as { do: string }[]) actions.push(step.do);
-      return inner.run(...all);
-    },
-  }));
-  const room = waitingRoom(slow, "sale", { inside: 100, admit: "100000/s" });
-  const calls = Array.from({ length: 50 }, (_, at) => [
-    room.enter(`${at}`),
-    room.leave(`${at}`),
-    ...(at < 10 ? [room.enter(`${at}`)] : []),
-  ]);
-  await world.clock.runUntil(Promise.all(calls.flat()));
-  assert.deepEqual(
-    actions.filter((each, at) => each !== actions[at - 1]),
-    ["enter", "leave", "enter"],
-  );
-  const { admitted, waiting } = await world.clock.runUntil(room.explain());
-  assert.equal(admitted + waiting, 10);
-});
-
-test("[PROC-URGENT] alternating calls of one visitor share a batch", async () => {
-  await using world = await virtual();
-  const room = waitingRoom(distant(world, 100), "sale", { inside: 1, admit: "100000/s" });
+  const room = waitingRoom(distant(world.q, 100), "sale", { inside: 1, admit: "100000/s" });
   const soon = { timeoutMs: 500 };
   const calls = Array.from({ length: 50 }, () => [room.enter("a", soon), room.leave("a", soon)]);
   await world.clock.runUntil(Promise.all(calls.flat()));
   assert.equal((await world.clock.runUntil(room.explain())).admitted, 0);
 });
 
-test("[PROC-URGENT] a lock's lease is extended and released, but a new one is refused", async () => {
+test("[SEND-PRIORITY] a lock's lease is extended and released, but a new one is refused", async () => {
   await using world = await virtual();
   const { on, overload } = refusing(world);
   const lease = await lock(on, "a").lease({ ttlMs: 5_000 });
@@ -257,7 +184,7 @@ test("[PROC-URGENT] a lock's lease is extended and released, but a new one is re
   await assert.rejects(lock(on, "a").lease({ ttlMs: 5_000 }), { code: "OVERLOADED" });
 });
 
-test("[PROC-URGENT] a refused once sends no release on a backend with SQL", async () => {
+test("[SEND-PRIORITY] a refused once sends no release on a backend with SQL", async () => {
   await using world = await virtual();
   const { on, overload, requests } = refusing(world);
   overload();
@@ -268,7 +195,7 @@ test("[PROC-URGENT] a refused once sends no release on a backend with SQL", asyn
   assert.equal(requests(), 1);
 });
 
-test("[PROC-URGENT] the workers of a queue and a schedule keep their claims", async () => {
+test("[SEND-PRIORITY] the workers of a queue and a schedule keep their claims", async () => {
   await using world = await virtual();
   const [{ clock }, { on, overload }, stop] = [world, refusing(world), new AbortController()];
   const lost: boolean[] = [];
@@ -285,7 +212,7 @@ test("[PROC-URGENT] the workers of a queue and a schedule keep their claims", as
   assert.deepEqual(lost, [false, false]);
 });
 
-test("[PROC-URGENT] a manual claim is extended and completed, but a new one is refused", async () => {
+test("[SEND-PRIORITY] a manual claim is extended and completed, but a new one is refused", async () => {
   await using world = await virtual();
   const { on, overload } = refusing(world);
   const jobs = queue(on, "jobs");
@@ -297,7 +224,7 @@ test("[PROC-URGENT] a manual claim is extended and completed, but a new one is r
   await assert.rejects(jobs.claim({ waitMs: 0 }), { code: "OVERLOADED" });
 });
 
-test("[PROC-URGENT] locks are released, alone and in a batch", async () => {
+test("[SEND-PRIORITY] locks are released, alone and in a batch", async () => {
   await using world = await virtual();
   const [{ on, overload }, names] = [refusing(world), ["a", "b", "c"]];
   const holds = await Promise.all(names.map((name) => lock(on, name).acquire()));
@@ -306,7 +233,7 @@ test("[PROC-URGENT] locks are released, alone and in a batch", async () => {
   for (const name of names) assert.ok((await world.q.lock(name).tryAcquire()).ok);
 });
 
-test("[PROC-URGENT] a caller that already waits for a lock gets its lease", async () => {
+test("[SEND-PRIORITY] a caller that already waits for a lock gets its lease", async () => {
   await using world = await virtual();
   const { on, overload } = refusing(world);
   const held = await world.q.lock("a").acquire();
@@ -317,7 +244,7 @@ test("[PROC-URGENT] a caller that already waits for a lock gets its lease", asyn
   assert.ok((await world.clock.runUntil(waiting)).ok);
 });
 
-test("[PROC-URGENT] a saga's worker keeps its claim and stores the step's result", async () => {
+test("[SEND-PRIORITY] a saga's worker keeps its claim and stores the step's result", async () => {
   await using world = await virtual();
   const [{ clock }, { on, overload }] = [world, refusing(world)];
   const Order = define.saga("order", { claimMs: 10_000 });
@@ -337,7 +264,7 @@ test("[PROC-URGENT] a saga's worker keeps its claim and stores the step's result
 
 const OWNER = { partition: 0, token: 1 };
 
-test("[PROC-URGENT] a topic's reader acknowledges and transacts", async () => {
+test("[SEND-PRIORITY] a topic's reader acknowledges and transacts", async () => {
   await using world = await virtual();
   const { on, overload } = refusing(world);
   const orders = topic(on, "orders");
@@ -353,7 +280,7 @@ test("[PROC-URGENT] a topic's reader acknowledges and transacts", async () => {
   await events.return();
 });
 
-test("[PROC-URGENT] a topic's worker stores its position", async () => {
+test("[SEND-PRIORITY] a topic's worker stores its position", async () => {
   await using world = await virtual();
   const { on, overload } = refusing(world);
   const orders = world.q.topic("orders");
@@ -363,7 +290,7 @@ test("[PROC-URGENT] a topic's worker stores its position", async () => {
   assert.equal((await orders.explain()).groups[0]?.lag, 0);
 });
 
-test("[PROC-URGENT] a group's lease is extended and released, but a new one is refused", async () => {
+test("[SEND-PRIORITY] a group's lease is extended and released, but a new one is refused", async () => {
   await using world = await virtual();
   const { on, overload } = refusing(world);
   const pollers = group(on, "pollers", { partitions: 1 });
@@ -374,7 +301,7 @@ test("[PROC-URGENT] a group's lease is extended and released, but a new one is r
   await assert.rejects(pollers.lease({ ttlMs: 5_000 }), { code: "OVERLOADED" });
 });
 
-test("[PROC-URGENT] a visitor leaves a waiting room, but a new one is refused", async () => {
+test("[SEND-PRIORITY] a visitor leaves a waiting room, but a new one is refused", async () => {
   await using world = await virtual();
   const { on, overload } = refusing(world);
   const room = waitingRoom(on, "sale", { inside: 1, admit: "10/s" });
@@ -384,7 +311,7 @@ test("[PROC-URGENT] a visitor leaves a waiting room, but a new one is refused", 
   await assert.rejects(room.enter("bob"), { code: "OVERLOADED" });
 });
 
-test("[PROC-URGENT] an inventory's hold is extended, confirmed or voided, but a new one is refused", async () => {
+test("[SEND-PRIORITY] an inventory's hold is extended, confirmed or voided, but a new one is refused", async () => {
   await using world = await virtual();
   const { on, overload } = refusing(world);
   const seats = inventory(on, "seats");
@@ -398,7 +325,7 @@ test("[PROC-URGENT] an inventory's hold is extended, confirmed or voided, but a 
   await assert.rejects(seats.hold(1, { for: "c" }), { code: "OVERLOADED" });
 });
 
-test("[PROC-URGENT] an open offer is accepted, extended and completed", async () => {
+test("[SEND-PRIORITY] an open offer is accepted, extended and completed", async () => {
   await using world = await virtual();
   const { on, overload } = refusing(world);
   const rides = dispatch(on, "rides");
@@ -412,7 +339,7 @@ test("[PROC-URGENT] an open offer is accepted, extended and completed", async ()
   assert.ok((await rides.complete("first", "ann")).ok);
 });
 
-test("[PROC-URGENT] a prepared two-phase commit is decided and settled", async () => {
+test("[SEND-PRIORITY] a prepared two-phase commit is decided and settled", async () => {
   await using world = await virtual();
   const { on, overload, refusals } = refusing(world);
   const end = async (): Promise<void> => {};
@@ -423,34 +350,7 @@ test("[PROC-URGENT] a prepared two-phase commit is decided and settled", async (
   assert.equal(refusals(), 0);
 });
 
-/** Returns a commit pump whose replies take 100 ms. */
-function slowPump(world: Virtual) {
-  const { keyspace, clock, entropy } = world.q.commitment;
-  const call: Keyspace["call"] = (...all) =>
-    keyspace.call(...all).finally(() => world.clock.sleep(100));
-  return optimistic({ ...keyspace, call }, { clock, entropy, now: () => 0 });
-}
-
-test("[PROC-URGENT] in the pump, urgent calls pass all others but the oldest", async () => {
-  await using world = await virtual();
-  const [run, order] = [slowPump(world), [] as number[]];
-  const calls = Array.from({ length: 302 }, (_, at) =>
-    run(read, null, { isUrgent: at >= 300 }).then(() => order.push(at)),
-  );
-  await world.clock.runUntil(Promise.all(calls));
-  assert.deepEqual(order.slice(0, 4), [0, 300, 301, 1]);
-});
-
-test("[PROC-URGENT] an urgent call does not read what the pump has cached for older calls", async () => {
-  await using world = await virtual();
-  const run = slowPump(world);
-  for (let at = 0; at < 200; at++) void run(read, null);
-  await world.clock.advance(50);
-  await world.q.commitment.keyspace.call({ kind: "put", key: KEY, value: "new" as Bytes });
-  assert.equal((await world.clock.runUntil(run(read, null, { isUrgent: true }))).result, "new");
-});
-
-test("[PROC-URGENT] a claim that arrives late is renewed only for long work", async () => {
+test("[SEND-PRIORITY] a claim that arrives late is renewed only for long work", async () => {
   for (const [workMs, expected] of [
     [0, 2],
     [100, 3],

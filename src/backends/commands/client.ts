@@ -14,7 +14,6 @@
 import { asFailure, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import { idle, sleep, toBeat, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
-import { Admission, type SendRequest } from "../../contract/admission.ts";
 import { changesState, closedError } from "../../contract/await-reply.ts";
 import { lostEventsFailure } from "../../contract/epoch.ts";
 import { isStoreGone } from "../../contract/gone.ts";
@@ -28,6 +27,8 @@ import { requestBytes, validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { PollDelay } from "../executor/poll-delay.ts";
 import type { Runner } from "../executor/runner.ts";
+import type { Send } from "../send-queue/call.ts";
+import { SendQueue } from "../send-queue/send-queue.ts";
 import { addPage, Command, type Executed, type Reader, type Result } from "./commands.ts";
 import type { Dialect, Faults } from "./dialect.ts";
 import type { Dialer } from "./dialer.ts";
@@ -93,7 +94,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
   });
   protected readonly closing: AbortController = new AbortController();
   readonly #options: ClientOptions;
-  readonly #admission: Admission;
+  readonly #queue: SendQueue;
   readonly #lanes: Lane[] = [];
   readonly #observers = new Set<(state: keyspace.WireState) => void>();
   /** The lanes that are retrying an empty command, to detect when their fault ends. */
@@ -111,7 +112,12 @@ export abstract class CommandClient implements keyspace.Keyspace {
     this.label = label;
     this.time = new StoreTime(clock);
     this.#options = options;
-    this.#admission = new Admission(options.clock, options.label);
+    this.#queue = new SendQueue({
+      clock,
+      label,
+      merges: false,
+      connectionError: () => this.#connectionError,
+    });
     this.watches = new Watches(dialect, clock, (read) =>
       this.#submitInBackground(this.reads, read),
     );
@@ -206,9 +212,8 @@ export abstract class CommandClient implements keyspace.Keyspace {
     args: A,
     options?: keyspace.RunOptions,
   ): Promise<keyspace.ProcedureResult<R>> {
-    if (this.#state === "closed") return Promise.reject(closedError(this.label));
     // The executor's answer may come in a notification, so no reply has recorded its revision.
-    return this.runner.run(procedure, args, options).then((done) => {
+    return this.#queue.run(procedure, args, options, this.runner.send).then((done) => {
       this.losses.saw(done.revision);
       return done;
     });
@@ -240,7 +245,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
     this.closing.abort();
     void this.setPolling(false);
     this.watches.end(closedError(this.label).failure);
-    this.#admission.flush();
+    this.#queue.close();
     const drained = new AbortController();
     const lanes = this.#lanes;
     void this.runner
@@ -263,12 +268,8 @@ export abstract class CommandClient implements keyspace.Keyspace {
     if (command.changes) this.requireWritable();
     const bytes = requestBytes(request as contract.Command);
     if (bytes > COMMIT_BYTES_MAX) return Promise.reject(new QuorateError(tooLarge(bytes)));
-    let entry: Entry | undefined;
-    const onAbandon = (): QuorateError | undefined => {
-      if (entry !== undefined) entry.isWanted = false;
-      return this.#connectionError;
-    };
-    const send: SendRequest = (state, done, deadline) => {
+    const send: Send = (outgoing) => {
+      const { done, timeoutMs, deadline } = outgoing;
       const onError = (reason: Failure): void => done({ ok: false, failure: reason });
       const onResult = (result: Result): void => {
         try {
@@ -277,13 +278,12 @@ export abstract class CommandClient implements keyspace.Keyspace {
           onError(asFailure(error, this.label));
         }
       };
-      const timeoutMs = options?.timeoutMs ?? TIMEOUT_MS;
-      const isUrgent = request.kind === "leaseKeepAlive";
-      entry = {
+      const isUrgent = outgoing.priority === "renew";
+      const entry: Entry = {
         command,
         bytes,
         pageBytes: request.kind === "range" ? request.pageBytes : undefined,
-        state,
+        state: outgoing,
         isWanted: true,
         isUrgent,
         timeoutMs,
@@ -292,8 +292,11 @@ export abstract class CommandClient implements keyspace.Keyspace {
         onError,
       };
       lane.add(entry);
+      return () => {
+        entry.isWanted = false;
+      };
     };
-    return this.#admission.call(request, options, send, onAbandon);
+    return this.#queue.call(request, options, send);
   }
 
   /**

@@ -11,19 +11,16 @@ import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
   CallOptions,
   Keyspace,
-  ProcedureResult,
-  RunOptions,
   Watch,
   WatchRequest,
   WireState,
 } from "../../contract/keyspace.ts";
-import type { Procedure } from "../../contract/procedure.ts";
-import type { Request, ResponseOf, RunResponse } from "../../contract/requests.ts";
 import type { Driver } from "../../store/driver/api.ts";
-import { encodeArgs, decodeData } from "../../contract/json-data.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import { awaitReply, closedError } from "../../contract/await-reply.ts";
+import { closedError } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
+import type { Send } from "../send-queue/call.ts";
+import { SendQueue } from "../send-queue/send-queue.ts";
 
 /** The guarantees of the `file:` backend. */
 export const FILE_GUARANTEE: Guarantee = {
@@ -51,20 +48,16 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
   const notifyState = (state: WireState): void => {
     for (const listener of listeners) listener(state);
   };
-  function call<R extends Request>(
-    request: R,
-    callOptions?: CallOptions,
-  ): Promise<ResponseOf[R["kind"]]> {
-    if (closed !== undefined) return Promise.reject(closedError(driver.label));
-    return awaitReply(clock, driver.label, request, callOptions, (state, done) => {
-      state.sent = true;
-      driver.submit(request, undefined, done, SYSTEM);
-    });
-  }
+  const queue = new SendQueue({ clock, label: driver.label, merges: true });
+  const send: Send = (outgoing) => {
+    outgoing.sent = true;
+    driver.submit(outgoing.request, undefined, outgoing.done, SYSTEM);
+    return () => {};
+  };
   const keyspace: Keyspace = {
     guarantee: options.guarantee,
     label: driver.label,
-    call,
+    call: (request, callOptions) => queue.call(request, callOptions, send),
     watch: (request: WatchRequest, callOptions?: CallOptions): Watch => {
       if (closed === undefined)
         return watchStream((sink) => driver.watch(request, sink, SYSTEM), callOptions?.signal);
@@ -74,20 +67,7 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
         return { resume: () => {}, cancel: () => {} };
       }, callOptions?.signal);
     },
-    run: async <A, R>(
-      procedure: Procedure<A, R>,
-      args: A,
-      runOptions: RunOptions = {},
-    ): Promise<ProcedureResult<R>> => {
-      const request = {
-        kind: "run" as const,
-        procedure: procedure.name,
-        args: encodeArgs(args, procedure.name),
-        prefix: runOptions.prefix,
-      };
-      const response: RunResponse = await call(request, runOptions);
-      return { result: decodeData(response.result) as R, revision: response.revision };
-    },
+    run: (procedure, args, runOptions) => queue.run(procedure, args, runOptions, send),
     lineage: () => (lineage ??= clusterLineage(String(driver.status().clusterId))),
     observe: (listener) => {
       listeners.add(listener);
@@ -95,6 +75,7 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
       return () => listeners.delete(listener);
     },
     close: () => {
+      queue.close();
       closed ??= driver.close().finally(() => notifyState("closed"));
       return closed;
     },

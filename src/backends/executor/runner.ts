@@ -12,15 +12,14 @@
  * - I3 An executor without work does not keep the process alive.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import { asFailure, type Failure, type QuorateError } from "../../base/errors.ts";
+import { asFailure, type Failure } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import { idle, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
-import { Admission, type SendRequest } from "../../contract/admission.ts";
-import { decodeData, encodeArgs } from "../../contract/json-data.ts";
-import { TIMEOUT_MS, type ProcedureResult, type RunOptions } from "../../contract/keyspace.ts";
-import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
+import type { ProcedureSet } from "../../contract/procedure.ts";
+import type { RunRequest } from "../../contract/requests.ts";
 import { Shedding, shedFailure } from "../../contract/shedding.ts";
+import type { Send } from "../send-queue/call.ts";
 import { Bypass } from "./bypass.ts";
 import { firesDeadline, type OwnCall } from "./calls.ts";
 import { inDoubt, Messages, PAUSES } from "./messages.ts";
@@ -48,13 +47,10 @@ export interface RunnerOptions {
   /** The procedures that clients run for each other. Any other runs only in its caller's process. */
   readonly procedures: ProcedureSet;
   readonly policy: RolePolicy;
-  /** Returns the reason why the backend is not replying, if known. */
-  readonly connectionError?: () => QuorateError | undefined;
 }
 
 export class Runner {
   readonly #options: RunnerOptions;
-  readonly #admission: Admission;
   readonly #role: Role;
   readonly #rounds: Rounds;
   readonly #posts: Posts;
@@ -80,57 +76,43 @@ export class Runner {
   constructor(options: RunnerOptions) {
     const messages = new Messages(options);
     this.#options = options;
-    this.#admission = new Admission(options.clock, options.label);
     this.#role = new Role(options.backend, idle(options.clock), options.policy);
     this.#bypass = new Bypass(options.clock, options.backend.bypassing);
     this.#rounds = new Rounds(options, this.#role, messages, this.#bypass);
     this.#posts = new Posts(options, this.#role, messages);
   }
 
-  /** Implements `Keyspace.run`. */
-  async run<A, R>(
-    procedure: Procedure<A, R>,
-    args: A,
-    options: RunOptions = {},
-  ): Promise<ProcedureResult<R>> {
-    const { clock, procedures, connectionError } = this.#options;
-    const { name } = procedure;
-    const { prefix = "" as Bytes, timeoutMs = TIMEOUT_MS } = options;
-    const request = { kind: "run" as const, procedure: name, args: encodeArgs(args, name), prefix };
-    const count = procedure.callsIn?.(args) ?? 1;
-    let call: OwnCall | undefined;
-    const send: SendRequest = (state, done, deadline) => {
-      const own: OwnCall = (call = {
-        name,
-        procedure: procedure as never,
-        prefix,
-        args: request.args,
-        count,
-        timeoutMs,
-        deadline,
-        isUrgent: options.isUrgent === true,
-        state,
-        postsLeft: procedures.get(name)?.run === procedure.run ? POSTS_MAX : 0,
-        isOver: false,
-        isAbandoned: false,
-        finish: (reply) => {
-          this.#remove(own);
-          done(reply);
-        },
-      });
-      if (this.#calls.size === 0 && this.#lastCallEndedAt !== undefined)
-        this.#role.noteIdle(clock.monotonicMs() - this.#lastCallEndedAt);
-      this.#calls.add(own);
-      this.#wake?.();
-      if (this.#bypass.allows(own)) this.#wakeBesidePost?.();
-      this.#running ??= this.#work();
+  /** Takes a call of `Keyspace.run` from the send queue. */
+  readonly send: Send = (outgoing) => {
+    const { clock, procedures } = this.#options;
+    const { procedure, timeoutMs, deadline } = outgoing;
+    const { procedure: name, args, prefix = "" as Bytes } = outgoing.request as RunRequest;
+    const call: OwnCall = {
+      name,
+      procedure,
+      prefix,
+      args,
+      count: 1,
+      timeoutMs,
+      deadline,
+      isUrgent: outgoing.priority !== "new",
+      state: outgoing,
+      postsLeft: procedures.get(name)?.run === procedure?.run ? POSTS_MAX : 0,
+      isOver: false,
+      isAbandoned: false,
+      finish: (reply) => {
+        this.#remove(call);
+        outgoing.done(reply);
+      },
     };
-    const { result, revision } = await this.#admission.call(request, options, send, () => {
-      if (call !== undefined) this.#abandon(call);
-      return connectionError?.();
-    });
-    return { result: decodeData(result) as R, revision };
-  }
+    if (this.#calls.size === 0 && this.#lastCallEndedAt !== undefined)
+      this.#role.noteIdle(clock.monotonicMs() - this.#lastCallEndedAt);
+    this.#calls.add(call);
+    this.#wake?.();
+    if (this.#bypass.allows(call)) this.#wakeBesidePost?.();
+    this.#running ??= this.#work();
+    return () => this.#abandon(call);
+  };
 
   /** Handles the notification that a post was stored. It may include the post. */
   onPosted(post: Post | undefined): void {
@@ -153,14 +135,12 @@ export class Runner {
   /** Resigns, and resolves when no call is left. */
   async drain(): Promise<void> {
     this.#isClosing = true;
-    this.#admission.flush();
     this.#wake?.();
     await this.#running;
   }
 
   /** Fails every call with `reason`, which must be definite. Calls that were sent fail as indefinite. */
   end(reason: Failure): void {
-    this.#admission.flush();
     for (const { state, finish } of this.#calls)
       finish({ ok: false, failure: state.sent ? { ...reason, outcome: "indefinite" } : reason });
   }

@@ -13,8 +13,8 @@
  */
 import { Limiter } from "../../base/limiter.ts";
 import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
+import type { Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import { Admission, isUrgent, type SendRequest } from "../../contract/admission.ts";
 import {
   changesState,
   connectAbortedError,
@@ -26,8 +26,7 @@ import type { Guarantee } from "../../contract/guarantee.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import type * as keyspace from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
-import { RECALL } from "../../contract/recall.ts";
-import type { Command, Reply, Request, ResponseOf } from "../../contract/requests.ts";
+import type { Command, Reply, Request, ResponseOf, RunResponse } from "../../contract/requests.ts";
 import type { SqlSupport } from "../../contract/sql.ts";
 import { validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
@@ -39,6 +38,8 @@ import {
   SQL_CALL,
   type SqlCall,
 } from "../../wire/http/messages.ts";
+import type { Outgoing, Send } from "../send-queue/call.ts";
+import { SendQueue } from "../send-queue/send-queue.ts";
 import { brokenRequest } from "./errors.ts";
 import { Link, type LinkOptions, type Received } from "./link.ts";
 import { sqlOverHttp } from "./sql.ts";
@@ -87,7 +88,7 @@ class Http implements keyspace.Keyspace {
   readonly label: string;
   readonly sql?: () => Promise<SqlSupport>;
   readonly #options: HttpOptions;
-  readonly #admission: Admission;
+  readonly #queue: SendQueue;
   readonly #link: Link;
   /** Limits the calls in flight, because each needs a connection of its own. */
   readonly #limiter: Limiter;
@@ -102,7 +103,13 @@ class Http implements keyspace.Keyspace {
     this.guarantee = guarantee;
     this.label = options.label;
     this.#options = options;
-    this.#admission = new Admission(options.clock, options.label);
+    this.#queue = new SendQueue({
+      clock: options.clock,
+      label: options.label,
+      callsMax: options.callsMax,
+      merges: true,
+      connectionError: () => link.connectionError,
+    });
     this.#link = link;
     this.#limiter = new Limiter(options.callsMax, options.clock);
     this.#urgentLimiter = new Limiter(options.callsMax, options.clock);
@@ -114,56 +121,53 @@ class Http implements keyspace.Keyspace {
 
   call<R extends Request>(
     request: R,
-    options?: keyspace.CallOptions,
+    options?: keyspace.SendOptions,
   ): Promise<ResponseOf[R["kind"]]> {
-    return this.#call(request, options, request);
+    const refused = this.#closing.signal.aborted ? undefined : validateRequest(request as Command);
+    if (refused !== undefined) return Promise.reject(new QuorateError(refused));
+    return this.#queue.call(request, options, this.#send);
   }
 
-  async #callSql(call: SqlCall, options?: keyspace.CallOptions): Promise<unknown> {
+  run<A, R>(
+    procedure: Procedure<A, R>,
+    args: A,
+    options?: keyspace.RunOptions,
+  ): Promise<keyspace.ProcedureResult<R>> {
+    return this.#queue.run(procedure, args, options, this.#send);
+  }
+
+  async #callSql(call: SqlCall, options?: keyspace.SendOptions): Promise<unknown> {
     const request = { kind: "run", procedure: SQL_CALL, args: encodeArgs(call, SQL_CALL) } as const;
+    // Every `run` counts as a write, for retries and errors. So the queue sees a read in its place.
     const isWrite = call.do === "raise" || call.do === "clear";
-    const { result } = await this.#call(request, options, isWrite ? request : { kind: "status" });
+    const queued = isWrite ? request : ({ kind: "status" } as const);
+    const send: Send = (outgoing) => this.#post(request, outgoing);
+    const { result } = (await this.#queue.call(queued, options, send)) as RunResponse;
     return decodeData(result) ?? undefined;
   }
 
-  /** Sends `request`. `like` decides whether it counts as a write, for retries and errors. */
-  async #call<R extends Request>(
-    request: R,
-    options: keyspace.RunOptions | undefined,
-    like: Request,
-  ): Promise<ResponseOf[R["kind"]]> {
-    const isWrite = changesState(like);
-    const { label } = this.#options;
-    const { signal: closing } = this.#closing;
-    const refused = closing.aborted
-      ? closedError(label).failure
-      : validateRequest(request as Command);
-    if (refused !== undefined) throw new QuorateError(refused);
-    const recallable = options?.[RECALL];
-    if (recallable !== undefined) recallable.isUnordered = true;
+  readonly #send: Send = (outgoing) => this.#post(outgoing.request, outgoing);
+
+  #post(request: Request, outgoing: Outgoing): Cancel {
+    const isWrite = changesState(outgoing.request);
     const abandoned = new AbortController();
-    const abandon = (): QuorateError | undefined => {
+    const stopListening = onAbort(this.#closing.signal, () => {
       abandoned.abort();
-      return this.#link.connectionError;
-    };
-    const send: SendRequest = (state, done, deadlineMs) => {
-      const stopListening = onAbort(closing, () => {
-        abandoned.abort();
-        const outcome = state.sent && isWrite ? "indefinite" : "definite";
-        done({ ok: false, failure: { ...closedError(label).failure, outcome } });
-      });
-      const call = { request, isWrite, state, deadlineMs, signal: abandoned.signal };
-      const limiter = isUrgent(request, options) ? this.#urgentLimiter : this.#limiter;
-      void this.#send(call, limiter).then((reply) => {
-        stopListening();
-        if (reply !== undefined) done(reply);
-      });
-    };
-    return await this.#admission.call(like as R, options, send, abandon);
+      const outcome = outgoing.sent && isWrite ? "indefinite" : "definite";
+      outgoing.done({ ok: false, failure: { ...closedError(this.label).failure, outcome } });
+    });
+    const { signal } = abandoned;
+    const call = { request, isWrite, state: outgoing, deadlineMs: outgoing.deadline, signal };
+    const limiter = outgoing.priority === "new" ? this.#limiter : this.#urgentLimiter;
+    void this.#sendUntilReply(call, limiter).then((reply) => {
+      stopListening();
+      if (reply !== undefined) outgoing.done(reply);
+    });
+    return () => abandoned.abort();
   }
 
   /** Sends `call` until it has a reply. Returns undefined if it was abandoned. Never rejects. */
-  async #send(call: Call, limiter: Limiter): Promise<Reply | undefined> {
+  async #sendUntilReply(call: Call, limiter: Limiter): Promise<Reply | undefined> {
     const { request, isWrite, state, signal } = call;
     // A session's heartbeat must not wait behind a backlog of calls.
     const isHeartbeat = request.kind === "leaseKeepAlive";
@@ -198,16 +202,6 @@ class Http implements keyspace.Keyspace {
     return await this.#link.call(body, signal, { isLatest, silenceMs: SILENCE_MS });
   }
 
-  async run<A, R>(
-    { name }: Procedure<A, R>,
-    args: A,
-    options: keyspace.RunOptions = {},
-  ): Promise<keyspace.ProcedureResult<R>> {
-    const request = { procedure: name, args: encodeArgs(args, name), prefix: options.prefix };
-    const { result, revision } = await this.call({ kind: "run", ...request }, options);
-    return { result: decodeData(result) as R, revision };
-  }
-
   watch(request: keyspace.WatchRequest, options?: keyspace.CallOptions): keyspace.Watch {
     return watchStream((sink) => {
       const watch = new HttpWatch(this.#options, request, sink);
@@ -233,7 +227,7 @@ class Http implements keyspace.Keyspace {
   }
 
   close(): Promise<void> {
-    this.#admission.flush();
+    this.#queue.close();
     this.#closing.abort();
     this.#link.close();
     return Promise.resolve();

@@ -224,7 +224,6 @@ class Postgres extends CommandClient {
       ...options,
       backend: link,
       procedures: procedureSet([...options.procedures.values(), this.#mover.move]),
-      connectionError: () => this.connectionError(),
     });
   }
 

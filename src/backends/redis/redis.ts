@@ -184,7 +184,6 @@ class Redis extends CommandClient {
     this.runner = new Runner({
       ...options,
       backend: new ExecutorLink({ ...shared, ...senders, name, lane: this.commits }),
-      connectionError: () => this.connectionError(),
     });
   }
 

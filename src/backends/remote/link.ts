@@ -64,7 +64,7 @@ const FAILOVER_HANDSHAKE_MS = 1_500;
 /** An idle client lets all its attempts end after this many have overlapped in a row. */
 const IDLE_OVERLAPS_MAX = 3;
 /** New requests are rejected while more than this many bytes wait to be sent. */
-export const BACKLOG_BYTES_MAX: number = 64 << 20;
+const BACKLOG_BYTES_MAX = 64 << 20;
 /**
  * How long the server can stay silent before the client pings it. At its next check, it dials again.
  * After `SILENCE_MAX_MS` of silence, the client disconnects.

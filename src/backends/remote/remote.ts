@@ -31,19 +31,17 @@ import {
 } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
-  CallOptions,
   Keyspace,
   ProcedureResult,
   RunOptions,
+  SendOptions,
   WireState,
 } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
-import type { Reply, Request, ResponseOf, RunResponse } from "../../contract/requests.ts";
-import { encodeArgs, decodeData } from "../../contract/json-data.ts";
+import type { Reply, Request, ResponseOf } from "../../contract/requests.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Address, Network } from "../../base/ports/network.ts";
-import { Admission, isUrgent } from "../../contract/admission.ts";
 import { changesState, closedError, type CallState } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { encodingError } from "../../wire/native/framing.ts";
@@ -52,12 +50,14 @@ import {
   type ClientMessage,
   type RequestTiming,
 } from "../../wire/native/messages.ts";
+import { overloadedError, type Send } from "../send-queue/call.ts";
+import { SendQueue } from "../send-queue/send-queue.ts";
 import { CallerWindow, toWireStamp, type Stamp } from "./caller-window.ts";
 import { FollowerReads } from "./follower-reads.ts";
-import { BACKLOG_BYTES_MAX, Link, type SendResult } from "./link.ts";
+import { Link, type SendResult } from "./link.ts";
 import { RemoteWatches } from "./watches.ts";
 
-/** The maximum number of pending requests. Further calls fail with OVERLOADED. */
+/** The maximum number of pending requests, including those that nobody waits for any more. */
 const PENDING_MAX = 16_384;
 
 /** A request that has no reply yet. */
@@ -146,7 +146,7 @@ class Remote implements Keyspace {
   readonly label: string;
   readonly overlapsRequests = true;
   readonly #options: RemoteOptions;
-  readonly #admission: Admission;
+  readonly #queue: SendQueue;
   readonly #link: Link;
   readonly #watches: RemoteWatches;
   readonly #callers: CallerWindow;
@@ -165,7 +165,12 @@ class Remote implements Keyspace {
     this.guarantee = options.guarantee;
     this.label = options.label;
     this.#options = options;
-    this.#admission = new Admission(options.clock, options.label);
+    this.#queue = new SendQueue({
+      clock: options.clock,
+      label: options.label,
+      merges: true,
+      connectionError: () => this.#link.connectionError,
+    });
     this.#callers = new CallerWindow(options.entropy);
     this.#link = new Link(options, {
       connected: () => this.#resend(),
@@ -199,7 +204,7 @@ class Remote implements Keyspace {
       isElsewhere: () => this.#link.isPastFirstEndpoint,
       open: (signal) =>
         openRemote({ ...options, addresses: first, cluster: this.#link.cluster }, signal),
-      read: (request, limit) => this.#call(request, limit),
+      read: (request, limit) => this.#queue.call(request, limit, this.#send),
     });
   }
 
@@ -215,32 +220,10 @@ class Remote implements Keyspace {
     return this.#link.connect(signal);
   }
 
-  call<R extends Request>(request: R, options?: CallOptions): Promise<ResponseOf[R["kind"]]> {
+  call<R extends Request>(request: R, options?: SendOptions): Promise<ResponseOf[R["kind"]]> {
     if (request.kind !== "range" || (request.consistency ?? "linearizable") === "linearizable")
-      return this.#call(request, options);
+      return this.#queue.call(request, options, this.#send);
     return this.#followerReads.read(request, options) as Promise<ResponseOf[R["kind"]]>;
-  }
-
-  #call<R extends Request>(request: R, options?: CallOptions): Promise<ResponseOf[R["kind"]]> {
-    if (this.#closed !== undefined) return Promise.reject(closedError(this.label));
-    const lacksStamp = this.#callers.current.isFull && STAMPED.has(request.kind);
-    const { calls, bytes } = this.#admission.pending;
-    const isFull =
-      (calls >= PENDING_MAX || bytes > BACKLOG_BYTES_MAX) && !isUrgent(request, options);
-    if (isFull || lacksStamp || this.#waiting.size >= PENDING_MAX || this.#link.full)
-      return this.#admission.refuse(request);
-    let waiting: PendingRequest | undefined;
-    return this.#admission.call(
-      request,
-      options,
-      (state, done, deadlineMs) => {
-        waiting = this.#send(request, deadlineMs, state, done);
-      },
-      () => {
-        if (waiting !== undefined) this.#abandon(waiting);
-        return this.#link.connectionError;
-      },
-    );
   }
 
   watch(...[request, options]: Parameters<Keyspace["watch"]>): ReturnType<Keyspace["watch"]> {
@@ -258,19 +241,12 @@ class Remote implements Keyspace {
     );
   }
 
-  async run<A, R>(
+  run<A, R>(
     procedure: Procedure<A, R>,
     args: A,
-    options: RunOptions = {},
+    options?: RunOptions,
   ): Promise<ProcedureResult<R>> {
-    const request = {
-      kind: "run" as const,
-      procedure: procedure.name,
-      args: encodeArgs(args, procedure.name),
-      prefix: options.prefix,
-    };
-    const response: RunResponse = await this.call(request, options);
-    return { result: decodeData(response.result) as R, revision: response.revision };
+    return this.#queue.run(procedure, args, options, this.#send);
   }
 
   observe(listener: (state: WireState) => void): () => void {
@@ -288,6 +264,7 @@ class Remote implements Keyspace {
 
   async #close(): Promise<void> {
     const reason = closedError(this.label).failure;
+    this.#queue.close();
     this.#followerReads.close();
     this.#watches.endAll(reason);
     this.#failAll(reason);
@@ -302,7 +279,7 @@ class Remote implements Keyspace {
   }
 
   #failAll(reason: Failure): void {
-    this.#admission.flush();
+    this.#queue.failWaiting(reason);
     for (const waiting of this.#waiting.all()) {
       this.#remove(waiting);
       const { state, done, request } = waiting;
@@ -311,17 +288,29 @@ class Remote implements Keyspace {
     }
   }
 
-  #send(
-    request: Request,
-    deadlineMs: number,
-    state: CallState,
-    done: (reply: Reply) => void,
-  ): PendingRequest {
-    const stamp = STAMPED.has(request.kind) ? this.#stamp() : undefined;
+  readonly #send: Send = (outgoing) => {
+    const { request, deadline: deadlineMs, done } = outgoing;
+    const isStamped = STAMPED.has(request.kind);
+    // Callers can give up on sent requests without limit. Those still use stamps and buffers.
+    const lacksStamp = isStamped && this.#callers.current.isFull;
+    if (lacksStamp || this.#waiting.size >= PENDING_MAX || this.#link.full) {
+      const refusal = overloadedError(this.label).failure;
+      this.#options.clock.soon(() => done({ ok: false, failure: refusal }));
+      return () => {};
+    }
+    const stamp = isStamped ? this.#stamp() : undefined;
     this.#wanted++;
     this.#link.keepAlive(true);
-    return this.#enqueue({ request, stamp, deadlineMs, state, done, wanted: true });
-  }
+    const waiting = this.#enqueue({
+      request,
+      stamp,
+      deadlineMs,
+      state: outgoing,
+      done,
+      wanted: true,
+    });
+    return () => this.#abandon(waiting);
+  };
 
   /**
    * Returns the next deduplication stamp (a caller id and a sequence number). If the caller id is

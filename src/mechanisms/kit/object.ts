@@ -10,19 +10,18 @@ import { queryAfter } from "../../base/url-query.ts";
 import { formatValue, invalidValue, requireCallOptions } from "../../contract/call-options.ts";
 import { unmetRequirements, type Requirement } from "../../contract/guarantee.ts";
 import {
-  HEARTBEAT,
-  SPARE,
   type CallOptions,
+  type Priority,
   type ProcedureResult,
   type RunOptions,
+  type SendOptions,
 } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type { Procedure } from "../../contract/procedure.ts";
-import { offerRecall, RECALL } from "../../contract/recall.ts";
 import type { KeyValue, Request, ResponseOf } from "../../contract/requests.ts";
 import { type Item, type JoinOptions, scopeOf, type SqlSupport } from "../../contract/sql.ts";
 import { wasShed } from "../../contract/shedding.ts";
-import { batcherFor, type BatchProcedure } from "./batch.ts";
+import { type BatchProcedure, unwrapStep } from "./batch.ts";
 import { nameText, prefixEnd, prefixOf, type Name } from "./name.ts";
 
 /** The static properties of a primitive that its handles need. */
@@ -86,14 +85,15 @@ export class PrimitiveObject {
   readonly layer: CommitmentLayer;
   /** The prefix of the object's keys, without the namespace. */
   readonly prefix: Bytes;
-  /** See `urgent`. */
-  readonly isUrgent: boolean;
+  /** The priority of this object's calls, unless a call has its own. See `urgent` and `renewing`. */
+  readonly priority: Priority | undefined;
   readonly #kind: Kind;
   readonly #givenName: Name;
   #unordered: PrimitiveObject | undefined;
   #urgent: PrimitiveObject | undefined;
+  #renewing: PrimitiveObject | undefined;
 
-  constructor(on: OnCommitment, given: Kind, name: Name, isUrgent = false) {
+  constructor(on: OnCommitment, given: Kind, name: Name, priority?: Priority) {
     const { name: kind, keyPrefix = kind, itemName = "item" } = given;
     requireConnection(kind, on);
     this.name = nameText(name, kind);
@@ -101,7 +101,7 @@ export class PrimitiveObject {
     this.itemName = itemName;
     this.layer = on.commitment;
     this.prefix = prefixOf(keyPrefix, this.name);
-    this.isUrgent = isUrgent;
+    this.priority = priority;
     this.#kind = given;
     this.#givenName = name;
   }
@@ -109,16 +109,21 @@ export class PrimitiveObject {
   /** A copy of this object whose requests do not wait for staged calls. Workers' turns use it. */
   get unordered(): PrimitiveObject {
     if (!this.#waitsForStaged) return this;
-    return (this.#unordered ??= this.#copy({ ...this.#kind, isStaged: false }, this.isUrgent));
+    return (this.#unordered ??= this.#copy({ ...this.#kind, isStaged: false }, this.priority));
   }
 
-  /** A copy for procedures that renew or finish work in progress. See `RunOptions.isUrgent`. */
+  /** A copy for calls that finish or continue work in progress. They pass a backlog of new calls. */
   get urgent(): PrimitiveObject {
-    return (this.#urgent ??= this.#copy(this.#kind, true));
+    return (this.#urgent ??= this.#copy(this.#kind, "finish"));
   }
 
-  #copy(kind: Kind, isUrgent: boolean): PrimitiveObject {
-    return new PrimitiveObject({ commitment: this.layer }, kind, this.#givenName, isUrgent);
+  /** A copy for the renewals that a timer of the library sends. They wait for nothing. */
+  get renewing(): PrimitiveObject {
+    return (this.#renewing ??= this.#copy({ ...this.#kind, isStaged: false }, "renew"));
+  }
+
+  #copy(kind: Kind, priority: Priority | undefined): PrimitiveObject {
+    return new PrimitiveObject({ commitment: this.layer }, kind, this.#givenName, priority);
   }
 
   /** Names the object to `SqlSupport`. */
@@ -153,13 +158,12 @@ export class PrimitiveObject {
     items?: readonly Item[],
   ): Promise<R> {
     requireCallOptions(this.object, options, {});
-    const of = this.#waitsForStaged && { ...this.inSql, scope: items && scopeOf(items) };
-    const call = of ? await waitForStaged(this, options, of) : options;
+    let call = options;
+    if (this.#waitsForStaged)
+      call = await waitForStaged(this, options, { ...this.inSql, scope: items && scopeOf(items) });
     try {
-      return await batcherFor(this.layer, procedure).call(
-        step,
-        this.isUrgent ? asUrgent(call) : (call ?? {}),
-      );
+      const { result } = await this.layer.keyspace.run(procedure, [step], runOptions(this, call));
+      return unwrapStep(result[0]);
     } catch (error) {
       throw attachObjectName(this, error);
     }
@@ -262,49 +266,44 @@ export async function waitForStaged(
   const { keyspace, clock } = on.layer;
   if (keyspace.sql === undefined) return call;
   const endsAt = clock.monotonicMs() + (call.timeoutMs ?? 0);
-  const { [RECALL]: recallable }: RunOptions = call;
-  // The requests of this wait are not the one that the sender may recall.
-  const wait = recallable === undefined ? call : { signal: call.signal, timeoutMs: call.timeoutMs };
-  let isRecalled = false;
-  offerRecall(recallable, () => (isRecalled = true));
-  const sql = await sqlOf(on, wait);
+  const sql = await sqlOf(on, call);
   if (sql !== undefined)
-    await withObjectName(on, Promise.all([of].flat().map((each) => sql.awaitStaged(wait, each))));
-  if (isRecalled)
-    throw fail("ABORTED", {
-      object: on.object,
-      what: "was aborted",
-      remedy: "Try again.",
-      outcome: "definite",
-    });
-  offerRecall(recallable, undefined);
+    await withObjectName(on, Promise.all([of].flat().map((each) => sql.awaitStaged(call, each))));
   if (call.timeoutMs === undefined) return call;
   return { ...call, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
 }
 
-export function asUrgent({
-  signal,
-  timeoutMs,
-  [HEARTBEAT]: heartbeat,
-  [SPARE]: spare,
-}: RunOptions = {}): RunOptions {
-  return { signal, timeoutMs, isUrgent: true, [HEARTBEAT]: heartbeat, [SPARE]: spare };
+export function asUrgent({ signal, timeoutMs }: CallOptions = {}): RunOptions {
+  return { signal, timeoutMs, priority: "finish", isUrgent: true };
+}
+
+/** Leaves out the other options of a user's call, so that none of them can set the priority. */
+function runOptions(
+  on: Pick<PrimitiveObject, "layer"> & SendOptions,
+  call?: CallOptions,
+): RunOptions {
+  const { priority } = on;
+  return {
+    signal: call?.signal,
+    timeoutMs: call?.timeoutMs,
+    priority,
+    prefix: on.layer.prefix,
+    isUrgent: priority !== undefined,
+    renewal: priority === "renew" ? "automatic" : undefined,
+  };
 }
 
 type Named = Pick<PrimitiveObject, "object">;
 
 /** Runs a procedure and returns its result and revision. Errors name the object. */
 export async function runProcedure<A, R>(
-  on: Named & Pick<PrimitiveObject, "layer"> & Pick<RunOptions, "isUrgent">,
+  on: Named & Pick<PrimitiveObject, "layer"> & Pick<SendOptions, "priority">,
   procedure: Procedure<A, R>,
   args: A,
   options: CallOptions = {},
 ): Promise<ProcedureResult<R>> {
   requireCallOptions(on.object, options, {});
-  const { signal, timeoutMs, [SPARE]: spare, [RECALL]: recallable }: RunOptions = options;
-  const [keyspace, { prefix }] = [spare ?? on.layer.keyspace, on.layer];
-  const call = { signal, timeoutMs, prefix, isUrgent: on.isUrgent, [RECALL]: recallable };
-  return await withObjectName(on, keyspace.run(procedure, args, call));
+  return await withObjectName(on, on.layer.keyspace.run(procedure, args, runOptions(on, options)));
 }
 
 /** Applies `attachObjectName` to the error if `promise` rejects. */

@@ -30,7 +30,7 @@ for (const [cost, writes, runMs] of [
       for (const { machine } of scene.clients)
         t.mock.method(machine.clock, "monotonicMs", () => machine.monotonicMs + spentMs);
       const before = scene.store.revision;
-      const firing = Array.from({ length: 12 }, () => client.runner.run(fire, null));
+      const firing = Array.from({ length: 12 }, () => client.run(fire, null));
       await scene.call(client, UPDATE);
       const order = (await scene.finish(Promise.all(firing))).map((each) => each.revision - before);
       assert.deepEqual(order, [1, 2, 3, 4, 6, 7, 8, 9, 10, 11, 12, 13]);
@@ -122,25 +122,6 @@ test("[EXE-28] functions on Lambda and Vercel elect no executor, but a server be
   await scene.until(() => scene.store.holders.includes(server.caller), 1_000);
 });
 
-test("[EXE-29] large calls share a round, but batches count with all their calls", async () => {
-  const scene = new Scene();
-  const client = scene.addClient();
-  const put = procedure(
-    "test/large@1",
-    (tx, text: string) => tx.put("a/1" as Bytes, text.slice(0, 1) as Bytes),
-    String,
-  );
-  const putThree = () =>
-    scene.finish(Promise.all([1, 2, 3].map(() => client.runner.run(put, "x".repeat(100_000)))));
-  await putThree(); // opens the send window
-  client.requests.length = 0;
-  await putThree();
-  assert.deepEqual(client.requests.splice(0), ["commit"]);
-  const batch = { ...put, callsIn: () => 64 };
-  await scene.finish(Promise.all([1, 2, 3].map(() => client.runner.run(batch, "x"))));
-  assert.deepEqual(client.requests, ["commit", "commit"]);
-});
-
 /** Stores an empty post. Returns a function that reports whether it has an answer. */
 function addPost(scene: Scene, caller: string, lifeMs: number): () => boolean {
   const post = { caller, sequence: 1, until: scene.now() + lifeMs, calls: "[]" };
@@ -171,11 +152,11 @@ test("[EXE-30] a round takes a post with little time left if no other post waits
 
 test("[EXE-30] a round without posts takes one that arrives during its fetch", async () => {
   const scene = new Scene();
-  const { runner, requests } = await scene.addExecutor();
+  const { run, requests } = await scene.addExecutor();
   const large = "v".repeat(100_000) as Bytes;
   const put = procedure("test/large@1", (tx) => tx.put("b/1" as Bytes, large), String);
   requests.length = 0;
-  const call = runner.run(put, null);
+  const call = run(put, null);
   await scene.until(() => requests.includes("sync"), 10);
   const isAnswered = addPost(scene, "a", 2_000);
   await scene.finish(call);
@@ -191,7 +172,7 @@ for (const [length, readsAhead] of [
   test(`[EXE-31] after ${length} neighbouring keys, the executor ${readsAhead ? "reads" : "does not read"} ahead`, async () => {
     const scene = new Scene({ pageKeysMax: 4_000 });
     for (let at = 0; at < 1_024; at++) scene.store.write(jobKey(at), "v" as Bytes);
-    const { runner, requests } = await scene.addExecutor();
+    const { run, requests } = await scene.addExecutor();
     const take = procedure(
       "test/take@1",
       (tx, at: number) => {
@@ -199,9 +180,9 @@ for (const [length, readsAhead] of [
       },
       String,
     );
-    await scene.finish(Promise.all(Array.from({ length }, (_, at) => runner.run(take, at))));
+    await scene.finish(Promise.all(Array.from({ length }, (_, at) => run(take, at))));
     requests.length = 0;
-    await scene.finish(runner.run(take, 1_023));
+    await scene.finish(run(take, 1_023));
     assert.deepEqual(requests, readsAhead ? ["commit"] : ["sync", "commit"]);
   });
 

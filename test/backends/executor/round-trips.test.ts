@@ -27,7 +27,7 @@ test("[EXE-13] a direct call takes one round trip if its reads are known or gues
   for (let at = 0; at < 600; at++) write(scene, "b/1");
   assert.deepEqual(await requestsFor({ verb: "get", key: "n" }), ["sync"]);
   client.requests.length = 0;
-  await scene.finish(client.runner.run(RELEASE, "a/1"));
+  await scene.finish(client.run(RELEASE, "a/1"));
   assert.deepEqual(client.requests, ["commit"]);
   assert.equal(scene.store.kvs.get("a/1" as Bytes), undefined);
 });
@@ -60,7 +60,7 @@ test("[EXE-13] a call whose keys depend on the time ends after one fetch", async
     (tx) => tx.put(`at-${tx.now}` as Bytes, "v".repeat(100_000) as Bytes),
     String,
   );
-  await scene.finish(client.runner.run(stamp, null));
+  await scene.finish(client.run(stamp, null));
   assert.deepEqual(client.requests, ["sync", "commit"]);
 });
 

@@ -18,7 +18,7 @@ test("[EXE-1] byAge finds the oldest key of a range that is larger than a proced
     (tx) => tx.byAge("k" as Bytes, "l" as Bytes, { limit: 1 })[0]?.key,
     String,
   );
-  assert.equal((await scene.finish(scene.addClient().runner.run(oldest, null))).result, "k29");
+  assert.equal((await scene.finish(scene.addClient().run(oldest, null))).result, "k29");
 });
 
 test("[EXE-5] a call does not fail for a lease that it needs only after a call that has failed", async () => {
@@ -50,7 +50,7 @@ for (const role of ["alone", "the executor"] as const)
     let isDone = false;
     for (let ms = 0; ms < 300 && !isDone; ms++) {
       if (ms === 30) void scene.history.call(caller, UPDATE).then(() => (isDone = true));
-      executor.runner.run(stamp, null, { timeoutMs: 8 }).catch(() => {});
+      executor.run(stamp, null, { timeoutMs: 8 }).catch(() => {});
       await scene.run(1);
     }
     assert.ok(isDone);
@@ -131,11 +131,11 @@ const upload = procedure(
 test("[EXE-7] a large write commits at once although other keys keep changing", async () => {
   const scene = new Scene();
   const client = scene.addClient(NEVER);
-  await scene.finish(client.runner.run(upload, "small"));
+  await scene.finish(client.run(upload, "small"));
   scene.delayMs = () => 10;
   client.requests.length = 0;
   let isDone = false;
-  void client.runner.run(upload, "x".repeat(1 << 20)).then(() => (isDone = true));
+  void client.run(upload, "x".repeat(1 << 20)).then(() => (isDone = true));
   for (let ms = 0; ms < 200 && !isDone; ms++) {
     scene.store.write("other" as Bytes, `${ms}` as Bytes);
     await scene.run(1);

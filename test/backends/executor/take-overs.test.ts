@@ -51,7 +51,7 @@ for (const [depth, unlocked] of [
     const executor = await scene.addExecutor();
     await refuseTwice(scene, executor);
     const sync = t.mock.method(executor, "sync");
-    await scene.finish(executor.runner.run(follow, null));
+    await scene.finish(executor.run(follow, null));
     const fetches = sync.mock.calls
       .map((call) => call.arguments)
       .filter(([{ scans }]) => scans.length > 0);

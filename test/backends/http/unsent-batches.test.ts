@@ -160,18 +160,3 @@ describe("calls that share a batch", { concurrency: true }, () => {
     assert.deepEqual(await q.counter("n").add(1), { ok: true, value: 1 });
   });
 });
-
-test("[HTB-3] frequent timeouts during an outage do not rebuild the batch each time", async (t) => {
-  const { q, suspend, resume } = await start(t);
-  await suspend();
-  const run = t.mock.method(q.commitment.keyspace, "run");
-  const add = (timeoutMs: number): Promise<unknown> => q.counter("n").add(1, { timeoutMs });
-  const kept = add(LONG.timeoutMs);
-  await Promise.all(
-    Array.from({ length: 100 }, (_, at) => failsWith(add(100 + 4 * at), "TIMEOUT", "definite")),
-  );
-  const builds = run.mock.callCount();
-  await resume();
-  assert.deepEqual(await kept, { ok: true, value: 1 });
-  assert.ok(builds <= 15, `${builds} batches`);
-});

@@ -99,7 +99,7 @@ async function compare({ keyspace, model, setTime }: Pair, seed: number): Promis
       if (refunds.length === 0 || !random.chance(refundShare, 10)) return drawStep();
       return refunds.splice(random.below(refunds.length), 1)[0] as TakeStep;
     });
-    const args = take.folding?.fold(steps) ?? steps;
+    const args = take.fold?.(steps as never) as typeof steps;
     await setTime();
     const { result } = await keyspace.run(take, args, { timeoutMs: Infinity });
     const where = `seed ${seed}, batch ${batch}`;

@@ -5,7 +5,6 @@ import { deadlineKey } from "../../../src/contract/deadline.ts";
 import { procedureSet } from "../../../src/contract/procedure.ts";
 import { registry } from "../../../src/host/meter.ts";
 import { queueSteps } from "../../../src/mechanisms/assignment/queue/procedures.ts";
-import { batcherFor } from "../../../src/mechanisms/kit/batch.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { startServer } from "../../../src/server/index.ts";
 import { bug } from "../../../src/store/driver/errors.ts";
@@ -92,23 +91,11 @@ test("[DRV-17] clients of a replica that a bug stopped get no stack trace", () =
   assert.match(stoppedError(reason).what, /Error: broken$/);
 });
 
-test("[PROC-SIZE] a batch that reads a large job many times is refused", async (t) => {
+test("[SEND-MERGE] a batch that reads a large job many times ends after the first", async (t) => {
   const q = await connect("memory:");
   t.after(() => q.close());
   await q.queue("x").add("x".repeat(1_400_000));
   const looks = Array.from({ length: 100 }, () => ({ do: "look", prefix: "q/x/", name: "#a1" }));
-  await assert.rejects(q.commitment.keyspace.call(run(queueSteps.name, looks)), {
-    code: "TOO_LARGE",
-  });
-});
-
-test("[PROC-STEP] a batcher is shared while it is busy, and dropped when it is idle", async (t) => {
-  const q = await connect("memory:");
-  t.after(() => q.close());
-  const batcher = batcherFor(q.commitment, queueSteps);
-  const call = batcher.call({ do: "look", prefix: "q/x/", name: "#a1" } as never, {});
-  assert.equal(batcherFor(q.commitment, queueSteps), batcher);
-  await call;
-  await new Promise((resolve) => setImmediate(resolve));
-  assert.notEqual(batcherFor(q.commitment, queueSteps), batcher);
+  const { result } = await q.commitment.keyspace.run(queueSteps, looks as never);
+  assert.equal(result.length, 1);
 });

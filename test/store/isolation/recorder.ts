@@ -40,6 +40,9 @@ function record(name: string, tx: Tx, args: unknown, run: (tx: Tx) => unknown): 
     now: tx.now,
     tokenBase: tx.tokenBase,
     room: tx.room,
+    get readBytes() {
+      return tx.readBytes;
+    },
     skips: tx.skips,
     writeBytesMax: tx.writeBytesMax,
     may: (access, key) => tx.may(access, key),

@@ -7,6 +7,7 @@ import { hostSha256 } from "../../../src/host/digest.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { prng } from "../../../src/base/prng.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
+import { ConnectionState } from "../../../src/contract/connection-state.ts";
 import type { CommitmentLayer, OnCommitment } from "../../../src/contract/layer.ts";
 import { procedureSet } from "../../../src/contract/procedure.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
@@ -43,6 +44,7 @@ export class SimMachine extends Machine {
         (session ??= openSession(keyspace, this.clock, { ttlMs, entropy: { u32: () => 0 } })),
       onLost: () => () => {},
       closing: closing.signal,
+      state: new ConnectionState(),
       keepProcessAlive: () => () => {},
       trackCallback: () => () => {},
       workers: new Set(),

@@ -5,6 +5,8 @@ import type * as port from "../../../src/backends/executor/port.ts";
 import { Interrupted } from "../../../src/backends/executor/port.ts";
 import type { RolePolicy } from "../../../src/backends/executor/role.ts";
 import { Runner } from "../../../src/backends/executor/runner.ts";
+import { SendQueue } from "../../../src/backends/send-queue/send-queue.ts";
+import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { ProcedureSet } from "../../../src/contract/procedure.ts";
 import type { Machine } from "../../../src/testing/simulator/machine.ts";
 import type { Connection, Request } from "./server.ts";
@@ -25,6 +27,7 @@ export class Client implements port.ExecutorBackend, port.Link {
   readonly announcesPosts: boolean;
   readonly machine: Machine;
   readonly runner: Runner;
+  readonly run: Keyspace["run"];
   /** The requests that this client has sent, in order. */
   readonly requests: (keyof port.Link)[] = [];
   isNotified: boolean;
@@ -46,6 +49,8 @@ export class Client implements port.ExecutorBackend, port.Link {
     this.#connection = world.server.connect();
     const { clock, random: entropy } = machine;
     this.runner = new Runner({ backend: this, clock, entropy, label: "model", procedures, policy });
+    const queue = new SendQueue({ clock, label: "model", merges: false });
+    this.run = (procedure, args, options) => queue.run(procedure, args, options, this.runner.send);
   }
 
   /** With a bypass, the model follows Redis. Otherwise it follows PostgreSQL. */

@@ -65,7 +65,7 @@ export class History {
     const call: Call = { id, steps, client, procedure, options, began: this.#now() };
     this.calls.push(call);
     try {
-      call.reply = await client.runner.run(procedure, { id, steps }, options);
+      call.reply = await client.run(procedure, { id, steps }, options);
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
       call.error = error;
@@ -176,7 +176,7 @@ function checkError(call: Call, error: QuorateError, states: States, store: Stor
         [...after.kvs.values()].some(({ value, lease }) => value === call.id && hasEnded(lease)),
       ),
     KEY_NOT_FOUND: () => rowsOf(call).some((row) => store.deletedRows.has(row)),
-    // A call may be shed after half of its timeout (PROC-SHED).
+    // A call may be shed after half of its timeout (SEND-OVERLOAD).
     TIMEOUT: () =>
       ended.atMs - began.atMs >= (options.timeoutMs ?? 0) / (wasShed(error) ? 2 : 1) - 1,
     ABORTED: () => options.signal?.aborted === true,

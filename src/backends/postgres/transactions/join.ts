@@ -97,7 +97,8 @@ class Transaction implements joined.JoinedTransaction {
     const key = PENDING + randomId(entropy);
     const transactionId = await this.#stage(procedure.name, "onCommit", key);
     const withKey = withPendingKey(procedure, { key, transactionId, prefix: this.#prefix }, settle);
-    return (await keyspace.run(withKey, args(transactionId), { signal, isUrgent: true })).result;
+    return (await keyspace.run(withKey, args(transactionId), { signal, priority: "finish" }))
+      .result;
   }
 
   async outside<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {

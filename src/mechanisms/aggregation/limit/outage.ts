@@ -27,7 +27,6 @@ import { onAbort } from "../../../base/ports/on-abort.ts";
 import { isStoreGone } from "../../../contract/gone.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import { wasShed } from "../../../contract/shedding.ts";
-import { batcherFor } from "../../kit/batch.ts";
 import { attachObjectName, type PrimitiveObject } from "../../kit/object.ts";
 import { type Reply, unpackReply } from "./admission.ts";
 import { take, type TakeStep } from "./procedures.ts";
@@ -117,7 +116,7 @@ export class OutageDetector {
     const giveUp = (either ?? group.giveUp).signal;
     try {
       const call = { signal: onLate ? signal : giveUp, timeoutMs: leftMs };
-      const sent = batcherFor(on.layer, take).call(step, call);
+      const sent = on.step(take, step, call);
       const packed = await (onLate ? unlessAborted(sent, group.giveUp.signal) : sent);
       if (packed === undefined) {
         sent.then(unpackReply).then(onLate, () => {});

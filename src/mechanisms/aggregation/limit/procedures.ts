@@ -70,7 +70,7 @@ export const take: BatchProcedure<TakeStep, PackedReply> = batchProcedure(
   "aggregation/limit/take@4",
   takeStep,
   (tx, step) => packReply(takeOne(tx, step)),
-  { folding: { fold, unfold }, keysOf: ({ keys }) => keys },
+  { fold, unfold },
 );
 
 function takeOne(tx: Tx, step: TakeStep): Reply {

@@ -72,7 +72,6 @@ export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
     const wakeUps = step.do === "turn" ? WAKE_UPS + WAKE_UPS_PER_REPORT * step.reports.length : 0;
     return withRuns(tx, step, (runs) => applyTurn(runs, step, isFull), wakeUps);
   },
-  { renewalOf: (step) => (step.do === "turn" ? "turn" : undefined) },
 );
 
 function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {

@@ -441,7 +441,6 @@ export const queueTurns: typeof queueSteps = {
     Array.isArray(steps) && steps.every((step?: QueueStep) => step?.do === "renew")
       ? "assignment/queue/extensions"
       : queueSteps.contention(steps),
-  renewalOf: (step) => (step.do === "renew" ? "manual" : step.do === "turn" ? "turn" : undefined),
 };
 
 /** A worker's calls beside its turns. They touch no shared key, so other workers cause no conflict. */
@@ -456,11 +455,8 @@ export function sideCalls(primitive: string, ownExpire: Deadlines["expire"]): Si
   const open = (tx: Tx, { prefix }: QueueArgs): Jobs =>
     new Jobs(tx, prefix, { ripen, settle, expire: ownExpire });
   return {
-    heartbeats: batchProcedure(
-      `${primitive}/heartbeats@1`,
-      heartbeatSchema,
-      (tx, step) => renewWorker(open(tx, step), step),
-      { renewalOf: () => "automatic" },
+    heartbeats: batchProcedure(`${primitive}/heartbeats@1`, heartbeatSchema, (tx, step) =>
+      renewWorker(open(tx, step), step),
     ),
     handOvers: batchProcedure(`${primitive}/hand-overs@1`, handOverSchema, (tx, step) =>
       handOver(open(tx, step), step),

@@ -223,7 +223,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       longMs === undefined ? { claimMs: this.claimMs } : { claimMs: longMs, isLong: true };
     const step = { prefix: this.#on.prefix, worker: this.#name, ...claim };
     const options = { timeoutMs, [SPARE]: via };
-    return (await this.#on.unordered.urgent.step(this.sideCalls.heartbeats, step, options)) > 0;
+    return (await this.#on.renewing.step(this.sideCalls.heartbeats, step, options)) > 0;
   }
 
   async #send(request: Request, isFull: boolean, payloadMax?: number): Promise<TurnResult> {

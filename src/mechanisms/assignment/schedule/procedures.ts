@@ -198,7 +198,6 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
       };
     return { now: tx.now, state, ok, revision: tx.commitRevision, tokenBase: tokenBase(tx) };
   },
-  { renewalOf: (step) => (step.do === "extend" ? "automatic" : undefined) },
 );
 
 /** Throws INVALID if the queue would refuse or drop the job. When the schedule fires, no caller could get that error. */

@@ -72,12 +72,12 @@ export function runInOrder<A, R>(
   on: Queues,
   procedure: Procedure<A, R>,
   args: A,
-  { signal, timeoutMs, isUrgent, [SPARE]: spare, [RECALL]: recallable }: RunOptions = {},
+  { signal, timeoutMs, priority, isUrgent, [SPARE]: spare, [RECALL]: recallable }: RunOptions = {},
 ): Promise<R> {
   const [keyspace, { prefix }] = [spare ?? on.layer.keyspace, on.layer];
   const traffic = trafficOf(on.layer);
   sendGathered(traffic.gathered);
-  const options = { signal, timeoutMs, prefix, isUrgent, [RECALL]: recallable };
+  const options = { signal, timeoutMs, prefix, priority, isUrgent, [RECALL]: recallable };
   const reply = keyspace.run(procedure, args, options);
   traffic.inFlight++;
   return reply.then(

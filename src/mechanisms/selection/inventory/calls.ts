@@ -73,7 +73,7 @@ async function waitForTransaction(
     );
   } catch (error) {
     // `close()` ends every wait for a key, but still lets an urgent call finish. So that call polls.
-    if (!on.isUrgent || !closing.aborted || drained?.aborted !== false) throw error;
+    if (on.priority === undefined || !closing.aborted || drained?.aborted !== false) throw error;
     await sleep(clock, Math.min(CLOSING_POLL_MS, waitMs), signal);
     return waitMs > CLOSING_POLL_MS || undefined;
   }

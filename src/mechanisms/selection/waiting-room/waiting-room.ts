@@ -8,7 +8,6 @@ import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { assert } from "../../../base/assert.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
-import { withinLimits } from "../../kit/call-order.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, explanationOf, formatDuration } from "../../kit/explanation.ts";
 import type { Name } from "../../kit/name.ts";
@@ -123,17 +122,8 @@ const AWAY_MS = 120_000;
 const POLL_MS_MIN = 1_000;
 const POLL_MS_MAX = 30_000;
 
-/** The latest calls of a visitor that have the same action. */
-interface VisitorCalls {
-  readonly action: RoomStep["do"];
-  /** Resolves when the calls before them have ended. */
-  readonly before: Promise<unknown> | undefined;
-  /** Resolves when they have ended too. */
-  readonly end: Promise<unknown>;
-}
-
 /** For each connection, the unfinished calls, by room prefix and visitor. */
-const UNFINISHED = new WeakMap<Keyspace, Map<string, VisitorCalls>>();
+const UNFINISHED = new WeakMap<Keyspace, Map<string, Promise<unknown>>>();
 
 /**
  * Returns a handle for the waiting room `name`, without I/O. Throws INVALID for an invalid name or
@@ -156,24 +146,18 @@ export function waitingRoom(
     requireCallOptions(object.object, call, {});
     requireId(object, "the visitor", visitor);
     const { keyspace, prefix: namespace } = object.layer;
-    const unfinished = UNFINISHED.get(keyspace) ?? new Map<string, VisitorCalls>();
+    const unfinished = UNFINISHED.get(keyspace) ?? new Map<string, Promise<unknown>>();
     const key = namespace + prefix + visitor;
     const last = unfinished.get(key);
-    // On etcd, each `enter` and `leave` of one visitor in a batch would need its own commit.
-    const waits = keyspace.batchesCalls === true;
-    const before = !waits ? undefined : last?.action === action ? last.before : last?.end;
     // If `leave` passed the visitor's own `enter`, that call would take a new place.
-    const via = action === "leave" && (waits || last === undefined) ? object.urgent : object;
-    const send = (left: CallOptions): Promise<RoomReply> =>
-      via.step(roomSteps, { do: action, prefix, visitor, policy }, left);
-    const why = "for an earlier call of the same visitor";
-    const sending = before ? withinLimits(object, [before], call, why).then(send) : send(call);
+    const via = action === "leave" && last === undefined ? object.urgent : object;
+    const sending = via.step(roomSteps, { do: action, prefix, visitor, policy }, call);
     // An edge runtime may drop a call, which then never ends.
     if (keyspace.spansRequests === true) return await sending;
-    const end: Promise<unknown> = Promise.allSettled([last?.end, sending]).then(
-      () => unfinished.get(key)?.end === end && unfinished.delete(key),
+    const end: Promise<unknown> = Promise.allSettled([last, sending]).then(
+      () => unfinished.get(key) === end && unfinished.delete(key),
     );
-    UNFINISHED.set(keyspace, unfinished.set(key, { action, before, end }));
+    UNFINISHED.set(keyspace, unfinished.set(key, end));
     return await sending;
   };
 

@@ -58,7 +58,7 @@ export async function peek(
   call: CallOptions | undefined,
 ): Promise<Seen | undefined> {
   const sql = await sqlOf(on, call);
-  const options = on.isUrgent ? asUrgent(call) : call;
+  const options = on.priority !== undefined ? asUrgent(call) : call;
   const values = sql && (await withObjectName(on, sql.peek(on.inSql, keysOf(key), options)));
   return values && seenIn(on, key, values);
 }

@@ -188,11 +188,6 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     }
     return { is: "applied", until: found.until };
   },
-  {
-    keysOf: ({ key }) => [key],
-    renewalOf: (step) =>
-      step.do !== "extend" ? undefined : step.isAutomatic ? "automatic" : "manual",
-  },
 );
 
 /**

@@ -106,7 +106,7 @@ test("[PROC-FOLD] folded steps give the same replies and entries as the steps al
   await fc.assert(
     fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
       const [apart, together] = [new ProcedureStore(), new ProcedureStore()];
-      const folded = take.folding?.fold(steps) ?? steps;
+      const folded = take.fold?.(steps as never) as typeof steps;
       saved += steps.length - folded.length;
       assert.deepEqual(together.run(take, folded), apart.run(take, steps));
       assert.deepEqual(together.kvs, apart.kvs);

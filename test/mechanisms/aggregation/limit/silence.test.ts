@@ -352,7 +352,7 @@ for (const [timeoutMs, latencyMs] of [
   [2_000, 1_500],
   [20_000, 4_000],
 ] as const)
-  test(`[PROC-SHED] an open limit with a timeout of ${timeoutMs} ms refuses the calls that its client sheds`, async (t) => {
+  test(`[SEND-OVERLOAD] an open limit with a timeout of ${timeoutMs} ms refuses the calls that its client sheds`, async (t) => {
     const { clock, layer, backend } = await setUp(t);
     // The rate is high, because a key that was refused stays refused even during an outage.
     const api = limit({ commitment: layer }, "api", { rate: "10000/h", onOutage: "open" });

@@ -1,15 +1,21 @@
 /** Conformance cases for the heartbeats and hand-overs of a worker. */
 import assert from "node:assert/strict";
 import { utf8 } from "../../../../src/base/bytes.ts";
+import type { CommitmentLayer } from "../../../../src/contract/layer.ts";
 import { sagaSideCalls } from "../../../../src/mechanisms/agreement/saga/procedures.ts";
 import { keys, workerOf } from "../../../../src/mechanisms/assignment/queue/layout.ts";
 import {
   queueSideCalls,
   queueTurns,
 } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
-import { batcherFor } from "../../../../src/mechanisms/kit/batch.ts";
+import { type BatchProcedure, unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
 import { define, steps } from "../../../../src/sdk/index.ts";
 import type { Test } from "../../fixture.ts";
+
+async function step<S, R>(layer: CommitmentLayer, procedure: BatchProcedure<S, R>, given: S) {
+  const { result } = await layer.keyspace.run(procedure, [given], { prefix: layer.prefix });
+  return unwrapStep(result[0]);
+}
 
 export function heartbeatCases(test: Test): void {
   test("[OPT-27] a heartbeat extends a worker's time, never shortens it, and revives no worker", async ({
@@ -20,14 +26,14 @@ export function heartbeatCases(test: Test): void {
     const until = async () =>
       workerOf((await layer.keyspace.call({ kind: "range", key })).kvs[0])?.until;
     const beat = (claimMs: number) =>
-      batcherFor(layer, queueSideCalls.heartbeats).call({ ...worker, claimMs }, {});
+      step(layer, queueSideCalls.heartbeats, { ...worker, claimMs });
     const turn = { ...worker, do: "turn", by: "ann", want: 0, reports: [] } as const;
-    await batcherFor(layer, queueTurns).call({ ...turn, turn: 1 }, {});
+    await step(layer, queueTurns, { ...turn, turn: 1 });
     const first = await until();
     assert.deepEqual([(await beat(1_000)) > 1_000, await until()], [true, first]);
     assert.ok((await beat(600_000)) >= 600_000);
     assert.ok(Number(await until()) > Number(first));
-    await batcherFor(layer, queueTurns).call({ ...turn, turn: 2, leaves: true }, {});
+    await step(layer, queueTurns, { ...turn, turn: 2, leaves: true });
     assert.deepEqual([await beat(600_000), await until()], [0, undefined]);
   });
 
@@ -56,9 +62,9 @@ export function heartbeatCases(test: Test): void {
       assert.ok(entry !== undefined);
       const [worker = "", job = ""] = entry.key.slice(key.length).split("/");
       const beat = { prefix, worker, claimMs: 600_000, isLong: true };
-      assert.ok((await batcherFor(layer, calls.heartbeats).call(beat, {})) >= 600_000);
+      assert.ok((await step(layer, calls.heartbeats, beat)) >= 600_000);
       const reports = [{ job, claim: entry.modRevision, is: "done", value: "handed" } as const];
-      await batcherFor(layer, calls.handOvers).call({ prefix, worker, job, reports }, {});
+      await step(layer, calls.handOvers, { prefix, worker, job, reports });
       const result = async (): Promise<unknown> =>
         await (kind === "queue" ? jobs.result(id) : runs.result(id));
       assert.match(JSON.stringify(await result()), /"handed"}/);
