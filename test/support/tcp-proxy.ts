@@ -12,6 +12,12 @@ import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 export const CUTS = ["before", "after", "late"] as const;
 type Cut = (typeof CUTS)[number];
 
+/** The server executes the request, and the client gets `reply` in place of the server's. */
+export interface Replacement {
+  readonly reply: Buffer;
+  readonly endsConnection: boolean;
+}
+
 const LATE_MS = 50;
 
 export interface Link {
@@ -30,7 +36,7 @@ export class TcpProxy {
    * Called with the data that a client sends. Returns the fault to inject. `swallow` forwards this
    * data and then drops all traffic on the connection. `drop` drops this data too.
    */
-  onSent: (text: string) => Cut | "swallow" | "drop" | undefined | void = () => {};
+  onSent: (text: string) => Cut | Replacement | "swallow" | "drop" | undefined | void = () => {};
   cuts = 0;
   /** The number of connections that clients have opened or tried to open. */
   attempts = 0;
@@ -95,6 +101,7 @@ export class TcpProxy {
     const link: Link = { client, server, swallows: false };
     this.links.add(link);
     let cut: Cut | undefined;
+    let replacement: Replacement | undefined;
     client.on("data", (bytes: Buffer) => {
       if (link.swallows) return;
       const text = bytes.toString("latin1");
@@ -102,12 +109,19 @@ export class TcpProxy {
       const fault = cut === undefined ? this.onSent(text) : undefined;
       if (fault === "drop") return void (link.swallows = true);
       if (fault === "swallow") link.swallows = true;
+      else if (typeof fault === "object") replacement = fault;
       else if (fault !== undefined) [cut, this.cuts] = [fault, this.cuts + 1];
       if (fault === "late") setTimeout(() => server.end(bytes), LATE_MS);
       if (fault === "late" || fault === "before") client.destroy();
       else server.write(bytes);
     });
     server.on("data", (bytes: Buffer) => {
+      if (replacement !== undefined && !this.isInterim(bytes)) {
+        client.write(replacement.reply);
+        if (replacement.endsConnection) client.end();
+        replacement = undefined;
+        return;
+      }
       if (cut !== undefined && this.isInterim(bytes)) return;
       if (cut !== undefined) client.destroy();
       else if (!link.swallows) client.write(bytes);

@@ -20,7 +20,7 @@ const BY_MESSAGE: readonly (readonly [RegExp, ErrorCode, string])[] = [
     "Run etcdctl compact, defrag and alarm disarm. Start etcd with --auto-compaction-retention.",
   ],
   [/the etcd API is off/, "CONFIG", "Or connect to this Quorate server with quorate://."],
-  [/too many requests/, "OVERLOADED", "Send fewer requests at a time."],
+  [/etcdserver: too many requests/, "OVERLOADED", "Send fewer requests at a time."],
   [/request is too large|larger than max/, "TOO_LARGE", "Send less at once."],
   [
     /too many operations/,
@@ -55,6 +55,11 @@ const BY_CODE: Readonly<Record<number, ErrorCode>> = {
  */
 const RESET_CODES: ReadonlySet<number> = new Set([1, 8]);
 
+/** How the messages of etcd and of a Quorate server begin. */
+const FROM_SERVER = /^(etcdserver|auth|quorate): /;
+/** The reply was too large for a proxy, so the request has run. */
+const REPLY_TOO_LARGE = /trying to send message larger than max/;
+
 const REMEDY: Partial<Record<ErrorCode, string>> = {
   UNAVAILABLE: "Check that etcd is running at this address and has a leader.",
   CONFIG: "Check the etcd user name, password and permissions.",
@@ -67,14 +72,24 @@ const REMEDY: Partial<Record<ErrorCode, string>> = {
  */
 export function failureOf(status: GrpcStatus, object: string): Failure {
   const matched = BY_MESSAGE.find(([pattern]) => pattern.test(status.message));
-  const code = matched?.[1] ?? BY_CODE[status.code] ?? "UNAVAILABLE";
+  const code = matched?.[1] ?? codeOf(status);
   const remedy = matched?.[2] ?? REMEDY[code] ?? "Correct the request.";
-  const isLost = matched === undefined && RESET_CODES.has(status.code);
+  const isLost =
+    matched === undefined ? RESET_CODES.has(status.code) : REPLY_TOO_LARGE.test(status.message);
   // If etcd finds the quota exceeded only while it applies a write, it performs the write and still
   // reports the error. Source: `quotaApplierV3` in etcd.
   const mayHaveRun = isLost || code === "QUOTA";
   const outcome = status.unsent ? "definite" : mayHaveRun ? "indefinite" : undefined;
   return failure(code, { object, what: `failed: ${status.message}`, remedy, outcome });
+}
+
+/**
+ * A proxy can pass a request on, and then fail with any status. So a request counts as invalid
+ * only if the server says so. The codes for missing credentials or methods come before any work.
+ */
+function codeOf({ code, message }: GrpcStatus): ErrorCode {
+  const named = BY_CODE[code] ?? "UNAVAILABLE";
+  return named === "INVALID" && !FROM_SERVER.test(message) ? "UNAVAILABLE" : named;
 }
 
 /** Runs the decoder `read` and returns its result. Throws PROTOCOL if decoding fails. */

@@ -75,6 +75,15 @@ test("[ETCD-6] a put fails as indefinite if its stream is reset, and as definite
   );
   assert.equal(await outcome(8, "etcdserver: too many requests"), "OVERLOADED definite");
   assert.equal(await outcome(8, "etcdserver: mvcc: database space exceeded"), "QUOTA indefinite");
+  assert.equal(await outcome(3, "etcdserver: key is not provided"), "INVALID definite");
+  assert.equal(await outcome(16, "Received HTTP status code 401"), "CONFIG definite");
+  // A proxy may send any of these after it has passed the request on.
+  for (const code of [3, 5, 9, 11])
+    assert.equal(await outcome(code, "the upstream has gone"), "UNAVAILABLE indefinite");
+  assert.equal(await outcome(14, "upstream: too many requests"), "UNAVAILABLE indefinite");
+  const sizes = "message larger than max (3000000 vs. 2097152)";
+  assert.equal(await outcome(8, `grpc: received ${sizes}`), "TOO_LARGE definite");
+  assert.equal(await outcome(8, `grpc: trying to send ${sizes}`), "TOO_LARGE indefinite");
 });
 
 test("[ETCD-8] a malformed reply fails only its own call or watch, with PROTOCOL", async () => {

@@ -12,11 +12,11 @@
  *   rest of an extended query, so a client that stalled there would keep its locks.
  *
  * The client sends no cancel requests. One that arrives during a wait for a synchronous standby
- * would make an unreplicated commit look successful.
+ * would leave a commit that is visible but not replicated.
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import type { SqlConnect, SqlEvents, SqlRow, SqlSession } from "../../base/ports/sql.ts";
-import { withTimeout, type Dialer } from "../commands/dialer.ts";
+import { reasonOf, withTimeout, type Dialer } from "../commands/dialer.ts";
 import { ReplyTimer } from "../commands/reply-timer.ts";
 import { isCancelled, isTransient } from "./errors.ts";
 
@@ -99,13 +99,15 @@ export class Connection {
         if (end !== "") this.#inTransaction = false;
         return found;
       } catch (error) {
-        if (isTransient(error) && !isCancelled(error)) this.drop();
-        else if (this.#inTransaction)
-          await this.#timer
-            .wait(session.query("rollback"), { socket: session, sentBytes: 0, limitMs: 0 })
-            .catch(() => this.drop());
+        const isBroken = isTransient(error) && !isCancelled(error);
+        if (isBroken) this.drop();
+        const hasEnded = !isBroken && this.#inTransaction && !(await this.#rollBack(session));
         this.#inTransaction = this.keepsTransaction = false;
-        throw error;
+        // PostgreSQL translates "FATAL" and "PANIC". An error that has ended the session may be one
+        // of them, so it must count as a lost connection.
+        throw hasEnded && !isTransient(error)
+          ? new Error(reasonOf(error), { cause: error })
+          : error;
       }
     });
     this.#last = rows.catch(() => {});
@@ -130,6 +132,18 @@ export class Connection {
   close(): void {
     this.#isClosed = true;
     this.drop();
+  }
+
+  /** Returns false, and drops the session, if it does not reply. */
+  async #rollBack(session: SqlSession): Promise<boolean> {
+    const request = { socket: session, sentBytes: 0, limitMs: 0 };
+    try {
+      await this.#timer.wait(session.query("rollback"), request);
+      return true;
+    } catch {
+      this.drop();
+      return false;
+    }
   }
 
   async #dial(): Promise<SqlSession> {

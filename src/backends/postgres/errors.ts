@@ -3,10 +3,16 @@
  *
  * Source: PostgreSQL manual, appendix "PostgreSQL Error Codes".
  */
-import { failure, type ErrorCode, type Failure, type Outcome } from "../../base/errors.ts";
+import {
+  failure,
+  QuorateError,
+  type ErrorCode,
+  type Failure,
+  type Outcome,
+} from "../../base/errors.ts";
 import { replacedFailure } from "../../contract/gone.ts";
 import { movedFailure, type MovePhase } from "../../contract/move.ts";
-import type { Faults } from "../commands/dialect.ts";
+import { hasNotRun, type Faults } from "../commands/dialect.ts";
 import { reasonOf } from "../commands/dialer.ts";
 import { REPLACED } from "./commit-sql.ts";
 import { NOT_SERVING, NOT_SERVING_MESSAGE } from "./move-sql.ts";
@@ -20,13 +26,30 @@ export function sqlState(error: unknown): string | undefined {
 }
 
 /**
+ * The states with which PostgreSQL rejects a statement and rolls its transaction back. `QR` is the
+ * class of Quorate's own functions.
+ */
+const REJECTIONS = /^(0[9A-Z]|[23].|4[24]|53[124]00|5[45]|P0|QR|XX00[12])/;
+/** These rejections pass by themselves: a standby, a time limit, or a lock that is held. */
+const PASSING = /^(25006|25P0[34]|55P03)/;
+
+/**
  * Returns true if a retry on a new connection may succeed. After such an error, the outcome of a
  * commit is unknown.
+ *
+ * A pooler can pass a commit on, lose its link to the server, and report that as FATAL or as XX000.
+ * So every error is transient unless it is a known rejection.
  */
 export function isTransient(error: unknown): boolean {
+  if (!isRejection(error)) return true;
+  const { severity } = error as { severity: unknown };
+  return severity === "FATAL" || severity === "PANIC";
+}
+
+/** Returns true if PostgreSQL would reject the same statement or login again. */
+export function isRejection(error: unknown): boolean {
   const state = sqlState(error);
-  if (state === undefined || /^(08|40|57|53300|55P03|25006|25P0[34])/.test(state)) return true;
-  return (error as { severity: unknown }).severity === "PANIC";
+  return state !== undefined && REJECTIONS.test(state) && !PASSING.test(state);
 }
 
 /**
@@ -104,4 +127,15 @@ export function failureOf(error: unknown, object: string, outcome: Outcome): Fai
         "Check that PostgreSQL is running at this address, and check its log.")
       : "Check whether the operation took effect before you retry it.";
   return failure("UNAVAILABLE", { object, what, remedy, outcome });
+}
+
+/** Waits for a change that is sent only once. Its error is definite only if PostgreSQL has rejected it. */
+export async function awaitChange(change: Promise<unknown>, object: string): Promise<void> {
+  try {
+    await change;
+  } catch (error) {
+    if (QuorateError.is(error)) throw error;
+    const mayHaveRun = isTransient(error) && !hasNotRun(FAULTS, error);
+    throw new QuorateError(failureOf(error, object, mayHaveRun ? "indefinite" : "definite"), error);
+  }
 }

@@ -32,7 +32,7 @@ import type { RolePolicy } from "../executor/role.ts";
 import { Runner } from "../executor/runner.ts";
 import { Access } from "./access.ts";
 import { Connection, dialing, LIMIT_MS } from "./connection.ts";
-import { failureOf, FAULTS, isTransient, sqlState } from "./errors.ts";
+import { failureOf, FAULTS, isRejection, sqlState } from "./errors.ts";
 import { ExecutorLink } from "./executor-link.ts";
 import { channelOf } from "./executor-sql.ts";
 import { isHealthy } from "./health.ts";
@@ -100,7 +100,7 @@ export async function openPostgres(
   const until = clock.monotonicMs() + CONNECT_MS;
   const canRetry = (error: unknown): boolean =>
     QuorateError.is(error, "UNAVAILABLE") &&
-    isTransient(error.cause) &&
+    !isRejection(error.cause) &&
     clock.monotonicMs() < until;
   try {
     return await retry(options, () => openOnce(options, signal), {

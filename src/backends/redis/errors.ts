@@ -29,6 +29,10 @@ const KNOWN: Readonly<Record<string, readonly [code: ErrorCode, remedy: string]>
   WRONGTYPE: ["CONFIG", "Another program uses keys with this prefix. Choose another one."],
 };
 
+/** The other errors that Redis or the script is known to send. A retry would get them again. */
+const FINAL =
+  /^(GONE|NOTSERVING|NOSTORE|LAYOUT|CHANGED|TOOLATE|OOM|NOSCRIPT|DENIED|NOPROTO|ERR (unknown|wrong number|DB index|SELECT|AUTH|invalid password|Protocol|Error compiling))\b| script: /;
+
 export const FAULTS: Faults = { isTransient, isCancelled, isTooSlow: () => false, failureOf };
 
 /** A request has not run, and can be sent again on the same connection. */
@@ -38,16 +42,20 @@ export function codeOf(error: unknown): string {
   return error instanceof RedisError ? error.code : "";
 }
 
-/** Returns true if a retry may succeed. */
+/**
+ * Returns true if a retry may succeed. A proxy can pass a script on, lose its link to the server, and
+ * reply with an error of its own. So an unknown error is treated like a lost reply.
+ */
 export function isTransient(error: unknown): boolean {
-  if (error instanceof RedisError) return error.fate !== "refused" || ELSEWHERE.test(error.message);
-  return !QuorateError.is(error);
+  if (!(error instanceof RedisError)) return !QuorateError.is(error);
+  if (error.fate !== "refused" || ELSEWHERE.test(error.message)) return true;
+  return !Object.hasOwn(KNOWN, error.code) && !FINAL.test(error.message);
 }
 
 /** Returns true if a retry may succeed, and the request has certainly not run. */
 export function isCancelled(error: unknown): boolean {
-  if (error instanceof RedisError) return error.fate !== "lost" && isTransient(error);
-  return error instanceof Postponed;
+  if (!(error instanceof RedisError)) return error instanceof Postponed;
+  return error.fate === "unsent" || (error.fate === "refused" && ELSEWHERE.test(error.message));
 }
 
 export function failureOf(error: unknown, object: string, outcome: Outcome): Failure {

@@ -1,6 +1,6 @@
 /** `quorate postgres init`, `doctor` and `raise-tokens`. */
 import { Connection } from "../../backends/postgres/connection.ts";
-import { failureOf } from "../../backends/postgres/errors.ts";
+import { awaitChange, failureOf } from "../../backends/postgres/errors.ts";
 import { findStore, migrate, raiseTokens, requireStore } from "../../backends/postgres/install.ts";
 import { LAYOUT, schemaSql } from "../../backends/postgres/schema.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
@@ -23,7 +23,7 @@ export const init: CommandHandler = async (context, _operands, flags) => {
   }
   return await withDatabase(context, given, async ({ connection, schema, label }) => {
     const before = (await findStore(connection, schema, label))?.layout ?? 0;
-    if (before < LAYOUT) await migrate(connection, schema);
+    if (before < LAYOUT) await awaitChange(migrate(connection, schema), label);
     const { layout } = await requireStore(connection, schema, label);
     const change =
       before === 0
@@ -46,7 +46,7 @@ export const raise: CommandHandler = (context, _operands, flags) =>
   withDatabase(context, flags.text("schema"), async ({ connection, schema, label }) => {
     const { terminal } = context;
     await requireStore(connection, schema, label);
-    await raiseTokens(connection, schema);
+    await awaitChange(raiseTokens(connection, schema), label);
     if (terminal.format === "json") terminal.json({ schema, raised: true });
     else terminal.line(`new tokens of schema ${schema} at ${label} start from the current time`);
     return EXIT.ok;

@@ -1,6 +1,6 @@
 /** Checks whether a Redis server is fit to be the backend. The checks change nothing. */
 import { checkStore } from "../../backends/redis/connection.ts";
-import { failureOf, isTransient } from "../../backends/redis/errors.ts";
+import { failureOf, isCancelled } from "../../backends/redis/errors.ts";
 import { RedisError } from "../../base/ports/redis.ts";
 import { queryAfter } from "../../base/url-query.ts";
 import { hostClock } from "../../host/clock.ts";
@@ -90,7 +90,7 @@ async function checkKeys({ connection }: Primary, { prefix, label }: RedisTarget
     if (!(error instanceof RedisError) || error.fate !== "refused") throw error;
     if (error.code === "NOSTORE") return pass("store", `${prefix}* does not exist yet`);
     const { what, remedy } = failureOf(error, label, "definite");
-    if (!isTransient(error))
+    if (!isCancelled(error))
       return { name: "store", verdict: "fail", found: `${prefix}* ${what}`, remedy };
     const waiting = "Calls wait until Redis accepts writes again. Check its log.";
     return { name: "store", verdict: "fail", found: error.message, remedy: waiting };

@@ -10,7 +10,7 @@
  */
 import { FLUSH_SQL, lockSql } from "../../backends/postgres/commit-sql.ts";
 import { Connection, DATA } from "../../backends/postgres/connection.ts";
-import { failureOf } from "../../backends/postgres/errors.ts";
+import { awaitChange, failureOf } from "../../backends/postgres/errors.ts";
 import { findStore, requireStore } from "../../backends/postgres/install.ts";
 import { GUARANTEE } from "../../backends/postgres/postgres.ts";
 import { NOW_MS } from "../../backends/postgres/transactions/sql.ts";
@@ -98,7 +98,10 @@ export class Tables {
         select * from json_populate_recordset(null::${name}, given->'rows') on conflict do nothing;
       ${table === "staged" ? nextId : ""}
     end $load$`;
-    await this.#query(text, JSON.stringify({ id, rows }));
+    const json = JSON.stringify({ id, rows });
+    await this.#use((connection) =>
+      awaitChange(connection.query(text, json, this.#timeoutMs), this.#label),
+    );
   }
 
   close(): void {
