@@ -51,6 +51,12 @@ const BUSY_RETRY_MS = 20;
 /** COMMIT evaluates a held cursor. This one then fails, so the transaction rolls back instead. */
 const FORBID_COMMIT = `declare quorate_guard cursor with hold for
   select current_setting('the work of a two-phase transaction must not commit')`;
+/**
+ * An earlier attempt may have finished the transaction, and ended while it waited for a synchronous
+ * standby. This writes an empty record to the WAL, so its commit waits until the standby has both.
+ */
+const AWAIT_STANDBY = `select pg_logical_emit_message(true, 'quorate', '')
+  where current_setting('synchronous_standby_names') <> ''`;
 const SETS_ISOLATION =
   /^\s*(?:set\s+(?:local\s+)?transaction|start\s+transaction|begin)\b[^;]*?\b(isolation\s+level\s+(?:serializable|repeatable\s+read|read\s+(?:un)?committed))/i;
 
@@ -162,7 +168,7 @@ async function finishPrepared(client: PooledClient, statement: string): Promise<
     try {
       return void (await client.query(statement));
     } catch (error) {
-      if (sqlState(error) === UNDEFINED_OBJECT) return;
+      if (sqlState(error) === UNDEFINED_OBJECT) return void (await client.query(AWAIT_STANDBY));
       if (sqlState(error) !== NOT_IN_PREREQUISITE_STATE) throw error;
     }
     await sleep(hostClock, BUSY_RETRY_MS);

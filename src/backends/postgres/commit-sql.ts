@@ -47,9 +47,25 @@ const REWRITE_FROM_BYTES = 64 << 10;
 /** The SQLSTATE raised if the schema no longer holds the store that the client connected to. */
 export const REPLACED = "QR010";
 
-/** Makes the current transaction wait for its flush, whatever the server's default is. */
-export const FLUSH_SQL =
-  "if current_setting('synchronous_commit') = 'off' then perform set_config('synchronous_commit', 'on', true); end if;";
+/**
+ * Makes the current transaction wait for its flush, here and on a synchronous standby, whatever the
+ * server's default is. If that wait is cancelled, only a warning tells the client, so it must be sent.
+ */
+export const FLUSH_SQL = `if current_setting('synchronous_commit') not in ('on', 'remote_apply') then
+    perform set_config('synchronous_commit', 'on', true);
+  end if;
+  if current_setting('client_min_messages') = 'error' then perform set_config('client_min_messages', 'warning', true); end if;`;
+
+/** The SQL condition that commits wait for a standby. */
+export const AWAITS_STANDBY = "current_setting('synchronous_standby_names') <> ''";
+
+/**
+ * A session that is ended while it waits for a synchronous standby leaves its commit visible, but
+ * not replicated. So a transaction that answers from a stored reply rewrites that row. Its own commit
+ * then waits until the standby has both. It needs `FLUSH_SQL`, and the variables `sender` and `number`.
+ */
+export const CONFIRM_REPLY_SQL =
+  "update replies set at = at where caller = sender and sequence = number;";
 
 /** Returns the SQL expression that takes the commit lock of `schema`, without a turn. */
 export function lockSql(schema: string): string {
@@ -388,7 +404,9 @@ begin
   select * into since, head, now_ms, expiry from begin_commit((message->>'earliest')::bigint);
   -- Skip duplicates. Also skip this message if the caller has moved on to a later one.
   select results into reply from replies where caller = sender and sequence >= number order by sequence limit 1;
-  if not found then
+  if found then
+    ${CONFIRM_REPLY_SQL}
+  else
     if now_ms > (message->>'repeatUntil')::bigint then raise 'the commit was repeated too late to know its outcome'; end if;
     for c in 0 .. jsonb_array_length(commands) - 1 loop
       if now_ms > (message->'deadlines'->>c)::bigint then

@@ -13,7 +13,7 @@
 import { FOLLOWED_BYTES_MAX, RETENTION_MS } from "../commands/dialect.ts";
 import { NOTICE_BYTES_MAX } from "../commands/notices.ts";
 import { TERM_MS } from "../executor/port.ts";
-import { FLUSH_SQL } from "./commit-sql.ts";
+import { AWAITS_STANDBY, CONFIRM_REPLY_SQL, FLUSH_SQL } from "./commit-sql.ts";
 import { PAGE_BYTES, ROW_BYTES, settingsSql, valueSql } from "./read-sql.ts";
 
 /** A snapshot lists no changes if there are more than these. The client then reads its keys again. */
@@ -284,13 +284,15 @@ begin
 end $$;
 
 -- Stores answers of the form [caller, sequence, until, answer], and sends them to their callers.
+-- PostgreSQL also notifies of a commit whose wait for the standby was interrupted. So with a synchronous
+-- standby, the notification has no answer, and the caller inquires.
 create or replace function ${schema}.answer_posts(answers jsonb, now_ms bigint) returns void language plpgsql as $$
 begin
   delete from posts p using jsonb_array_elements(answers) a
     where (p.until, p.caller, p.sequence) = ((a->2)::bigint, (a->>0)::bigint, (a->1)::bigint);
   insert into replies select (a->>0)::bigint, (a->1)::bigint, now_ms, (a->3)::json from jsonb_array_elements(answers) a;
   perform pg_notify('${CHANNEL}' || (a->>0), 'answer ' || (a->>1)
-    || case when octet_length(a->>3) <= ${NOTICE_BYTES_MAX} then ' ' || (a->>3) else '' end)
+    || case when octet_length(a->>3) <= ${NOTICE_BYTES_MAX} and not ${AWAITS_STANDBY} then ' ' || (a->>3) else '' end)
   from jsonb_array_elements(answers) a;
 end $$;
 `;
@@ -370,12 +372,19 @@ begin
 end $$;
 
 create or replace function ${schema}.inquire(sender bigint, number bigint, expires bigint) returns text
-language plpgsql stable ${settingsSql(schema)} as $$
+language plpgsql ${settingsSql(schema)} as $$
+declare
+  answer json; is_waiting boolean;
 begin
   ${REFUSE_STANDBY}
-  return json_build_object('answer', (select results from replies where caller = sender and sequence = number),
-    'isWaiting', exists (select from posts where (until, caller, sequence) = (expires, sender, number)),
-    'term', term(now_ms()));
+  -- One statement has one snapshot. A round may be replacing the post with its answer.
+  select (select results from replies where caller = sender and sequence = number),
+    exists (select from posts where (until, caller, sequence) = (expires, sender, number)) into answer, is_waiting;
+  if answer is not null and ${AWAITS_STANDBY} then
+    ${FLUSH_SQL}
+    ${CONFIRM_REPLY_SQL}
+  end if;
+  return json_build_object('answer', answer, 'isWaiting', is_waiting, 'term', term(now_ms()));
 end $$;
 
 -- Returns the answer to a message as JSON. If there is none, makes sure that there never will be.
@@ -390,12 +399,13 @@ begin
   if not found then perform evict_stuck(); end if;
   delete from posts where (until, caller, sequence) = (expires, sender, number);
   if found then return 'null'; end if;
+  ${FLUSH_SQL}
   if not exists (select from replies where caller = sender and sequence = number) then
     -- The message may still be on its way, so the mark must survive a crash.
-    ${FLUSH_SQL}
     insert into replies values (sender, number, now_ms, 'null') on conflict do nothing;
     if found and now_ms > expires + ${RETENTION_MS / 2} then raise 'the commit is too old to know its outcome'; end if;
   end if;
+  ${CONFIRM_REPLY_SQL}
   return (select results from replies where caller = sender and sequence = number);
 end $$;
 `;

@@ -1,7 +1,9 @@
 /** Implements `MoveLink` with the functions of `move-sql.ts`, on the commit connection. */
 import type { Lane } from "../commands/lane.ts";
-import type { MoveLink } from "../commands/moves.ts";
+import type { MoveLink, Shown } from "../commands/moves.ts";
+import { FLUSH_SQL } from "./commit-sql.ts";
 import { type Connection, DATA } from "./connection.ts";
+import { isTransient } from "./errors.ts";
 
 /**
  * The time limit of one attempt. It may wait for a lock for half of this time, and users' new
@@ -16,10 +18,25 @@ export function moveLink(schema: string, lane: Lane, connection: Connection): Mo
     const [row] = await lane.lend(() => connection.query(text, JSON.stringify(request), LIMIT_MS));
     return JSON.parse(row?.["reply"] as string) as R;
   };
+  // A change that has lost its connection may be visible although the synchronous standby lacks it.
+  // So the next read also writes, and its commit waits for the standby.
+  const confirm = `do $confirm$ begin ${FLUSH_SQL} update ${schema}.meta set move_id = move_id; end $confirm$;`;
+  let isInDoubt = false;
   return {
-    // The lock must precede the snapshot (see rewrite_keys).
-    show: (request) =>
-      select(`lock table ${schema}.keys in access share mode;`, "show_move", request),
-    change: (request) => select("", "move", request),
+    show: async (request) => {
+      // The lock must precede the snapshot (see rewrite_keys).
+      const lock = `lock table ${schema}.keys in access share mode;`;
+      const shown = await select<Shown>(isInDoubt ? lock + confirm : lock, "show_move", request);
+      isInDoubt = false;
+      return shown;
+    },
+    change: async (request) => {
+      try {
+        return await select("", "move", request);
+      } catch (error) {
+        isInDoubt ||= isTransient(error);
+        throw error;
+      }
+    },
   };
 }

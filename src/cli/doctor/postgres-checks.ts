@@ -127,16 +127,20 @@ async function checkClock({ connection }: Database): Promise<Check> {
 
 async function checkCommitLock({ connection, schema }: Database): Promise<Check> {
   const [row] = await connection.query(
-    `select pid, concat_ws(', ', usename, host(client_addr), state, wait_event) as holder,
+    `select pid, concat_ws(', ', usename, host(client_addr), state, wait_event) as holder, wait_event,
+      current_setting('synchronous_standby_names') as standbys,
       round(extract(epoch from now() - xact_start)) as seconds
     from pg_locks join pg_stat_activity using (pid)
     where granted and ${isCommitLockSql(schema)} and datname = current_database()
       and xact_start < now() - interval '${COMMIT_SECONDS_MAX} s'`,
   );
   if (row === undefined) return pass("commit lock", "no long holder");
-  const { pid, holder, seconds } = row as Readonly<Record<string, string>>;
+  const { pid, holder, seconds, standbys } = row as Readonly<Record<string, string>>;
   const found = `held by server process ${pid} (${holder}), whose transaction is ${seconds} s old`;
-  const remedy = `No other process can commit. Run: select pg_terminate_backend(${pid})`;
+  const remedy =
+    row["wait_event"] === "SyncRep"
+      ? `Its commit waits for a synchronous standby (${standbys}). Bring that standby back, or change synchronous_standby_names. Do not end this process: the next commit would wait too.`
+      : `No other process can commit. Run: select pg_terminate_backend(${pid})`;
   return { name: "commit lock", verdict: "fail", found, remedy };
 }
 
