@@ -6,23 +6,19 @@ import type { Client } from "pg";
 import { driverError } from "./driver-error.ts";
 import type { SqlConnect, SqlEvents, SqlRow, SqlSession, SqlStatement } from "../base/ports/sql.ts";
 
-/** The subset of `pg.Pool` that Quorate uses. */
+/** A `pg.Pool`. Quorate opens its own connections with the pool's settings and hooks. */
 export interface PgPool {
-  connect(
-    done: (
-      error: Error | undefined,
-      client: PgClient | undefined,
-      release: (destroy: boolean) => void,
-    ) => void,
-  ): void;
   readonly totalCount: number;
-  readonly options?: { readonly max?: number | undefined } | undefined;
+  readonly options: object;
 }
 
 /** The subset of `pg.Client` that Quorate uses. */
-export interface PgClient {
+interface PgClient {
+  connect(): Promise<unknown>;
+  end(): Promise<unknown>;
   query(text: string, values?: unknown[]): Promise<unknown>;
   on(event: "error", listener: () => void): unknown;
+  on(event: "notice", listener: (notice: { routine?: string | undefined }) => void): unknown;
   on(
     event: "notification",
     listener: (message: {
@@ -35,29 +31,18 @@ export interface PgClient {
   unref?(): void;
 }
 
+/** The parts with which a `pg.Pool` makes a connection. */
+interface PoolParts extends PgPool {
+  readonly Client: new (settings: object) => PgClient;
+  readonly options: {
+    onConnect?(client: PgClient): unknown;
+    verify?(client: PgClient, done: (error?: unknown) => void): void;
+  };
+  emit(event: "connect", client: PgClient): unknown;
+}
+
 const CONNECT_MS = 10_000;
 const KEEP_ALIVE_MS = 30_000;
-
-/**
- * Takes connections from `pool`. They are destroyed after use, because they may have an active
- * LISTEN or be broken.
- */
-export function fromPool(pool: PgPool): SqlConnect {
-  return (events) =>
-    new Promise((resolve, reject) => {
-      // Use the callback form, which runs before `pg` reads the rest of the packet. An error in
-      // that packet would crash the process if no listener were attached yet.
-      pool.connect((error, client, release) => {
-        if (client === undefined) return reject(error);
-        const end = (): void => {
-          // Keep the process alive, because `pool.end()` waits for this connection to close.
-          client.ref?.();
-          release(true);
-        };
-        resolve(sessionOf(client, events, end));
-      });
-    });
-}
 
 /** The bundler of Next.js treats a missing module as optional only if `try` surrounds its import. */
 async function loadPg() {
@@ -106,33 +91,32 @@ function requireChannelBinding(client: Client): void {
   connection.once("readyForQuery", () => isBound || refuse());
 }
 
-/** Connects with the settings and hooks of `pool`, but takes none of its connections. */
-export function besidePool(pool: PgPool): SqlConnect {
-  const own = pool as PgPool & PoolInternals;
-  const { Client } = own;
-  if (Client === undefined) return fromPool(pool);
+export function isPool(given: unknown): given is PoolParts {
+  const { Client, totalCount } = (given ?? {}) as Partial<PoolParts>;
+  return typeof Client === "function" && typeof totalCount === "number";
+}
+
+/**
+ * Connects with the settings and hooks of `pool`, but takes none of its connections. After a loss,
+ * a replacement from the pool would queue behind transactions that are waiting for Quorate.
+ */
+export function besidePool(pool: PoolParts): SqlConnect {
+  const { options } = pool;
   // A hook may switch to a role with fewer privileges.
-  const prepare = async (client: OwnClient): Promise<void> => {
-    await own.options?.onConnect?.(client);
-    own.emit?.("connect", client);
+  const prepare = async (client: PgClient): Promise<void> => {
+    await options.onConnect?.(client);
+    pool.emit("connect", client);
+    if (options.verify === undefined) return;
+    await new Promise<void>((resolve, reject) =>
+      options.verify?.(client, (error) => (error ? reject(error) : resolve())),
+    );
   };
-  return fromClients(() => new Client(pool.options), prepare);
-}
-
-interface PoolInternals {
-  readonly Client?: new (settings: unknown) => OwnClient;
-  readonly options?: { onConnect?(client: OwnClient): unknown };
-  emit?(event: "connect", client: OwnClient): unknown;
-}
-
-interface OwnClient extends PgClient {
-  connect(): Promise<unknown>;
-  end(): Promise<unknown>;
+  return fromClients(() => new pool.Client(options), prepare);
 }
 
 function fromClients(
-  create: () => OwnClient,
-  prepare?: (client: OwnClient) => Promise<void>,
+  create: () => PgClient,
+  prepare?: (client: PgClient) => Promise<void>,
 ): SqlConnect {
   return async (events) => {
     const client = create();
@@ -156,12 +140,16 @@ function sessionOf(client: PgClient, events: SqlEvents, end: () => void): SqlSes
   client.on("notification", ({ channel, payload, processId }) =>
     events.notified(channel, payload ?? "", processId),
   );
+  // If somebody cancels the wait for a synchronous standby, PostgreSQL only warns, and reports success.
+  let lacksStandby = false;
+  client.on("notice", ({ routine }) => (lacksStandby ||= routine === "SyncRepWaitForLSN"));
   client.unref?.();
   return {
     query: async (text, before) => {
       client.ref?.();
       try {
         const answer = await (before ? queryAfter(client, before, text) : client.query(text));
+        if (lacksStandby) throw new Error("the wait for the synchronous standby was cancelled");
         const results = [answer].flat() as { readonly rows: readonly SqlRow[] }[];
         return results.findLast(({ rows }) => rows.length > 0)?.rows ?? [];
       } finally {

@@ -17,7 +17,7 @@ export function postgresBackend(
   policy: RolePolicy,
 ): Backend {
   const { label, id, schema, database, driver } = postgresTarget(options);
-  const besidePool: SqlConnect = async (events) => await (await driver("outside the pool"))(events);
+  const besidePool: SqlConnect = async (events) => await (await driver())(events);
   return {
     label,
     id,

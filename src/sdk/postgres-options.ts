@@ -1,7 +1,7 @@
 /** Validates the options of `postgres()`. Does no I/O. */
 import { fail } from "../base/errors.ts";
 import { requireKnownOptions, formatValue } from "../contract/call-options.ts";
-import { besidePool, fromPool, fromUrl, type PgPool } from "../host/postgres.ts";
+import { besidePool, fromUrl, isPool, type PgPool } from "../host/postgres.ts";
 import type { SqlConnect } from "../base/ports/sql.ts";
 import { hostSha256 } from "../host/digest.ts";
 import { fingerprint } from "../mechanisms/kit/fingerprint.ts";
@@ -10,8 +10,8 @@ import { redactUrl, requireEncodedPassword } from "./address.ts";
 /** Options for `postgres()`. Set either `pool` or `url`. */
 export interface PostgresOptions {
   /**
-   * Your own `pg.Pool`. Quorate keeps 3 of its connections until `q.close()`, and never ends the
-   * pool.
+   * Your own `pg.Pool`. Quorate opens 3 connections with its settings and hooks. They do not count
+   * against the pool's `max`, and last until `q.close()`. Quorate never ends the pool.
    */
   readonly pool?: PgPool | undefined;
   /** A connection string in the format of `pg`. */
@@ -28,11 +28,10 @@ export interface PostgresTarget {
   /** The name of the database, or "" if the options do not give it. */
   readonly database: string;
   /** Loads the driver. */
-  readonly driver: (where?: "outside the pool") => Promise<SqlConnect>;
+  readonly driver: () => Promise<SqlConnect>;
 }
 
 const OBJECT = "backend postgres";
-const CONNECTIONS = 3;
 /** The parameters of a URL that have an effect. `pg` ignores all others in silence. */
 const PARAMETERS = [
   ...["quorate_schema", "host", "port", "user", "password", "options", "application_name"],
@@ -44,10 +43,7 @@ const PARAMETERS = [
 const OTHER_PARAMETERS =
   /^(channel_binding=(require|prefer|disable)|schema=public|pgbouncer=true|supa=.*)$/;
 
-/**
- * Resolves the options to a connection target. Throws INVALID for an invalid option, and CONFIG if
- * the pool is too small.
- */
+/** Resolves the options to a connection target. Throws INVALID for an invalid option. */
 export function postgresTarget(options: PostgresOptions = {}): PostgresTarget {
   requireKnownOptions(OBJECT, options, { pool: true, url: true, schema: true });
   const { pool, url } = options;
@@ -57,20 +53,13 @@ export function postgresTarget(options: PostgresOptions = {}): PostgresTarget {
     const schema = schemaName(options.schema ?? schemaIn(url));
     return { ...namesOf(url, schema), schema, driver: () => fromUrl(url) };
   }
-  if (url !== undefined || typeof pool?.totalCount !== "number") {
+  if (url !== undefined || !isPool(pool)) {
     const remedy = 'Give { pool } with a pg.Pool, or { url: "postgres://USER@HOST/DATABASE" }.';
     throw fail("INVALID", { object: OBJECT, what: "needs either a pool or a url", remedy });
   }
-  const { max = Infinity } = pool.options ?? {};
-  if (max <= CONNECTIONS) {
-    const what = `keeps ${CONNECTIONS} connections, and the pool has at most ${max}`;
-    const remedy = `Set max to ${CONNECTIONS + 1} or more, so that your own queries get one.`;
-    throw fail("CONFIG", { object: OBJECT, what, remedy });
-  }
   const schema = schemaName(options.schema ?? schemaIn(urlOf(pool)));
-  const driver: PostgresTarget["driver"] = (where) =>
-    Promise.resolve(where === undefined ? fromPool(pool) : besidePool(pool));
-  const { user } = (pool.options ?? {}) as { readonly user?: unknown };
+  const driver: PostgresTarget["driver"] = () => Promise.resolve(besidePool(pool));
+  const { user } = pool.options as { readonly user?: unknown };
   return { ...namesOf(urlOf(pool), schema, user), schema, driver };
 }
 
@@ -121,7 +110,7 @@ function namesOf(
   return { label, database, id: fingerprint([url, schema, user], hostSha256) };
 }
 
-function urlOf({ options = {} }: PgPool): string {
+function urlOf({ options }: PgPool): string {
   const given = options as Readonly<Record<string, string | undefined>>;
   const { connectionString, host = "localhost", port = "5432", database = "" } = given;
   return connectionString ?? `postgres://${host}:${port}/${database}`;

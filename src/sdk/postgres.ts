@@ -4,7 +4,7 @@ import type { Backend } from "./backend.ts";
 import { postgresBackend } from "./postgres-backend.ts";
 import type { PostgresOptions } from "./postgres-options.ts";
 
-export type { PgClient, PgPool } from "../host/postgres.ts";
+export type { PgPool } from "../host/postgres.ts";
 export type { Backend } from "./backend.ts";
 export { guardColumnsSql, guardedRow } from "./guarded-row.ts";
 export type { GuardedRow, GuardedRowOptions } from "./guarded-row.ts";
@@ -21,8 +21,7 @@ export type { Participant } from "../mechanisms/agreement/two-phase/participant.
  * Guarantee: operations are linearizable, writes are stored on disk, and fencing tokens are
  * monotonic. Deadlines are measured by the database server's clock and fired by connected clients.
  *
- * Throws INVALID for an invalid option, and CONFIG for a pool of fewer than 4 connections. Both
- * errors are definite.
+ * Throws INVALID (definite) for an invalid option.
  */
 export function postgres(options: PostgresOptions): Backend {
   return postgresBackend(options, true, policyFor(process.env));

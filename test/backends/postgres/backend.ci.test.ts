@@ -116,7 +116,7 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     schema,
   }) => {
     const options = "-c default_transaction_isolation=serializable";
-    const pool = new pg.Pool({ connectionString: server.url, max: 7, options });
+    const pool = new pg.Pool({ connectionString: server.url, max: 1, options });
     const both = await Promise.all([1, 2].map(() => connect(postgres({ pool, schema }))));
     const last = await pool.connect();
     const adding = both.map(async (q) => {
@@ -137,12 +137,12 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     pool,
     schema,
   }) => {
-    assert.throws(() => postgres({ pool: new pg.Pool({ max: 3 }) }), /CONFIG.*max to 4/);
     for (const wrong of [
       {},
       null,
       { pool, url },
       { pool: new pg.Client() },
+      { pool: { totalCount: 0, connect: () => pool.connect() } },
       { pool, schema: "a;b" },
       { pool, size: 1 },
     ])

@@ -8,7 +8,7 @@ import { inspect } from "node:util";
 import pg from "pg";
 import { NEVER } from "../../../src/backends/executor/role.ts";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
-import { postgres, postgresParticipant, type PgPool } from "../../../src/sdk/postgres.ts";
+import { postgres, postgresParticipant } from "../../../src/sdk/postgres.ts";
 import { SAMPLES } from "../../mechanisms/tables.ts";
 import { until } from "../../support/until.ts";
 import { contend, inFewTries } from "./checks.ts";
@@ -278,25 +278,29 @@ onPostgres("requests with parameters", 6, (test) => {
   });
 
   /** Like the clients of pg-native, these have no access to the protocol. */
-  const withoutWire = (pool: pg.Pool): PgPool => ({
-    totalCount: 0,
-    connect: (done) =>
-      pool.connect((error, client, release) => {
-        const plain = client && { query: client.query.bind(client), on: client.on.bind(client) };
-        done(error, plain, release);
-      }),
-  });
-  for (const [name, settings, wrap] of [
-    ["in pipeline mode", { pipeline: true }, undefined],
-    ["with a query timeout", { query_timeout: 60_000 }, undefined],
-    ["of clients that only have query()", {}, withoutWire],
+  class WithoutWire {
+    readonly connect: unknown;
+    readonly end: unknown;
+    readonly query: unknown;
+    readonly on: unknown;
+    constructor(settings: pg.ClientConfig) {
+      const client = new pg.Client(settings);
+      this.connect = client.connect.bind(client);
+      this.end = client.end.bind(client);
+      this.query = client.query.bind(client);
+      this.on = client.on.bind(client);
+    }
+  }
+  for (const [name, settings] of [
+    ["in pipeline mode", { pipeline: true }],
+    ["with a query timeout", { query_timeout: 60_000 }],
+    ["of clients that only have query()", { Client: WithoutWire as never }],
   ] as const)
     test(`[PG-30] a pool ${name} works, also after an error`, async (fixture) => {
       const { schema, url } = fixture;
       const options = "-c default_transaction_isolation=serializable";
       const pool = new pg.Pool({ connectionString: url, options, ...settings });
-      const open = (): Promise<Quorate> =>
-        connect(postgres({ pool: wrap?.(pool) ?? pool, schema }));
+      const open = (): Promise<Quorate> => connect(postgres({ pool, schema }));
       const [a, b] = [await open(), await open()];
       await fixture.pool.query(`alter table ${schema}.keys add check (value <> 'bad')`);
       await assert.rejects(a.kv.put("k", "bad"), { outcome: "definite", message: /23514/ });

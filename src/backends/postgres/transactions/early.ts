@@ -1,8 +1,8 @@
 /**
  * Joins users' transactions while a lazy connection is still opening. These transactions may hold
- * every connection of the pool, so a call must not wait for the lazy connection.
+ * every connection of a pooler, so a call must not wait for the lazy connection.
  *
- * A call needs only the identity of the store. One short connection outside the pool reads it, and
+ * A call needs only the identity of the store. One short connection reads it, and
  * creates the schema if it is missing. Behind a pooler, even that connection may be blocked. The
  * call then reads the identity through the user's transaction, if its database has the configured
  * name.

@@ -111,8 +111,7 @@ class Transaction implements joined.JoinedTransaction {
       // A request may still arrive. Its change is undone if the transaction cannot commit.
       await this.abort();
       const what = `must prepare outside the transaction, but gets no connection to ${keyspace.label}`;
-      const remedy =
-        "Roll back. Give Quorate a direct URL or a pool of its own. With connect.lazy, await q.ready() before the first transaction.";
+      const remedy = "Roll back. Give Quorate a direct URL, or a pool of its own in the pooler.";
       throw fail("UNAVAILABLE", { object: this.#object, what, remedy, outcome: "definite" });
     } finally {
       over.abort();

@@ -1,5 +1,5 @@
 /**
- * Notices that Quorate gets no connection, because transactions have filled a pool that it shares.
+ * Notices that Quorate gets no connection, because transactions have filled a pooler that it shares.
  * A call that waits inside one of them would then keep the pool full until it times out.
  *
  * Invariants:
