@@ -69,11 +69,6 @@ export interface WatchRequest {
   readonly progress?: boolean | undefined;
   /** Allows the events of one revision to be split across batches. */
   readonly fragment?: boolean | undefined;
-  /**
-   * For a caller that can read the changes in pages instead. The backend may end the watch with
-   * SLOW_CONSUMER rather than send a burst of changes, which would delay renewals on a slow link.
-   */
-  readonly endsOnBurst?: boolean | undefined;
   /** Asks a server for hints. The backend sets it for `onHint`. */
   readonly hints?: boolean | undefined;
 }

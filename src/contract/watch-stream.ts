@@ -5,7 +5,7 @@
  * its position, so no event is dropped. If that position is compacted meanwhile, the source ends
  * the watch with an error.
  */
-import { fail, failure, QuorateError, type Failure } from "../base/errors.ts";
+import { fail, QuorateError, type Failure } from "../base/errors.ts";
 import { requireCallOptions } from "./call-options.ts";
 import type { Watch, WatchBatch } from "./keyspace.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
@@ -134,12 +134,4 @@ function cancelledError(): QuorateError {
     remedy: "Open a new watch.",
     outcome: "definite",
   });
-}
-
-/** The watches with `endsOnBurst` of one connection share this many bytes on a slow link. */
-export const BURST_BYTES: number = 128 << 10;
-
-export function burstFailure(): Failure {
-  const remedy = "Read the changes in pages, and then watch again.";
-  return failure("SLOW_CONSUMER", { object: "watch", what: "met a burst of changes", remedy });
 }

@@ -21,7 +21,7 @@ import {
   type ClientMessage,
   type ServerMessage,
 } from "../../src/wire/native/messages.ts";
-import { cutNetwork, flushNetwork, memoryDriver, openClient } from "./cut-network.ts";
+import { flushNetwork, memoryDriver } from "./cut-network.ts";
 
 /**
  * A fake client that records the server's messages. It signals backpressure while `reads` is false.
@@ -161,59 +161,6 @@ test("[NAT-3] a watch gets 64 batches, and then only as many as the client ackno
   service.received(frames([{ kind: "watchTaken", id: 1, batches: 3 }]));
   assert.equal(await batchesAfter(10), 67);
   service.closed();
-  await driver.close();
-});
-
-test("[NAT-3] watches that end on a burst share 128 KiB, or more on a fast link", async () => {
-  let nowMs = 0;
-  const driver = await memoryDriver();
-  const { peer, service } = openConnection(driver, {
-    ...hostClock,
-    monotonicMs: () => nowMs,
-  });
-  const request = { ...PUT, value: "v".repeat(50_000) as Bytes };
-  const open = (id: number): ClientMessage => ({
-    kind: "watchOpen",
-    id,
-    request: { key: KEY, endsOnBurst: true },
-  });
-  const putAfter = async (...messages: ClientMessage[]): Promise<unknown> => {
-    peer.messages.length = 0;
-    service.received(frames([...messages, { kind: "request", id: 1, request }]));
-    await until(() => peer.of("reply").length === 1);
-    await flushNetwork();
-    return [peer.of("watchBatch").length, ...peer.of("watchEnded").map((end) => end.failure.code)];
-  };
-  assert.deepEqual(await putAfter(open(1), open(2)), [2]);
-  assert.deepEqual(await putAfter(), [0, "SLOW_CONSUMER", "SLOW_CONSUMER"]);
-  assert.deepEqual(await putAfter(open(3)), [0, "SLOW_CONSUMER"]);
-  nowMs += 1_000;
-  assert.deepEqual(await putAfter({ kind: "watchTaken", id: 1, batches: 1 }, open(4)), [1]);
-  assert.deepEqual(await putAfter({ kind: "watchCancel", id: 4 }, open(5)), [1]);
-  nowMs += 10;
-  const taken = { kind: "watchTaken", id: 5, batches: 1 } as const;
-  assert.deepEqual(await putAfter(taken, open(6), open(7), open(8)), [4]);
-  service.closed();
-  await driver.close();
-});
-
-test("[NAT-3] a watch that nobody reads ends, instead of keeping its room for bursts", async () => {
-  const driver = await memoryDriver();
-  const client = await openClient(cutNetwork(driver, () => Infinity));
-  const request = { key: KEY, endsOnBurst: true };
-  const [read, unread] = [client.watch(request), client.watch(request)];
-  await Promise.all([read.ready, unread.ready]);
-  const batches = read[Symbol.asyncIterator]();
-  for (let at = 0; at < 70; at++) {
-    const { revision } = await client.call(PUT);
-    assert.equal((await batches.next()).value.revision, revision);
-  }
-  const readAll = async (): Promise<void> => {
-    let count = 0;
-    for await (const { events } of unread) if ((count += events.length) === 70) return;
-  };
-  await assert.rejects(readAll, { code: "SLOW_CONSUMER" });
-  await client.close();
   await driver.close();
 });
 

@@ -282,7 +282,6 @@ export abstract class CommandClient implements keyspace.Keyspace {
       const entry: Entry = {
         command,
         bytes,
-        pageBytes: request.kind === "range" ? request.pageBytes : undefined,
         state: outgoing,
         isWanted: true,
         isUrgent,

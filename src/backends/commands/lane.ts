@@ -22,11 +22,6 @@ import { SILENCE_MS, hasNotRun, type Faults } from "./dialect.ts";
 const COMMANDS_MAX = 256;
 /** No more commands are added to a batch once its keys and values reach this size. */
 const BYTES_MAX = 2 << 20;
-/**
- * A slow link must carry each reply in time, so the pages of a batch ask for about `bytesMin`.
- * Directly after a quick batch, they may ask for as much as would take `withinMs` at its rate.
- */
-const PAGES = { bytesMin: 64 << 10, withinMs: 300, growthMax: 8 };
 /** These pauses can be short, because the dialer limits the connection attempts. */
 const PAUSES = { minMs: 4, maxMs: 250 };
 const LIMIT_MIN_MS = 1_000;
@@ -38,7 +33,6 @@ const LIMIT_GROWTH_MAX = 16;
 export interface Entry {
   readonly command: Command;
   readonly bytes: number;
-  readonly pageBytes?: number | undefined;
   readonly state: CallState;
   isWanted: boolean;
   /** True for a heartbeat, which must not wait behind a backlog. */
@@ -85,8 +79,6 @@ export class Lane {
   #waiting: Entry[] = [];
   #sent: Entry[] = [];
   #running: Promise<void> | undefined;
-  #turnBeganAt = Infinity;
-  #pageBytesMax = PAGES.bytesMin;
   #limitMs: number;
   /** When the first of the current series of failed attempts began. */
   #failingSince: number | undefined;
@@ -106,11 +98,6 @@ export class Lane {
   /** True if a caller waits for the batch in flight. */
   get #isAwaited(): boolean {
     return this.#sent.some((entry) => entry.isWanted);
-  }
-
-  /** How long the current borrower and its following batch have taken so far. */
-  get turnMs(): number {
-    return Math.max(0, this.#options.clock.monotonicMs() - this.#turnBeganAt);
   }
 
   /** The last error, if writes have been failing for `SILENCE_MS` and none has succeeded since. */
@@ -178,24 +165,15 @@ export class Lane {
     do {
       // Yield, so that callers that just got a reply can add commands to the next message.
       await new Promise<void>((resolve) => clock.soon(resolve));
-      const beganAt = (this.#turnBeganAt = clock.monotonicMs());
+      const beganAt = clock.monotonicMs();
       const borrower = this.#borrowers.shift();
       if (borrower !== undefined) await new Promise<void>(borrower);
       await connection.release();
       await this.#sendNext();
-      this.#noteBatch(clock.monotonicMs() - beganAt);
+      this.#shedding.noteBatch(this.#sent.length, clock.monotonicMs() - beganAt);
       this.#sent = [];
     } while (this.#waiting.length > 0 || this.#borrowers.length > 0);
     this.#running = undefined;
-    this.#turnBeganAt = Infinity;
-    this.#pageBytesMax = PAGES.bytesMin;
-  }
-
-  #noteBatch(tookMs: number): void {
-    this.#shedding.noteBatch(this.#sent.length, tookMs);
-    const bytes = this.#sent.reduce((sum, { pageBytes = 0 }) => sum + pageBytes, 0);
-    const growth = Math.min(PAGES.withinMs / tookMs, PAGES.growthMax);
-    this.#pageBytesMax = Math.max(PAGES.bytesMin, bytes * growth);
   }
 
   async #sendNext(): Promise<void> {
@@ -240,12 +218,12 @@ export class Lane {
   /** Moves the next batch to `#sent`. Returns false if there is none. */
   #take(): boolean {
     if (!this.#prune()) return false;
-    let [count, bytes, pageBytes] = [0, 0, 0];
+    let count = 0;
+    let bytes = 0;
     for (const entry of this.#waiting) {
       if (entry.isSuspect === true && count > 0) break;
       bytes += entry.bytes;
       if (++count === COMMANDS_MAX || bytes >= BYTES_MAX || entry.isSuspect === true) break;
-      if ((pageBytes += entry.pageBytes ?? 0) >= this.#pageBytesMax) break;
     }
     this.#sent = this.#waiting.splice(0, count);
     for (const { state } of this.#sent) state.sent = true;

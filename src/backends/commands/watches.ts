@@ -6,18 +6,16 @@
  * - I1 A watch moves past a revision only when all changes of that revision are known. A lost
  *   notification causes an extra read, but no lost event.
  * - I2 A watch whose next revision has been compacted ends with COMPACTED.
- * - I3 The watches of ranges with `endsOnBurst` share `BURST_BYTES` in each reply. A watch whose
- *   changes do not fit ends with SLOW_CONSUMER.
  *
  * Cost: one round trip to read the changes, shared by all watches. If the notification lists the
  * changed keys, only puts whose values a watch wants need that read. If it lists ranges, only the
  * watches that overlap them need the read. Watches of single keys share one scan of the history.
  */
 import { after as following, EMPTY, type Bytes } from "../../base/bytes.ts";
-import { asFailure, fail, QuorateError, type Failure } from "../../base/errors.ts";
+import { asFailure, fail, type Failure } from "../../base/errors.ts";
 import type { WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import { OPEN_END } from "../../contract/requests.ts";
-import { burstFailure, type WatchHandle, type WatchSink } from "../../contract/watch-stream.ts";
+import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { Command, int64, type Executed } from "./commands.ts";
 import { bounds, keyValue, requireVersioned, type Dialect, type Row } from "./dialect.ts";
@@ -209,12 +207,10 @@ export class Watches {
     command.step("changes", {
       ...bounds(this.#dialect, range),
       ...fields,
-      endsOnBurst: range.endsOnBurst,
       keys: keys.map(this.#dialect.encode),
     });
     command.needRevision(range.key, position + 1);
     const { answers } = await this.#read(command);
-    if (answers[0] === null) throw new QuorateError(burstFailure());
     const { upTo, changes } = answers[0] as { upTo: number; changes: Change[] };
     return { upTo, events: changes.map((change) => eventOf(this.#dialect, change)) };
   }

@@ -101,7 +101,7 @@ export class EtcdWatch implements WatchHandle {
         if (this.#stream === stream && !this.#ended) this.#onStreamEnd(status);
       },
     };
-    const stream = this.#client.duplex(METHODS.watch.path, handler, this.#request.endsOnBurst);
+    const stream = this.#client.duplex(METHODS.watch.path, handler);
     this.#stream = stream;
     stream.send(METHODS.watch.request.encode(watchCreate(this.#request, this.#next)));
   }

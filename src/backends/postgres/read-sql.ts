@@ -5,7 +5,6 @@
  *
  * Cost: a read at a past revision also scans the history since that revision.
  */
-import { BURST_BYTES } from "../../contract/watch-stream.ts";
 import { DELETED_MAX } from "../commands/dialect.ts";
 import { PACKED_BYTES_MIN } from "../commands/escape.ts";
 import { TERM_MS } from "../executor/port.ts";
@@ -196,14 +195,13 @@ declare
   high bytea := bound(step->>'end');
   since bigint := step->>'after';
   wanted bytea[] := array(select bytes(jsonb_array_elements_text(step->'keys')));
-  bytes_max bigint := case when step->'endsOnBurst' = 'true' then ${BURST_BYTES} else ${PAGE_BYTES} end;
   upto bigint := coalesce((select revision from (
       select revision, count(*) over earlier as changes,
         sum(coalesce(length((after).value), 0) + coalesce(length((before).value), 0)) over earlier as bytes
       from history where revision > since and key >= low and key < high
         and (wanted = '{}' or key = any (wanted))
       window earlier as (order by revision rows unbounded preceding)
-    ) sized where changes > ${CHANGES_AT_ONCE} or bytes >= bytes_max limit 1), head);
+    ) sized where changes > ${CHANGES_AT_ONCE} or bytes >= ${PAGE_BYTES} limit 1), head);
 begin
   return json_build_object('upTo', upto, 'changes', array(
     select json_build_array(revision, encode(key, 'escape'), shown(after),
@@ -263,14 +261,12 @@ end $$;
 const entrySql = (schema: string): string => `
 -- Executes read-only commands. Lock the keys table in an earlier statement (see rewrite_keys).
 -- Once the reply is large, the remaining commands are skipped and get null.
--- A step with "endsOnBurst" gets null if its answer exceeds the room that such steps share.
 create or replace function ${schema}.read(commands jsonb) returns text language plpgsql stable
 ${settingsSql(schema)} as $$
 declare
   head bigint; now_ms bigint; expiry bigint;
   command jsonb; step jsonb; held jsonb;
   result json; answers json[]; results json[] := '{}'; size bigint := 0;
-  answered json; burst_room bigint := ${BURST_BYTES};
 begin
   if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
   select present.* into head, now_ms, expiry from present, meta where is_serving(move_phase);
@@ -287,12 +283,7 @@ begin
       answers := '{}';
       for s in 0 .. jsonb_array_length(command->'steps') - 1 loop
         step := command->'steps'->s;
-        answered := case when held @> (step->'when') then answer(step, head, now_ms) end;
-        if step->'endsOnBurst' = 'true' then
-          if octet_length(answered::text) > burst_room then answered := null;
-          else burst_room := burst_room - octet_length(answered::text); end if;
-        end if;
-        answers := answers || answered;
+        answers := answers || case when held @> (step->'when') then answer(step, head, now_ms) end;
       end loop;
       ${RESULT_SQL}
     end if;

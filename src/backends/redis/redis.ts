@@ -37,7 +37,7 @@ import { CommandClient } from "../commands/client.ts";
 import type { Executed } from "../commands/commands.ts";
 import { SILENCE_MS } from "../commands/dialect.ts";
 import { Dialer } from "../commands/dialer.ts";
-import type { Entry, Lane } from "../commands/lane.ts";
+import type { Lane } from "../commands/lane.ts";
 import type { MoveLink } from "../commands/moves.ts";
 import { isPaged } from "../commands/paged-range.ts";
 import type { RolePolicy } from "../executor/role.ts";
@@ -61,8 +61,6 @@ const CONNECT_MS = 5_000;
  * the deletion might otherwise never finish.
  */
 const DROP_MS = 2_000;
-/** If a commit has taken longer than `afterMs`, reads of events wait for up to `forMs`. */
-const YIELD = { afterMs: 300, forMs: 1_000 };
 
 const TAKE = { kind: "run", procedure: take.name, args: EMPTY, prefix: EMPTY } as const;
 
@@ -164,11 +162,7 @@ class Redis extends CommandClient {
     this.reads = this.addLane({
       connection: { open, release: () => undefined },
       limitMs: SILENCE_MS,
-      message: (entries) => async (limitMs) => {
-        if (this.commits.turnMs > YIELD.afterMs && entries.some(readsEvents))
-          await this.#yieldToCommits();
-        return await messages.read(entries, limitMs);
-      },
+      message: (entries) => (limitMs) => messages.read(entries, limitMs),
     });
     this.commits = this.addLane({
       connection: { open, release: () => lock.release() },
@@ -185,13 +179,6 @@ class Redis extends CommandClient {
       ...options,
       backend: new ExecutorLink({ ...shared, ...senders, name, lane: this.commits }),
     });
-  }
-
-  /** A renewal may need several round trips. On a slow link, each would wait behind another page. */
-  #yieldToCommits(): Promise<unknown> {
-    const drained = new AbortController();
-    void this.commits.drained().then(() => drained.abort());
-    return sleep(this.#clock, YIELD.forMs, drained.signal);
   }
 
   get guarantee(): Guarantee {
@@ -296,9 +283,4 @@ class Redis extends CommandClient {
     );
     return { revision, hash, compactRevision };
   }
-}
-
-function readsEvents({ command }: Entry): boolean {
-  const [step] = command.steps as readonly { pageBytes?: number; endsOnBurst?: boolean }[];
-  return step?.pageBytes !== undefined || step?.endsOnBurst === true;
 }

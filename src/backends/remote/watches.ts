@@ -4,7 +4,7 @@
  */
 import type { Failure } from "../../base/errors.ts";
 import type { WatchBatch, WatchRequest } from "../../contract/keyspace.ts";
-import { burstFailure, type WatchHandle, type WatchSink } from "../../contract/watch-stream.ts";
+import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
 import type { ClientMessage } from "../../wire/native/messages.ts";
 import type { WatchMessage } from "./link.ts";
 
@@ -141,12 +141,7 @@ export class RemoteWatches {
     watch.unacknowledged++;
     const isProgress = batch.events.length === 0 && watch.request.progress === true;
     const taken = events.length > 0 || isProgress ? watch.sink.batch({ ...batch, events }) : true;
-    if (taken) return this.#acknowledge(watch);
-    if (watch.request.endsOnBurst !== true) return;
-    // A paused watch would keep room that the connection's other watches need.
-    this.#cancel(watch);
-    watch.unacknowledged = 0;
-    watch.sink.ended(burstFailure());
+    if (taken) this.#acknowledge(watch);
   }
 
   #acknowledge(watch: RemoteWatch): void {

@@ -35,7 +35,7 @@ import type { Authenticator } from "./auth/authenticator.ts";
 import { catchUp } from "./cluster/catch-up.ts";
 import type { Cluster } from "./cluster/cluster.ts";
 import { withLeaderUrls, type ClusterView } from "./cluster/cluster-view.ts";
-import { BurstRoom, OpenWatch, type WatchOwner } from "./open-watch.ts";
+import { OpenWatch, type WatchOwner } from "./open-watch.ts";
 import { replyTooLarge } from "./reply-too-large.ts";
 import { DEFERRED_COST_MS, watchCostMs, FairScheduler, type Task } from "./fair-scheduler.ts";
 import {
@@ -172,7 +172,6 @@ export class ServiceConnection implements StreamHandler {
       get isCongested() {
         return isCongested();
       },
-      burstRoom: new BurstRoom(this.#context.clock),
       send: (message) => this.#send(message),
       forget: (id) => void this.#watches.delete(id),
     };
@@ -460,7 +459,7 @@ export class ServiceConnection implements StreamHandler {
     if (this.#watches.has(id)) throw new Malformed("a watch id that is in use");
     if (this.#watches.size >= WATCHES_MAX)
       return this.#send({ kind: "watchEnded", id, failure: this.#tooManyWatches() });
-    const watch = new OpenWatch(this.#owner, id, request);
+    const watch = new OpenWatch(this.#owner, id);
     this.#watches.set(id, watch);
     this.#task.charge(watchCostMs(this.#watches.size));
     watch.handle = this.#driver.watch(request, watch);

@@ -140,7 +140,6 @@ export const watchRequestCodec: Codec<WatchRequest> = struct<Omit<WatchRequest, 
   progress: optional(booleanCodec),
   fragment: optional(booleanCodec),
   hints: optional(booleanCodec),
-  endsOnBurst: optional(booleanCodec),
 });
 const watchEventCodec: Codec<WatchEvent> = struct<WatchEvent>({
   kind: oneOf(["put", "delete"]),

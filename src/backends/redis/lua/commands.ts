@@ -5,7 +5,6 @@
  * Invariant: once a script has done `WORK_MAX`, it skips the remaining commands. The client sends
  * them again.
  */
-import { BURST_BYTES } from "../../../contract/watch-stream.ts";
 
 /** A page of a range or of changes ends at one of these sizes. */
 export const PAGE_KEYS = 2_000;
@@ -95,26 +94,15 @@ function steps.scan(step)
   return {found, count, rest}
 end
 
-local burstRoom = ${BURST_BYTES}
-
 -- Returns the changes to a range after a revision, and the revision up to which they are complete.
--- A step with "endsOnBurst" gets false if its changes exceed the room that such steps share.
 function steps.changes(step)
   local after, found, workMax = tonumber(step.after), {}, work + ${PAGE_KEYS}
   local isWanted = #step.keys > 0 and setOf(step.keys) or within(step.key, given(step['end']))
-  local roomBefore = burstRoom
   for last, _, _, packed in entriesAfter(after) do
     local list = decode(packed)
     for i = 1, #list, 4 do
       if list[i] > after and isWanted(list[i + 1]) then
         found[#found + 1] = {list[i], list[i + 1], list[i + 3], step.before and list[i + 2]}
-        if step.endsOnBurst then
-          burstRoom = burstRoom - #list[i + 1] - #(list[i + 3] or '') - #(step.before and list[i + 2] or '')
-          if burstRoom < 0 then
-            burstRoom = roomBefore
-            return false
-          end
-        end
       end
     end
     if work >= workMax then return {last, found} end

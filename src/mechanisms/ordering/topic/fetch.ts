@@ -1,7 +1,6 @@
 /**
  * Reads a topic from the client. It reads pages until it has caught up. Then one watch delivers the
- * new segments, so a waiting reader gets an event without another round trip. After a burst, it
- * reads pages again. It writes nothing.
+ * new segments, so a waiting reader gets an event without another round trip. It writes nothing.
  *
  * Invariants:
  * - I1 The events of a partition come in the order of their positions, each at most once.
@@ -22,13 +21,11 @@ import { prefixEnd } from "../../kit/name.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
 import { interruptionError, isTemporary } from "../../kit/retry-waiting.ts";
 import * as layout from "./layout.ts";
-import { createPacer, PAGE_BYTES, type Pacer } from "./pacer.ts";
 import { decodeSegment, lastTimeOf, type StoredEvent } from "./segment.ts";
 
-/** The segments of a page, and the number of partitions that are read at once. */
-const AT_FIRST = { segments: 32, partitions: 1 };
-/** Pages that replace a watch must keep up with the publishers, whose segments may be small. */
-const AFTER_WATCH = { segments: 256, partitions: 64 };
+/** A page ends with the segment that reaches one of these limits. */
+const PAGE_BYTES = 512 << 10;
+const PAGE_SEGMENTS = 32;
 
 export interface TopicState {
   readonly revision: number;
@@ -98,7 +95,6 @@ async function readSegments(
   from: number,
   limit: number,
   { signal, timeoutMs }: CallOptions,
-  pageBytes?: number,
 ): Promise<{
   readonly kvs: readonly KeyValue[];
   readonly more: boolean;
@@ -107,7 +103,14 @@ async function readSegments(
   const prefix = on.withNamespace(on.prefix);
   const key = layout.segmentKey(prefix, partition, from);
   const end = prefixEnd(layout.segmentsPrefix(prefix, partition));
-  const request = { kind: "range", key, end, limit, pageBytes, skipCount: true } as const;
+  const request = {
+    kind: "range",
+    key,
+    end,
+    limit,
+    pageBytes: PAGE_BYTES,
+    skipCount: true,
+  } as const;
   return await withObjectName(on, on.layer.keyspace.call(request, { signal, timeoutMs }));
 }
 
@@ -136,7 +139,9 @@ export async function positionAt(
   storedAfter = Infinity,
 ): Promise<number> {
   // All events before `low` are earlier. No event in [high, found) exists, and `found` is not earlier.
-  let [low, high, found] = [head.first, head.next, head.next];
+  let low = head.first;
+  let high = head.next;
+  let found = head.next;
   const mayExist = atMs <= head.lastMs || storedAfter < Infinity;
   for (let middle = low; low < high && mayExist; middle = Math.floor((low + high) / 2)) {
     const [kv] = (await readSegments(on, partition, middle, 1, options)).kvs;
@@ -166,7 +171,7 @@ export async function* fetchEvents(
   on: PrimitiveObject,
   options: FetchOptions = {},
 ): AsyncGenerator<Fetched, void> {
-  const reader = new Reader(on, options, createPacer(on, options.signal));
+  const reader = new Reader(on, options);
   const backoff = new Backoff(on.layer);
   const isStopped = (): boolean => options.signal?.aborted === true;
   while (!isStopped()) {
@@ -191,7 +196,7 @@ export async function* fetchExisting(
   on: PrimitiveObject,
   options: CallRead,
 ): AsyncGenerator<Fetched, void> {
-  const reader = new Reader(on, { ...options, follow: false }, ({ limit }, read) => read(limit));
+  const reader = new Reader(on, { ...options, follow: false });
   for (let isBehind = true; isBehind;) ({ isBehind } = yield* reader.readPages());
 }
 
@@ -220,20 +225,17 @@ export async function* fetchOrWait(
 class Reader {
   readonly #on: PrimitiveObject;
   readonly #options: FetchOptions;
-  readonly #pace: Pacer;
   readonly #positions: Map<number, number>;
   #first: TopicState | undefined;
   /** A revision at which the topic existed, or 0. */
   #existedAt = 0;
-  #most = AT_FIRST;
   /** The revision of the latest page. The watch may repeat segments up to it. */
   #readAt = 0;
   #epoch: number;
   /** No event that the reader has passed is later than these. */
   #seen = { revision: 0, timeMs: 0 };
 
-  constructor(on: PrimitiveObject, options: FetchOptions, pace: Pacer) {
-    this.#pace = pace;
+  constructor(on: PrimitiveObject, options: FetchOptions) {
     this.#on = on;
     this.#options = options;
     this.#positions = new Map(options.positions);
@@ -258,8 +260,11 @@ class Reader {
     const isBounded = this.#options.follow === false;
     const { heads } = isBounded ? this.#first : state;
     let isBehind = false;
-    for (const { partition, head, from, reply } of this.#requestPages(heads)) {
-      const page = await reply;
+    for (const [partition, head] of heads) {
+      const from = this.#positions.get(partition) ?? 0;
+      if (from >= head.next) continue;
+      const limit = Math.min(segmentsInPage(head), this.#options.wanted ?? Infinity);
+      const page = await readSegments(this.#on, partition, from, limit, this.#options);
       if (this.#isOutdated) return { revision: 0, isBehind: true };
       this.#readAt = page.revision;
       const fetched = this.#take(partition, page, isBounded ? head.next : Infinity);
@@ -273,36 +278,13 @@ class Reader {
     return { revision: state.revision, isBehind };
   }
 
-  /** Requests the pages of several partitions at once, until they have about `PAGE_BYTES`. */
-  *#requestPages(heads: TopicState["heads"]) {
-    const limit = Math.min(this.#most.segments, this.#options.wanted ?? Infinity);
-    const requested = [];
-    let totalBytes = 0;
-    for (const [partition, head] of heads) {
-      const from = this.#positions.get(partition) ?? 0;
-      if (from >= head.next) continue;
-      const reply = this.#pace({ head, from, limit }, (segments, bytes) =>
-        readSegments(this.#on, partition, from, segments, this.#options, bytes),
-      );
-      // The reader may stop before it awaits this page.
-      reply.catch(() => {});
-      requested.push({ partition, head, from, reply });
-      totalBytes += (head.bytes * (head.next - from)) / Math.max(1, head.next - head.first);
-      if (requested.length < this.#most.partitions && totalBytes < PAGE_BYTES) continue;
-      yield* requested.splice(0);
-      totalBytes = 0;
-    }
-    yield* requested;
-  }
-
   /** Yields the events after `revision`. Returns when the reader must read the state again. */
   async *watch(revision: number): AsyncGenerator<Fetched, void> {
     const on = this.#on;
-    const { partition, signal, wanted } = this.#options;
-    if (wanted === undefined) this.#most = AFTER_WATCH;
+    const { partition, signal } = this.#options;
     const key: Bytes = layout.segmentsPrefix(on.withNamespace(on.prefix), partition);
     const nothing = (): Promise<{ revision: number }> => Promise.resolve({ revision });
-    const range = { key, end: prefixEnd(key), endsOnBurst: true };
+    const range = { key, end: prefixEnd(key) };
     for await (const update of readAndWatch(on, nothing, range, { signal, after: revision })) {
       if (update.kind === "current") return;
       this.#existedAt ||= update.events.find(({ kind }) => kind === "put")?.kv.modRevision ?? 0;
@@ -331,7 +313,8 @@ class Reader {
   #areSuspect(events: readonly WatchEvent[]): boolean {
     const lastEnds = new Map<number, number>();
     return events.some(({ kind, kv }) => {
-      const [partition, end] = [layout.partitionOfSegment(kv), layout.endOfSegment(kv)];
+      const partition = layout.partitionOfSegment(kv);
+      const end = layout.endOfSegment(kv);
       const position = this.#positions.get(partition) ?? 0;
       if (kind === "delete") return end === position || end === lastEnds.get(partition);
       lastEnds.set(partition, Math.max(end, lastEnds.get(partition) ?? position));
@@ -364,7 +347,9 @@ class Reader {
       this.#positions.set(partition, Math.min(position, first));
     }
     this.#first &&= state;
-    [this.#epoch, this.#existedAt, this.#seen] = [epoch, 0, { revision: 0, timeMs: 0 }];
+    this.#epoch = epoch;
+    this.#existedAt = 0;
+    this.#seen = { revision: 0, timeMs: 0 };
   }
 
   #take(
@@ -389,6 +374,12 @@ class Reader {
     const remedy = "Start a new reader if the topic is used again.";
     return fail("CANCELLED", { object: this.#on.object, what: "was deleted", remedy });
   }
+}
+
+/** etcd cannot limit a page in bytes. So a partition with large events gets fewer segments in a page. */
+function segmentsInPage({ bytes, first, next }: layout.Head): number {
+  const eventBytes = bytes / Math.max(1, next - first);
+  return Math.min(PAGE_SEGMENTS, Math.ceil(PAGE_BYTES / eventBytes));
 }
 
 /** Returns the position in the first mark of a segment. */

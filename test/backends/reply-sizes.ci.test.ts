@@ -1,13 +1,9 @@
-/** PostgreSQL and Redis keep the replies to a topic's reader small enough for a slow link. */
+/** PostgreSQL and Redis send no more values than a client has asked for. */
 import assert from "node:assert/strict";
-import { mock } from "node:test";
-import { Lane } from "../../src/backends/commands/lane.ts";
 import { utf8 } from "../../src/base/bytes.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
-import { BURST_BYTES } from "../../src/contract/watch-stream.ts";
-import { type Quorate, QuorateError } from "../../src/sdk/index.ts";
+import type { Quorate } from "../../src/sdk/index.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
-import { until } from "../support/until.ts";
 import { onPostgres } from "./postgres/fixture.ts";
 import { onRedis, put } from "./redis/store.ts";
 
@@ -24,25 +20,6 @@ async function checkPages(keyspace: Keyspace): Promise<void> {
       if (!skipCount) assert.equal(count, 6);
     }
   }
-}
-
-async function checkBursts(keyspace: Keyspace): Promise<void> {
-  const startRevision = await put(keyspace, "small/0", "x");
-  for (const key of ["a/0", "b/0", "large/0", "large/1"])
-    await put(keyspace, key, "x".repeat(0.75 * BURST_BYTES));
-  const firstBatch = async (name: string, endsOnBurst = true): Promise<number | string> => {
-    const watch = keyspace.watch({ ...rangeOf(name), startRevision, endsOnBurst });
-    try {
-      for await (const { events } of watch) return events.length;
-    } catch (error) {
-      if (QuorateError.is(error)) return error.code;
-    }
-    return assert.fail("expected a batch or an error code");
-  };
-  const together = await Promise.all(["large", "a", "b", "small"].map((name) => firstBatch(name)));
-  assert.deepEqual(together, ["SLOW_CONSUMER", 1, "SLOW_CONSUMER", 1]);
-  assert.equal(await firstBatch("b"), 1);
-  assert.equal(await firstBatch("large", false), 2);
 }
 
 class CountingProxy extends TcpProxy {
@@ -82,42 +59,18 @@ async function checkMirror(url: string, client: (url: string) => Promise<Quorate
   }
 }
 
-const MIRROR = "[PROC-BULK] a commit does not fetch the large values of other clients";
-const CHECKS = [
-  ["[PROC-BULK] a page ends with the value that reaches pageBytes", checkPages],
-  ["[PROC-BULK] watches with endsOnBurst share the room of one reply", checkBursts],
-] as const;
+const MIRROR = "[EXE-16] a commit does not fetch the large values of other clients";
+const PAGES = "[TOP-7] a page ends with the value that reaches pageBytes";
 
-onPostgres("bursts on PostgreSQL", 2, (test) => {
+onPostgres("the size of replies on PostgreSQL", 2, (test) => {
   test(MIRROR, ({ url, client }) => checkMirror(url, client));
-  for (const [title, check] of CHECKS)
-    test(title, async ({ client }) => check((await client()).commitment.keyspace));
+  test(PAGES, async ({ client }) => checkPages((await client()).commitment.keyspace));
 });
 
-onRedis("bursts on Redis", (test) => {
+onRedis("the size of replies on Redis", (test) => {
   test(MIRROR, async (scene) => checkMirror((await scene.server()).url, (to) => scene.client(to)));
-  for (const [title, check] of CHECKS)
-    test(title, async (scene) => {
-      const { url } = await scene.server();
-      await check((await scene.client(url)).commitment.keyspace);
-    });
-});
-
-// This test has its own suite, because its spy must see only one client.
-onRedis("slow commits on Redis", (test) => {
-  test("[PROC-BULK] a page waits for a slow commit, but only for a limited time", async (scene) => {
-    const lend = scene.atEnd(mock.method(Lane.prototype, "lend"), (spy) => spy.mock.restore());
-    const q = await scene.client((await scene.server()).url);
-    await q.counter("c").add(1);
-    const commits = lend.mock.calls.at(-1)?.this as Lane;
-    await commits.lend(async () => {
-      await until(
-        () => commits.turnMs > 300,
-        () => `the commit has taken ${commits.turnMs} ms`,
-      );
-      const beganAt = performance.now();
-      await q.commitment.keyspace.call({ kind: "range", ...rangeOf("k"), pageBytes: 1 });
-      assert.ok(performance.now() - beganAt > 900);
-    });
+  test(PAGES, async (scene) => {
+    const { url } = await scene.server();
+    await checkPages((await scene.client(url)).commitment.keyspace);
   });
 });
