@@ -20,7 +20,7 @@
 import { fail, QuorateError } from "../base/errors.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { FILE_GUARANTEE } from "../backends/embedded/embedded.ts";
-import { DIAL_BACKOFF } from "../backends/remote/link.ts";
+import { DIAL_BACKOFF } from "../backends/remote/dialer.ts";
 import { openRemote } from "../backends/remote/remote.ts";
 import { hostClock } from "../host/clock.ts";
 import { connectToHolder, readHolder } from "../host/directory-lock.ts";

@@ -95,7 +95,11 @@ class Pair {
           const received = (bytes: Uint8Array): void => {
             if (!(this.paused[port - 1] ?? true)) handler.received(bytes);
           };
-          return { ...handler, received };
+          return {
+            received,
+            drained: () => handler.drained(),
+            closed: (reason) => handler.closed(reason),
+          };
         };
         return server.dial(address, attachClient, signal);
       },

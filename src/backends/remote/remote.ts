@@ -432,7 +432,6 @@ class Remote implements Keyspace {
     if (!reply.ok && this.#retryIfSafe(waiting, reply.failure)) return;
     this.#remove(waiting);
     if (reply.ok) {
-      if (waiting.stamp !== undefined) this.#link.followLeader();
       const revision = dataRevision(waiting.request.kind, reply.response);
       // A server restored from old files keeps its cluster id, so only the revision shows the loss.
       if (revision < waiting.seen && showsLatest(waiting.request)) {

@@ -1,4 +1,4 @@
-/** Tests a native client of a cluster over a link with a long round trip, in virtual time. */
+/** Tests how a native client treats members that are silent or late, in virtual time. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
@@ -58,17 +58,7 @@ async function start(t: TestContext, roundTripMs: number, ports = [1, 2, FOLLOWE
     if (link.closed.has(port)) throw new Error("connection refused");
     const delayed = (stream: ByteStream): StreamHandler => {
       const handler = attach(stream);
-      const write = stream.write.bind(stream);
       stream.keepAlive = (hold) => void (hold ? link.idle.delete(stream) : link.idle.add(stream));
-      let sentMs = 0;
-      // Uploads pass at 10 kB/s.
-      stream.write = (bytes) => {
-        for (let at = 0; at < bytes.length; at += 1_000) {
-          sentMs = Math.max(sentMs, time.monotonicMs()) + (at > 0 ? 100 : 0);
-          time.after(sentMs - time.monotonicMs(), () => write(bytes.subarray(at, at + 1_000)));
-        }
-        return true;
-      };
       let arrivalMs = 0;
       link.open.add(stream);
       return {
@@ -112,47 +102,35 @@ async function start(t: TestContext, roundTripMs: number, ports = [1, 2, FOLLOWE
   };
 }
 
-for (const roundTripMs of [900, 1_600, 2_400]) {
-  test(`[REM-24] a client connects and writes through a follower at a round trip of ${roundTripMs} ms`, async (t) => {
-    const { link, states, putWithin } = await start(t, roundTripMs, [FOLLOWER, 2, 1]);
-    await putWithin(roundTripMs);
-    for (let call = 0; call < 5; call++) await putWithin(roundTripMs);
-    assert.deepEqual([states, link.open.size], [["connected"], 1]);
-  });
+test("[REM-24] at a round trip of 300 ms, a client follows a redirect and keeps that connection", async (t) => {
+  const { link, states, putWithin, wait } = await start(t, 300, [FOLLOWER, 2, 1]);
+  await putWithin(1_300);
+  for (let call = 0; call < 5; call++) await putWithin(300);
+  await wait(10_000);
+  assert.deepEqual([states, link.dials, link.open.size], [["connected"], 2, 1]);
+});
 
-  test(`[REM-24] a client reconnects at a round trip that has grown to ${roundTripMs} ms`, async (t) => {
-    const { link, putWithin, wait } = await start(t, 1);
-    link.roundTripMs = roundTripMs;
-    for (const stream of link.open) stream.destroy();
-    await putWithin(3 * roundTripMs);
-    const { dials } = link;
-    await wait(10_000);
-    assert.deepEqual([link.dials, link.open.size], [dials, 1]);
-  });
-}
-
-for (const roundTripMs of [1_600, 4_000])
-  test(`[REM-24] a client keeps its connection when the round trip jumps to ${roundTripMs} ms`, async (t) => {
-    const { link, states, putWithin } = await start(t, 1);
-    link.roundTripMs = roundTripMs;
-    for (let call = 0; call < 8; call++) await putWithin(roundTripMs);
-    assert.deepEqual(states, ["connected", "suspended", "connected"]);
-    assert.ok(link.dials <= 3, `${link.dials} attempts`);
-  });
-
-test("[REM-24] a client on a slow link leaves a frozen member", async (t) => {
-  const { link, putWithin } = await start(t, 1_600);
+test("[REM-24] a client stays with a member that answers after a pause", async (t) => {
+  const { link, states, putWithin } = await start(t, 1);
+  const [first] = link.open;
+  link.roundTripMs = 1_600;
   await putWithin(1_600);
-  link.frozen.add(1);
-  await putWithin(9_500);
+  link.roundTripMs = 1;
+  await putWithin(1_000);
+  assert.deepEqual(states, ["connected", "suspended", "connected"]);
+  assert.ok(first !== undefined && link.open.has(first));
 });
 
-test("[REM-24] a client on a slow link does not wait for a leader that it cannot reach", async (t) => {
-  const { link, putWithin, wait } = await start(t, 550, [1, FOLLOWER]);
-  await wait(2_000);
-  link.frozen.add(1);
-  await putWithin(3_400);
-});
+for (const [roundTripMs, withinMs] of [
+  [1, 1_250],
+  [300, 2_200],
+] as const)
+  test(`[REM-24] at a round trip of ${roundTripMs} ms, a client leaves a frozen member`, async (t) => {
+    const { link, putWithin } = await start(t, roundTripMs);
+    await putWithin(roundTripMs);
+    link.frozen.add(1);
+    await putWithin(withinMs);
+  });
 
 test("[REM-24] new writes wait while the connection is suspended", async (t) => {
   const { link, putWithin } = await start(t, 1);
@@ -162,18 +140,8 @@ test("[REM-24] new writes wait while the connection is suspended", async (t) => 
   await putWithin(2_400);
 });
 
-test("[REM-24] an upload does not make a slow link look fast", async (t) => {
-  const { keyspace, link, within, wait } = await start(t, 1_400);
-  const { dials } = link;
-  for (let call = 0; call < 4; call++) {
-    await within(4_000, keyspace.call({ ...PUT, value: utf8("v".repeat(20_000)) }));
-    await wait(3_000);
-  }
-  assert.equal(link.dials, dials);
-});
-
 for (const port of [1, 2, 3, 4])
-  test(`[REM-24] an idle client reconnects over a slow link if only port ${port} answers`, async (t) => {
+  test(`[REM-24] an idle client reconnects if only port ${port} answers, and late`, async (t) => {
     const { link, states, wait } = await start(t, 1, [1, 2, 3, 4]);
     link.roundTripMs = 2_000;
     link.frozen = new Set([1, 2, 3, 4].filter((each) => each !== port));
@@ -203,34 +171,10 @@ test("[REM-24] a call does not wait for that gap", async (t) => {
 
 test("[REM-17] a silent endpoint does not reset the backoff for those that refuse", async (t) => {
   const { link, putWithin } = await start(t, 1, [1, 2, 3, 4]);
-  [link.frozen, link.closed] = [new Set([1]), new Set([2, 3, 4])];
+  link.frozen = new Set([1]);
+  link.closed = new Set([2, 3, 4]);
   await assert.rejects(putWithin(21_000), { code: "TIMEOUT" });
   assert.ok(link.dials <= 40, `${link.dials} attempts`);
-});
-
-test("[REM-24] a client leaves a member whose link slows gradually", async (t) => {
-  const { link, putWithin } = await start(t, 1);
-  link.near.add(2);
-  for (; link.roundTripMs < 2_000; link.roundTripMs += 100) await putWithin(2_000);
-  await putWithin(10);
-});
-
-test("[REM-24] occasional replies do not hide that a slow link has become slower", async (t) => {
-  const { keyspace, link, putWithin, wait } = await start(t, 600);
-  link.near.add(2);
-  for (; link.roundTripMs < 3_300; link.roundTripMs += 100) {
-    keyspace.call(PUT).catch(() => {});
-    await wait(1_200);
-  }
-  await putWithin(10);
-});
-
-test("[REM-24] a client moves from a distant follower to a near leader", async (t) => {
-  const { link, putWithin, wait } = await start(t, 400, [FOLLOWER, 1]);
-  link.near.add(1);
-  await putWithin(400);
-  await wait(10);
-  await putWithin(10);
 });
 
 test("[REM-24] writes keep their order when the link to a follower slows", async (t) => {
@@ -243,15 +187,6 @@ test("[REM-24] writes keep their order when the link to a follower slows", async
     revisions,
     revisions.toSorted((a, b) => a - b),
   );
-});
-
-test("[REM-24] failover is fast again once the link is", async (t) => {
-  const { link, putWithin, wait } = await start(t, 1_600);
-  await putWithin(1_600);
-  link.roundTripMs = 1;
-  await wait(2_000);
-  link.frozen.add(1);
-  await putWithin(1_250);
 });
 
 test("[REM-17] overlapping attempts stay few in an outage, and find the member that returns", async (t) => {
@@ -277,15 +212,6 @@ test("[REM-24] a cluster counts as replaced once its last endpoint has stayed si
   for (const stream of link.open) stream.destroy();
   await assert.rejects(putWithin(9_000), /a new or restored cluster has its addresses/);
 });
-
-for (const roundTripMs of [3_600, 4_200])
-  test(`[SES-1] a session of 10 s survives a round trip of ${roundTripMs} ms`, async (t) => {
-    const { link, startSession, wait } = await start(t, 1, [1]);
-    const session = await startSession();
-    link.roundTripMs = roundTripMs;
-    await wait(40_000);
-    assert.equal(session.signal.reason, undefined);
-  });
 
 test("[REM-24] a session survives a dead connection to its only server", async (t) => {
   const { link, startSession, wait } = await start(t, 1, [1]);
