@@ -12,6 +12,7 @@ import type { CommitmentLayer } from "../contract/layer.ts";
 import { apis } from "../mechanisms/apis.ts";
 import type { Method, Target } from "../mechanisms/kit/method.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
+import { finishBeforeClose } from "../mechanisms/kit/object.ts";
 import { requireWrite } from "./access.ts";
 import { withActionLog } from "./action-log.ts";
 import type { Exchange } from "./exchange.ts";
@@ -100,7 +101,9 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     const left = waitMs > 0 ? exchange.untilGone({ waits: true }) : undefined;
     const options = left && { signal: left.signal, timeoutMs: waitMs + TIMEOUT_MS };
     const target = { commitment, name, options: options ?? {}, isTenant: on.tenant !== undefined };
-    return await method.call(target, input).catch(asShutdown).finally(left?.stop);
+    const calling = method.call(target, input).catch(asShutdown).finally(left?.stop);
+    if (method.access === "read") return await calling;
+    return await finishBeforeClose({ layer: commitment, object }, calling);
   };
   const key = method.access === "write" ? request.headers.get("idempotency-key") : null;
   const traceBytes = commitment.tracer === undefined ? 0 : traceBytesOf(input as object);

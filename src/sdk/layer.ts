@@ -43,8 +43,8 @@ export interface LayerOptions {
 /** A commitment layer with the lifecycle methods that its connection needs. */
 export interface OwnedLayer extends CommitmentLayer {
   /**
-   * Refuses new calls, waits for running callbacks, and ends the session. Later calls throw CLOSED
-   * with `because` in the message.
+   * Aborts `closing`, waits for running callbacks and earlier writes, and ends the session. The
+   * reason of `closing` is CLOSED, with `because` in its message.
    */
   close(because: string | undefined): Promise<void>;
 }
@@ -171,7 +171,7 @@ function trackCallbacks(clock: Clock): Callbacks {
       onNone = () => drained.abort();
       if (running.size > 0) await sleep(clock, CALLBACKS_END_MS, drained.signal);
       drained.abort();
-      return Array.from(running, ({ what }) => what);
+      return Array.from(new Set(Array.from(running, ({ what }) => what)));
     },
   };
 }

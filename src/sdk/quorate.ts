@@ -152,6 +152,8 @@ import type {
 import { loadExplain } from "./load-explain.ts";
 import { commitmentLayer, type OwnedLayer, type LayerOptions } from "./layer.ts";
 import { states, type ConnectionState } from "./states.ts";
+import { trackWrites } from "./writes.ts";
+import { finishBeforeClose } from "../mechanisms/kit/object.ts";
 import { NAMESPACES, nameText, prefixOf, type Name } from "../mechanisms/kit/name.ts";
 import type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
 import type { HasSchema } from "../mechanisms/kit/typed-values.ts";
@@ -171,7 +173,7 @@ export class Primitives implements OnCommitment {
 
   /** Returns a lock, which has one holder at a time. Waiters acquire it in arrival order. */
   lock(name: Name, options?: LockOptions): LockHandle {
-    return lock(this, name, options);
+    return trackWrites(this, "lock", lock(this, name, options));
   }
   /**
    * Returns a handle that acquires several locks, all or nothing. Each name refers to the same lock
@@ -179,19 +181,19 @@ export class Primitives implements OnCommitment {
    * one holder has blocked it for about a second.
    */
   locks(names: readonly Name[], options?: LocksOptions): LocksHandle {
-    return locks(this, names, options);
+    return trackWrites(this, "locks", locks(this, names, options));
   }
   /** Returns a read-write lock, which allows many readers or one writer. */
   rwlock(name: Name, options?: RwLockOptions): RwLockHandle {
-    return rwlock(this, name, options);
+    return trackWrites(this, "rwlock", rwlock(this, name, options));
   }
   /** Returns a semaphore, which grants a limited number of permits in arrival order. */
   semaphore(name: Name, options: SemaphoreOptions): SemaphoreHandle {
-    return semaphore(this, name, options);
+    return trackWrites(this, "semaphore", semaphore(this, name, options));
   }
   /** Returns an election, which has at most one leader at a time. */
   election(name: Name, options?: ElectionOptions): ElectionHandle {
-    return election(this, name, options);
+    return trackWrites(this, "election", election(this, name, options));
   }
   /**
    * Describes every object called `name`, including its holders, its waiters and its stored state.
@@ -230,11 +232,11 @@ export class Primitives implements OnCommitment {
    * holders from any process. It has no options.
    */
   guard(name: Name, options?: Readonly<Record<string, never>>): GuardHandle {
-    return storedGuard(this, name, options);
+    return trackWrites(this, "guard", storedGuard(this, name, options));
   }
   /** Returns a countdown latch, which releases all waiters when its count reaches zero. */
   latch(name: Name, options: LatchOptions): LatchHandle {
-    return latch(this, name, options);
+    return trackWrites(this, "latch", latch(this, name, options));
   }
   /** Returns a reusable barrier, which blocks each party until all parties have arrived. */
   barrier(name: Name, options: BarrierOptions): BarrierHandle {
@@ -249,18 +251,18 @@ export class Primitives implements OnCommitment {
    * rate and the number of visitors inside.
    */
   waitingRoom(name: Name, options: WaitingRoomOptions): WaitingRoomHandle {
-    return waitingRoom(this, name, options);
+    return trackWrites(this, "waitingRoom", waitingRoom(this, name, options));
   }
   /**
    * Returns a dispatcher, which offers a job to one candidate at a time until one accepts. `T` is
    * the payload type.
    */
   dispatch<T = unknown>(name: Name, options?: DispatchOptions): DispatchHandle<T> {
-    return dispatch(this, name, options);
+    return trackWrites(this, "dispatch", dispatch(this, name, options));
   }
   /** Direct access to keys and values: `get`, `put`, `delete`, `range` and `watch`. */
   get kv(): Kv {
-    return kv(this);
+    return trackWrites(this, "kv", kv(this));
   }
   /**
    * Reads and writes several keys of `kv` in one serializable step. Calls `work` again after a
@@ -276,20 +278,21 @@ export class Primitives implements OnCommitment {
     work: (tx: Transaction) => T | Promise<T>,
     options?: TransactOptions,
   ): Promise<Transacted<T>> {
-    return transact(this, work, options);
+    const on = { layer: this.commitment, object: "transact" };
+    return finishBeforeClose(on, transact(this, work, options));
   }
   /**
    * Returns a coordinator of two-phase commit, which changes several databases or services, all or
    * none. You can omit `options` if you only inspect its transactions.
    */
   twoPhase<P extends Participants>(name: Name, options?: TwoPhaseOptions<P>): TwoPhaseHandle<P> {
-    return twoPhase(this, name, options);
+    return trackWrites(this, "twoPhase", twoPhase(this, name, options));
   }
   /**
    * Returns a handle that runs work once per idempotency key. Repeated calls get the stored result.
    */
   once(name: Name, options: OnceOptions): OnceHandle {
-    return once(this, name, options);
+    return trackWrites(this, "once", once(this, name, options));
   }
   /**
    * Returns an outbox, which sends each published message at least once. You can publish inside
@@ -305,11 +308,11 @@ export class Primitives implements OnCommitment {
   ): OutboxHandle<In, Out>;
   outbox<T = unknown>(name: Name, options?: OutboxOptions<JsonOf<T>>): OutboxHandle<T, JsonOf<T>>;
   outbox(given: OutboxDefinition | Name, options?: OutboxOptions<unknown>): OutboxHandle {
-    return outbox(this, given as Name, options);
+    return trackWrites(this, "outbox", outbox(this, given as Name, options));
   }
   /** Returns an inbox, which applies each message once, inside your database transaction. */
   inbox(name: Name, options?: InboxOptions): InboxHandle {
-    return inbox(this, name, options);
+    return trackWrites(this, "inbox", inbox(this, name, options));
   }
   /** Returns a saga, which runs steps in other systems and undoes them if a run cannot finish. */
   saga<In, Out, S extends NamedSchemas, Results extends NamedSchemas>(
@@ -326,21 +329,21 @@ export class Primitives implements OnCommitment {
     options?: SagaOptionsFor<T, Results, Signals>,
   ): SagaHandle<T, JsonOf<T>, SchemasOf<Signals>, SchemasOf<Results>>;
   saga(given: SagaDefinition | Name, options?: SagaOptions): SagaHandle {
-    return saga(this, given, options);
+    return trackWrites(this, "saga", saga(this, given, options));
   }
   /** Returns a guard for a receiver of saga steps. It refuses a step that arrives after its compensation. */
   sagaGuard<T = unknown>(name: Name, options: SagaGuardOptions): SagaGuardHandle<T> {
-    return sagaGuard(this, name, options);
+    return trackWrites(this, "sagaGuard", sagaGuard(this, name, options));
   }
   /** Returns an exact counter that all processes share, with optional bounds. */
   counter(name: Name, options?: CounterOptions): CounterHandle {
-    return counter(this, name, options);
+    return trackWrites(this, "counter", counter(this, name, options));
   }
   /** Returns a job that aggregates a topic by key and time. To run it, pass its definition. */
   windows<Value, T>(job: WindowsDefinition<Value, T> | Name): WindowsHandle;
   windows<T>(name: Name, options: WindowsOptions<T, AggregatesByName<T>>): WindowsHandle;
   windows(given: unknown, options?: unknown): WindowsHandle {
-    return windows(this, given as Name, options as never);
+    return trackWrites(this, "windows", windows(this, given as Name, options as never));
   }
   /** Returns a config: a JSON document with compare-and-set, a history and a live value. */
   config<In, Out>(definition: ConfigDefinition<In, Out>): ConfigHandle<In, Out>;
@@ -348,7 +351,7 @@ export class Primitives implements OnCommitment {
   config<T>(name: Name, options: { readonly default: T }): ConfigHandle<T, JsonOf<T>>;
   config(name: Name): ConfigHandle;
   config(given: ConfigDefinition | Name, options?: ConfigOptions<unknown>): ConfigHandle {
-    return config(this, given as Name, options);
+    return trackWrites(this, "config", config(this, given as Name, options));
   }
   /** Returns a registry: the live instances of a service, with their metadata and health. */
   registry<In, Out>(definition: RegistryDefinition<In, Out>): RegistryHandle<In, Out>;
@@ -361,37 +364,37 @@ export class Primitives implements OnCommitment {
   ): RegistryHandle<In, Out>;
   registry<T = unknown>(name: Name): RegistryHandle<T, JsonOf<T>>;
   registry(given: RegistryDefinition | Name, options?: RegistryOptions): RegistryHandle {
-    return registry(this, given as Name, options);
+    return trackWrites(this, "registry", registry(this, given as Name, options));
   }
   /**
    * Returns a sequence without gaps, which issues each number to one key. `T` is the type of the
    * data that is stored with a number.
    */
   sequence<T = unknown>(name: Name, options?: SequenceOptions): SequenceHandle<T> {
-    return sequence(this, name, options);
+    return trackWrites(this, "sequence", sequence(this, name, options));
   }
   /** Returns a fast sequence of unique numbers. It has gaps, because processes reserve blocks. */
   blockSequence(name: Name, options?: BlockSequenceOptions): BlockSequenceHandle {
-    return blockSequence(this, name, options);
+    return trackWrites(this, "blockSequence", blockSequence(this, name, options));
   }
   /** Returns a source of unique 64-bit ids that sort by time. It leases its machine id. */
   snowflake(name: Name, options?: SnowflakeOptions): SnowflakeHandle {
-    return leasedSnowflake(this, name, options);
+    return trackWrites(this, "snowflake", leasedSnowflake(this, name, options));
   }
   /** Returns a rate limit that all processes share. */
   limit(name: Name, options: LimitOptions): LimitHandle {
-    return limit(this, name, options);
+    return trackWrites(this, "limit", limit(this, name, options));
   }
   /**
    * Returns a schedule, which runs work at planned times. One process executes each run. You can
    * omit `options` if you only inspect or manage an existing schedule.
    */
   schedule(name: Name, options?: ScheduleOptions): ScheduleHandle {
-    return schedule(this, name, options);
+    return trackWrites(this, "schedule", schedule(this, name, options));
   }
   /** Returns a group, whose members share partitions. Each partition has at most one owner. */
   group(given: GroupDefinition | Name, options?: GroupOptions): GroupHandle {
-    return group(this, given, options);
+    return trackWrites(this, "group", group(this, given, options));
   }
   /**
    * Returns a shard map, which divides keys into ranges with one owner each. You can omit `options`
@@ -400,7 +403,7 @@ export class Primitives implements OnCommitment {
   shards(definition: ShardsDefinition): ShardsHandle;
   shards(name: Name, options?: ShardsOptions): ShardsHandle;
   shards(given: ShardsDefinition | Name, options?: ShardsOptions): ShardsHandle {
-    return shards(this, given, options);
+    return trackWrites(this, "shards", shards(this, given, options));
   }
   /**
    * Returns an inventory of units, such as seats or tickets. A unit can be held until a deadline
@@ -409,7 +412,7 @@ export class Primitives implements OnCommitment {
   inventory(definition: InventoryDefinition): InventoryHandle;
   inventory(name: Name, options?: InventoryOptions): InventoryHandle;
   inventory(given: InventoryDefinition | Name, options?: InventoryOptions): InventoryHandle {
-    return inventory(this, given as Name, options);
+    return trackWrites(this, "inventory", inventory(this, given as Name, options));
   }
   /** Returns a topic: a log of events, ordered within partitions, that many readers can replay. */
   topic<In, Out>(definition: TopicDefinition<In, Out>): TopicHandle<In, Out>;
@@ -422,11 +425,11 @@ export class Primitives implements OnCommitment {
   ): TopicHandle<In, Out>;
   topic<T = unknown>(name: Name, options?: TopicOptions<JsonOf<T>>): TopicHandle<T, JsonOf<T>>;
   topic(given: TopicDefinition | Name, options?: TopicOptions<unknown>): TopicHandle {
-    return topic(this, given as Name, options);
+    return trackWrites(this, "topic", topic(this, given as Name, options));
   }
   /** Returns a document: an ordered log of binary updates with a snapshot, for editing together. */
   document(name: Name): DocumentHandle {
-    return document(this, name);
+    return trackWrites(this, "document", document(this, name));
   }
   /** Returns a job queue. Any process can add jobs, and workers run each job at least once. */
   queue<In, Out, ResultIn, ResultOut>(
@@ -443,7 +446,7 @@ export class Primitives implements OnCommitment {
     options?: QueueOptionsFor<T, Result>,
   ): QueueHandle<T, JsonOf<T>, Result, JsonOf<Result>>;
   queue(given: QueueDefinition | Name, options?: QueueOptions<unknown>): QueueHandle {
-    return queue(this, given, options);
+    return trackWrites(this, "queue", queue(this, given, options));
   }
   /**
    * Returns the primitives under a separate key prefix. The namespace shares this connection and
@@ -487,13 +490,14 @@ export class Quorate extends Primitives implements AsyncDisposable {
   }
 
   /**
-   * Closes the connection. Aborts the signals of running callbacks with SHUTDOWN, and waits up to
-   * 25 s for the callbacks to end. It also waits for earlier calls that take or end a claim, such
-   * as `claim`, `complete`, `finish`, `ack` and `confirm`. Then releases all holds and disconnects.
-   * Do not await `close` inside such a callback, because the callback would wait for itself.
+   * Closes the connection. Aborts the signals of running callbacks with SHUTDOWN, and ends the calls
+   * that wait, such as `acquire` and `result`. Then waits up to 25 s for the callbacks, and for every
+   * earlier call that writes, such as `add`, `publish` and `complete`. Finally releases all holds
+   * and disconnects. Do not await `close` inside a callback, because it would wait for itself.
    *
-   * Later calls fail with CLOSED. The message includes `because`, which defaults to the source
-   * location of this call.
+   * It waits neither for reads nor for later calls, so those can fail with CLOSED. Once it has
+   * returned, every call does. The message includes `because`, which defaults to the source location
+   * of this call.
    *
    * Idempotent. Rejects only if the backend reports an error about its data directory.
    */

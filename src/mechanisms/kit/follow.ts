@@ -215,7 +215,14 @@ export async function* pollChanges<T>(
   fingerprint: (found: T) => string,
 ): AsyncGenerator<T, void> {
   const isAborted = (): boolean => signal?.aborted === true;
-  for (let last: string | undefined; !isAborted(); await sleep(on.layer.clock, POLL_MS, signal)) {
+  const { clock, closing } = on.layer;
+  const pause = async (): Promise<void> => {
+    const stopping = on.layer.anySignal([signal, closing]);
+    await sleep(clock, POLL_MS, stopping.signal);
+    stopping.stop();
+    if (closing.aborted && !isAborted()) throw closing.reason;
+  };
+  for (let last: string | undefined; !isAborted(); await pause()) {
     const canRetry = (error: unknown): boolean => last !== undefined && isTemporary(error);
     const found = await retry(on.layer, read, { canRetry, signal, ...POLL_BACKOFF }).catch(
       (error: unknown) => {

@@ -367,12 +367,12 @@ export function requireGuarantee<L extends Pick<CommitmentLayer, "keyspace" | "a
   });
 }
 
-/** Makes `close()` wait for a call that takes or ends a claim. Otherwise work could wait or run again. */
+/** Makes `close()` wait for a call of the user that writes. */
 export function finishBeforeClose<T>(
   on: Pick<PrimitiveObject, "layer" | "object">,
-  reporting: Promise<T>,
+  writing: Promise<T>,
 ): Promise<T> {
   // Otherwise callers that keep making calls would keep the connection open.
-  if (on.layer.closing.aborted) return reporting;
-  return reporting.finally(on.layer.trackCallback(`a call of ${on.object}`));
+  if (on.layer.closing.aborted) return writing;
+  return writing.finally(on.layer.trackCallback(`a call of ${on.object}`));
 }

@@ -7,7 +7,7 @@ import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { finishBeforeClose, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import * as is from "../../kit/schema.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import { type Placement, profileOf } from "./member.ts";
@@ -98,16 +98,10 @@ export function groupLeases(on: PrimitiveObject, count: Partitioning["count"]): 
       const { ttlMs, label, signal, timeoutMs } = options;
       if (label !== undefined) requireId(on, "label", label);
       const own = profileOf(on, options, ttlMs);
-      const join = async (): Promise<GroupLease> => {
-        const partitions = await count({ signal, timeoutMs });
-        const profile = { ...own, who: label ?? own.who, partitions };
-        const id = id63(on.layer.entropy).toString(16);
-        return (await run(
-          { id, intent: "join", profile, ended: [], ttlMs },
-          options,
-        )) as GroupLease;
-      };
-      return await finishBeforeClose(on, join());
+      const partitions = await count({ signal, timeoutMs });
+      const profile = { ...own, who: label ?? own.who, partitions };
+      const id = id63(on.layer.entropy).toString(16);
+      return (await run({ id, intent: "join", profile, ended: [], ttlMs }, options)) as GroupLease;
     },
     extendLease: async (id, ttlMs, options = {}) => {
       requireCallOptions(on.object, options, { released: true });
@@ -122,8 +116,7 @@ export function groupLeases(on: PrimitiveObject, count: Partitioning["count"]): 
     },
     releaseLease: async (id, options = {}) => {
       requireCallOptions(on.object, options, {});
-      const leaving = run({ id, intent: "leave", ended: [], ttlMs: 1 }, options);
-      const result = await finishBeforeClose(on, leaving);
+      const result = await run({ id, intent: "leave", ended: [], ttlMs: 1 }, options);
       return result.ok ? { ok: true } : result;
     },
   };

@@ -7,7 +7,6 @@
  * - I2 A call that has waited leaves the idle workers before it ends, and passes on its wake-up.
  * - I3 No step waits for a long backlog of staged calls, during which claims would expire.
  * - I4 An outcome waits briefly for the extensions of its claim that carry progress or logs.
- * - I5 `close()` waits for a request for jobs, and for an outcome that has begun.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/ports/clock.ts";
@@ -21,12 +20,7 @@ import { attemptMs, CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText, shortStack } from "../../kit/error-text.ts";
 import { waitForKey } from "../../kit/follow.ts";
-import {
-  finishBeforeClose,
-  type PrimitiveObject,
-  type Refused,
-  waitForStaged,
-} from "../../kit/object.ts";
+import { type PrimitiveObject, type Refused, waitForStaged } from "../../kit/object.ts";
 import { waitBounded } from "../../kit/retry-release.ts";
 import {
   asIndefinite,
@@ -131,17 +125,14 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
           if (on.layer.keyspace.sql !== undefined) await this.#awaitStaged({ signal, timeoutMs });
           return await this.#take({ ...step, waits }, Math.min(takeMs, time.requestTimeoutMs));
         };
-        const takeOrRelease = async (): Promise<[Taken, (readonly JobClaim<T>[])?]> => {
-          const taken = await retryWhileWaiting(on, time, signal, take);
-          mayBeIdle = taken.pauseMs !== undefined;
-          warnOfOtherPolicy(on, step.policy, taken.policy);
-          const jobs = await this.#accept(taken);
-          if (!isStopped()) return [taken, jobs];
+        const taken = await retryWhileWaiting(on, time, signal, take);
+        mayBeIdle = taken.pauseMs !== undefined;
+        warnOfOtherPolicy(on, step.policy, taken.policy);
+        const jobs = await this.#accept(taken);
+        if (isStopped()) {
           await this.#releaseAll(jobs);
-          return [taken];
-        };
-        const [taken, jobs] = await finishBeforeClose(on, takeOrRelease());
-        if (jobs === undefined) break;
+          break;
+        }
         if (jobs.length > 0 || (!waits && !searchesOn(taken))) return { ok: true, jobs };
         if (taken.pauseMs !== undefined)
           await this.#sleep(step.waiter, Math.min(taken.pauseMs, time.waitMs), signal);
@@ -193,11 +184,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     return `${this.#on.layer.prefix}\n${this.#on.prefix}\n${claimId}`;
   }
 
-  complete(claimId: string, options: CompleteOptions = {}): Promise<Settled> {
-    return finishBeforeClose(this.#on, this.#complete(claimId, options));
-  }
-
-  async #complete(claimId: string, options: CompleteOptions): Promise<Settled> {
+  async complete(claimId: string, options: CompleteOptions = {}): Promise<Settled> {
     requireCallOptions(this.#on.object, options, { result: true });
     const stored = await storedResult("result", this.#definition.result, options.result);
     if ("problem" in stored) {
@@ -233,12 +220,12 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const retry =
       (final ?? at ?? delayMs) === undefined ? {} : { final, retryAtMs, retryAfterMs: delayMs };
     const outcome = { ...failureOf(error), stack: stack && errorText(stack), ...retry };
-    return await finishBeforeClose(on, this.#report(claimId, outcome, options));
+    return await this.#report(claimId, outcome, options);
   }
 
   async release(claimId: string, options: CallOptions = {}): Promise<Settled> {
     requireCallOptions(this.#on.object, options, {});
-    return await finishBeforeClose(this.#on, this.#report(claimId, { is: "release" }, options));
+    return await this.#report(claimId, { is: "release" }, options);
   }
 
   #claimStep(options: ClaimOptions): ClaimStep {

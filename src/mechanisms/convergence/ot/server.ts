@@ -21,7 +21,12 @@ import { sizeOf } from "../../../structures/convergence/ot/client.ts";
 import { apply, isText, transform } from "../../../structures/convergence/ot/text.ts";
 import { warn } from "../../kit/warn.ts";
 import type { Name } from "../../kit/name.ts";
-import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import {
+  finishBeforeClose,
+  objectOf,
+  type PrimitiveObject,
+  type Refused,
+} from "../../kit/object.ts";
 import { epochOf } from "../../../contract/epoch.ts";
 import { document } from "../document/document.ts";
 import type { DocumentHandle, LoadedDocument } from "../document/handle.ts";
@@ -109,7 +114,11 @@ export class OtServer {
    * error it is safe to submit again. Throws INVALID or TOO_LARGE (definite) for a bad submission.
    * Cost: one round trip and flush, and two more round trips if another server has appended.
    */
-  async submit(submission: ot.OtSubmission, options: CallOptions = {}): Promise<OtSubmitted> {
+  submit(submission: ot.OtSubmission, options: CallOptions = {}): Promise<OtSubmitted> {
+    return finishBeforeClose(this.#on, this.#submit(submission, options));
+  }
+
+  async #submit(submission: ot.OtSubmission, options: CallOptions): Promise<OtSubmitted> {
     const { object, layer } = this.#on;
     requireCallOptions(object, options, {});
     const entry = toEntry(submission);

@@ -18,7 +18,7 @@ import { keepingAlive } from "../../kit/follow.ts";
 import { latestOf } from "../../kit/latest.ts";
 import { type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
-import { finishBeforeClose, type Refused, requireGuarantee } from "../../kit/object.ts";
+import { type Refused, requireGuarantee } from "../../kit/object.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { readDefinition, type RegistryDefinition, type RegistryOptions } from "./definition.ts";
@@ -160,8 +160,7 @@ export function registry(
     },
     releaseLease: async (address, call) => {
       requireId(stored, "address", address);
-      const leaving = stored.run(leave, { prefix, address }, call);
-      const existed = await finishBeforeClose(stored, leaving);
+      const existed = await stored.run(leave, { prefix, address }, call);
       return deleteResult(`member ${address} with a deadline in ${object}`, existed);
     },
     list: (listing = {}) =>

@@ -12,7 +12,7 @@ import { deferCall, type JoinedTransaction } from "../../../contract/sql.ts";
 import { requireId } from "../../kit/arguments.ts";
 import { inCallOrder } from "../../kit/call-order.ts";
 import { traceSend } from "../../kit/diagnostics.ts";
-import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
+import { finishBeforeClose, type PrimitiveObject, withObjectName } from "../../kit/object.ts";
 import type { TxOptions } from "../../kit/sql-transaction.ts";
 import { type TopicDefinition, topicRefOf } from "./definition.ts";
 import { joinEvents, prepareEvent, type EventRouting } from "./events.ts";
@@ -136,8 +136,10 @@ export class Producer {
     return {
       name,
       epoch,
-      publish: (payload, call) => named.publish(payload, call) as Promise<Published>,
-      publishMany: (events, call) => named.publishMany(events, call) as Promise<Published[]>,
+      publish: (payload, call) =>
+        finishBeforeClose(on, named.publish(payload, call)) as Promise<Published>,
+      publishMany: (events, call) =>
+        finishBeforeClose(on, named.publishMany(events, call)) as Promise<Published[]>,
     };
   }
 

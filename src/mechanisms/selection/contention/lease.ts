@@ -28,7 +28,7 @@ import { LEASE_TTL_MS_MAX } from "../../../contract/validate.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { limitWait } from "../../kit/follow.ts";
-import { asUrgent, attachObjectName, finishBeforeClose, type Refused } from "../../kit/object.ts";
+import { asUrgent, attachObjectName, type Refused } from "../../kit/object.ts";
 import { undoLateRequest, waitBounded } from "../../kit/retry-release.ts";
 import {
   asIndefinite,
@@ -202,8 +202,7 @@ async function releaseLease(
 ): Promise<ReleaseLeaseResult> {
   requireCallOptions(on.object, options, {});
   // The id comes from a grant, so this request cannot pass the join of its lease.
-  const leaving = ticketOf(on, id).leave("lease", asUrgent(options));
-  const { left } = await finishBeforeClose(on, leaving);
+  const { left } = await ticketOf(on, id).leave("lease", asUrgent(options));
   return left ? { ok: true } : notFound(id);
 }
 

@@ -15,13 +15,7 @@ import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, explanationOf } from "../../kit/explanation.ts";
 import { keepingAlive, follow, type WaitOptions } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import {
-  finishBeforeClose,
-  objectOf,
-  type Kind,
-  type PrimitiveObject,
-  type Refused,
-} from "../../kit/object.ts";
+import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import type { Accepted } from "../../kit/results.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
@@ -187,8 +181,8 @@ export function dispatch<T = unknown>(
     name: object.name,
     offer: (job, call) => offer(object, job, call, keepMs),
     cancel: async (job, call) => {
-      const sending = send(object, { do: "cancel", prefix, job, keepMs }, call);
-      const { ok, duplicate, job: found } = await finishBeforeClose(object, sending);
+      const step = { do: "cancel", prefix, job, keepMs } as const;
+      const { ok, duplicate, job: found } = await send(object, step, call);
       const taker = found?.taker;
       return ok
         ? { ok, duplicate, taker }

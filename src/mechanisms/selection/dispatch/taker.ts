@@ -140,8 +140,7 @@ async function sendResponse(
   requireId(on, "the taker", taker);
   if (offerId !== undefined) requireId(on, "offerId", offerId);
   const step = { do: action, prefix: on.prefix, job, taker, offerId, holdMs };
-  const sending = send(on.urgent, step, call);
-  const reply = await (action === "extend" ? sending : finishBeforeClose(on, sending));
+  const reply = await finishBeforeClose(on, send(on.urgent, step, call));
   if (!reply.ok || reply.job === undefined) return refusalOf(step, reply);
   return { ok: true, duplicate: reply.duplicate, job: reply.job };
 }

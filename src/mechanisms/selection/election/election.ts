@@ -20,7 +20,7 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { followRange, keepingAlive } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import { type Kind, runProcedure } from "../../kit/object.ts";
+import { finishBeforeClose, type Kind, runProcedure } from "../../kit/object.ts";
 import { asIndefinite, isTemporary } from "../../kit/retry-waiting.ts";
 import { Held, isCausedByAbort } from "../../kit/session-hold.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
@@ -183,7 +183,7 @@ function leadership(on: LockObject, held: HeldExclusive): Leadership {
       held.assertHeld();
       const raw = on.etcdName;
       const args = { key: held.key, created: held.created, value: raw ? utf8(value) : value, raw };
-      const { result } = await runProcedure(on, proclaim, args, options);
+      const { result } = await finishBeforeClose(on, runProcedure(on, proclaim, args, options));
       if (!result.done) throw await HeldExclusive.lose(held);
     },
     resign: () => held.release(),

@@ -16,7 +16,7 @@ import { randomId } from "../../../base/ports/entropy.ts";
 import { requireId } from "../../kit/arguments.ts";
 import { keepingAlive } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import { finishBeforeClose, objectOf, type Kind, type PrimitiveObject } from "../../kit/object.ts";
+import { objectOf, type Kind, type PrimitiveObject } from "../../kit/object.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
@@ -32,12 +32,7 @@ import {
 import type * as Api from "./handle.ts";
 import { holdRecord, UNITS_MAX, type Units } from "./layout.ts";
 import { followUnits, summaryOf, unitExplanationOf, unitStateOf } from "./observe.ts";
-import {
-  type ConfirmStep,
-  type HoldStep,
-  type Reply,
-  type Step,
-} from "./procedures.ts";
+import type { ConfirmStep, HoldStep, Reply, Step } from "./procedures.ts";
 import { endResultOf, expectReply, holdOf, resultOf, stockResultOf } from "./results.ts";
 
 export const INVENTORY: Kind = {
@@ -124,8 +119,7 @@ class Inventory implements Api.InventoryHandle {
       keepMs: this.#definition.keepMs,
       perCustomer: this.#definition.perCustomer,
     };
-    const holding = finishBeforeClose(on, holdOrWait(on, step, options));
-    const reply = expectReply(await holding, "short", "done", "same");
+    const reply = expectReply(await holdOrWait(on, step, options), "short", "done", "same");
     if (reply.is === "same")
       return { ok: true, duplicate: true, note: DUPLICATE_NOTE, ...holdOf(reply.hold) };
     if (reply.is !== "short") return { ok: true, duplicate: false, ...holdOf(reply.hold) };
@@ -160,21 +154,20 @@ class Inventory implements Api.InventoryHandle {
       retake: onExpired === "retake",
       perCustomer: this.#definition.perCustomer,
     };
-    const sending = (tx === undefined ? send : confirmInTransaction)(on.urgent, step, options);
-    const reply = await finishBeforeClose(on, sending);
+    const reply = await (tx === undefined ? send : confirmInTransaction)(on.urgent, step, options);
     return resultOf(id, reply, "held", { duplicate: reply.is === "same" });
   }
 
   async void(id: string, options?: CallOptions): Promise<Api.Voided> {
     requireCallOptions(this.#on.object, options, {});
-    const sending = send(this.#on.urgent, { do: "void", id: this.#parseHoldId(id) }, options);
-    return endResultOf(id, await finishBeforeClose(this.#on, sending), "held", "voided");
+    const reply = await send(this.#on.urgent, { do: "void", id: this.#parseHoldId(id) }, options);
+    return endResultOf(id, reply, "held", "voided");
   }
 
   async restock(id: string, options?: CallOptions): Promise<Api.Restocked> {
     requireCallOptions(this.#on.object, options, {});
-    const sending = send(this.#on, { do: "restock", id: this.#parseHoldId(id) }, options);
-    return endResultOf(id, await finishBeforeClose(this.#on, sending), "sold", "restocked");
+    const reply = await send(this.#on, { do: "restock", id: this.#parseHoldId(id) }, options);
+    return endResultOf(id, reply, "sold", "restocked");
   }
 
   async get(id: string, options?: CallOptions): Promise<Api.Hold | undefined> {

@@ -11,13 +11,7 @@ import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, explanationOf, formatDuration } from "../../kit/explanation.ts";
 import type { Name } from "../../kit/name.ts";
-import {
-  finishBeforeClose,
-  objectOf,
-  type Kind,
-  type PrimitiveObject,
-  type Refused,
-} from "../../kit/object.ts";
+import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { parseRate, RATE_REMEDY, type Rate } from "../../kit/rate.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
@@ -201,7 +195,7 @@ export function waitingRoom(
       };
     },
     leave: async (visitor, call) => {
-      const { is } = await finishBeforeClose(object, step("leave", visitor, call));
+      const { is } = await step("leave", visitor, call);
       return deleteResult(`visitor ${visitor}`, is === "left");
     },
     explain,

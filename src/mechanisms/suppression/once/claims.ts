@@ -8,7 +8,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
-import { finishBeforeClose, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import type { Accepted } from "../../kit/results.ts";
 import { type BeginOptions, claimKey, newClaim, type OnceRefusal } from "./begin.ts";
 import { sendStep } from "./beside-transactions.ts";
@@ -69,8 +69,7 @@ export function claimMethods(on: PrimitiveObject, policy: OnceOptions): OnceClai
     begin: async (name, options = {}) => {
       requireCallOptions(on.object, options, { payload: true, waitMs: true });
       const wanted = newClaim(on, policy, name, options);
-      // `close()` waits for this call. Otherwise the caller might never get the id of a stored claim.
-      const claimed = await claimKey(on, wanted).finally(on.layer.trackCallback(on.object));
+      const claimed = await claimKey(on, wanted);
       if ("ok" in claimed) return claimed;
       const { effectKey, attempt, until } = claimed;
       const claimId = `${wanted.step.claim}:${boundedKey(name, on.layer.sha256)}`;
@@ -119,8 +118,7 @@ async function send<Fields>(
     throw on.invalid(`claimId is ${formatValue(claimId).slice(0, 80)}`, remedy);
   }
   const key = recordKey(on, name);
-  const sending = sendStep(on, { key, claim, ...step }, claimMs, options);
-  const reply = await (step.do === "extend" ? sending : finishBeforeClose(on, sending));
+  const reply = await sendStep(on, { key, claim, ...step }, claimMs, options);
   if (reply.is === "applied") return { ok: true, ...fieldsOf(reply) };
   return { ok: false, reason: "lost", why: `${name} is no longer held by this claim` };
 }

@@ -211,7 +211,7 @@ export async function ackPosition(
   requirePosition(on, position);
   const fence = { prefix: on.prefix, group, partition, token, generation };
   const step = { do: "ack", ...fence, position: position + 1 } as const;
-  const reply = await finishBeforeClose(on, on.urgent.step(consume, step, { signal, timeoutMs }));
+  const reply = await on.urgent.step(consume, step, { signal, timeoutMs });
   if (reply === "not-found") return notFound(`event ${position} in partition ${partition}`);
   return typeof reply === "string"
     ? fenceRefusal(reply)

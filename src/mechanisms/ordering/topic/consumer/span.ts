@@ -11,7 +11,7 @@
 import { fail, QuorateError } from "../../../../base/errors.ts";
 import { retry } from "../../../../base/ports/backoff.ts";
 import { requireCallback, requireCallOptions } from "../../../../contract/call-options.ts";
-import type { PrimitiveObject } from "../../../kit/object.ts";
+import { finishBeforeClose, type PrimitiveObject } from "../../../kit/object.ts";
 import type { TopicEvent } from "../events.ts";
 import type {
   EventTransacted,
@@ -78,7 +78,7 @@ export class Span {
       };
       const result = this.ended?.then(run) ?? run();
       this.ended = result.catch(() => {});
-      return await result;
+      return await finishBeforeClose(on, result);
     };
   }
 

@@ -7,7 +7,7 @@ import { memoryStorage } from "../../support/memory-storage.ts";
 
 for (const outcome of ["complete", "fail", "release"] as const)
   for (const logs of [undefined, ["line"]])
-    test(`[QUE-111] close waits for ${outcome}${logs ? " behind an extension" : ""}`, async () => {
+    test(`[API-30] close waits for ${outcome}${logs ? " behind an extension" : ""}`, async () => {
       const storage = memoryStorage();
       await using other = await connect(storageBackend(storage));
       const q = await connect(storageBackend(storage));
@@ -25,7 +25,7 @@ for (const outcome of ["complete", "fail", "release"] as const)
     });
 
 for (const outcome of ["finish", "fail", "forget"] as const)
-  test(`[ONC-23] close waits for ${outcome}`, async () => {
+  test(`[API-30] close waits for ${outcome}`, async () => {
     const q = await connect(storageBackend(memoryStorage()));
     const keys = q.once("o", { keepMs: 600_000, onUnknown: "rerun" });
     const begun = await keys.begin("k");
@@ -54,7 +54,7 @@ test("[QUE-111] close waits for a request for jobs, and releases what it gets", 
   assert.equal((await other.queue("q").get("a"))?.state, "ready");
 });
 
-test("close waits for releaseLease", async () => {
+test("[API-30] close waits for releaseLease", async () => {
   const q = await connect(storageBackend(memoryStorage()));
   const lease = await q.lock("l").lease({ ttlMs: 60_000 });
   assert.ok(lease.ok);
@@ -62,7 +62,7 @@ test("close waits for releaseLease", async () => {
   assert.equal(released.ok, true);
 });
 
-test("close waits for releaseLease of a group", async () => {
+test("[API-30] close waits for releaseLease of a group", async () => {
   const q = await connect(storageBackend(memoryStorage()));
   const pollers = q.group("g", { partitions: 1 });
   const { id } = await pollers.lease({ ttlMs: 60_000 });
@@ -70,7 +70,7 @@ test("close waits for releaseLease of a group", async () => {
   assert.equal(released.ok, true);
 });
 
-test("close waits for lease of a group", async () => {
+test("[API-30] close waits for lease of a group", async () => {
   const q = await connect(storageBackend(memoryStorage()));
   const leasing = q.group("g", { partitions: 1 }).lease({ ttlMs: 60_000 });
   const [lease] = await Promise.all([leasing, q.close()]);
@@ -78,7 +78,7 @@ test("close waits for lease of a group", async () => {
 });
 
 for (const call of ["hold", "restock"] as const)
-  test(`close waits for ${call} of an inventory`, async () => {
+  test(`[API-30] close waits for ${call} of an inventory`, async () => {
     const q = await connect(storageBackend(memoryStorage()));
     const seats = q.inventory("i");
     await seats.stock(2);
@@ -90,7 +90,7 @@ for (const call of ["hold", "restock"] as const)
     assert.equal(result.ok, true);
   });
 
-test("close ends a hold that waits for stock", async () => {
+test("[API-30] close ends a hold that waits for stock", async () => {
   const q = await connect(storageBackend(memoryStorage()));
   const seats = q.inventory("i");
   await seats.stock(1);
@@ -102,20 +102,20 @@ test("close ends a hold that waits for stock", async () => {
   assert.ok(hasEnded);
 });
 
-test("close waits for cancel of a dispatched job", async () => {
+test("[API-30] close waits for cancel of a dispatched job", async () => {
   const q = await connect(storageBackend(memoryStorage()));
   const [cancelled] = await Promise.all([q.dispatch("d").cancel("ride"), q.close()]);
   assert.equal(cancelled.ok, true);
 });
 
-test("close waits for releaseLease of a registry", async () => {
+test("[API-30] close waits for releaseLease of a registry", async () => {
   const q = await connect(storageBackend(memoryStorage()));
   await q.registry("r").lease({ address: "a:1", ttlMs: 60_000 });
   const [released] = await Promise.all([q.registry("r").releaseLease("a:1"), q.close()]);
   assert.equal(released.ok, true);
 });
 
-test("close waits for a visitor to leave a waiting room", async () => {
+test("[API-30] close waits for a visitor to leave a waiting room", async () => {
   const q = await connect(storageBackend(memoryStorage()));
   const room = q.waitingRoom("w", { inside: 1, admit: "10/s" });
   await room.enter("ann");
@@ -124,7 +124,7 @@ test("close waits for a visitor to leave a waiting room", async () => {
 });
 
 for (const outcome of ["confirm", "void"] as const)
-  test(`close waits for ${outcome} of an inventory`, async () => {
+  test(`[API-30] close waits for ${outcome} of an inventory`, async () => {
     const q = await connect(storageBackend(memoryStorage()));
     const seats = q.inventory("i");
     await seats.stock(1);
@@ -138,7 +138,7 @@ for (const outcome of ["confirm", "void"] as const)
   });
 
 for (const response of ["accept", "decline", "complete", "release"] as const)
-  test(`close waits for ${response} of an offer`, async () => {
+  test(`[API-30] close waits for ${response} of an offer`, async () => {
     const storage = memoryStorage();
     await using other = await connect(storageBackend(storage));
     const q = await connect(storageBackend(storage));
@@ -151,7 +151,7 @@ for (const response of ["accept", "decline", "complete", "release"] as const)
     assert.equal(result.ok, true);
   });
 
-test("close waits for the ack of an event", async () => {
+test("[API-30] close waits for the ack of an event", async () => {
   const q = await connect(storageBackend(memoryStorage()));
   const events = q.topic("t", { partitions: 1 });
   await events.publish(1);
@@ -162,7 +162,7 @@ test("close waits for the ack of an event", async () => {
   }
 });
 
-test("close does not wait for callers that keep making new claims", async () => {
+test("[API-30] close does not wait for callers that keep making new claims", async () => {
   const q = await connect(storageBackend(memoryStorage()));
   const keys = q.once("o", { keepMs: 600_000, onUnknown: "rerun" });
   let count = 0;
