@@ -46,6 +46,20 @@ export function decodeData(json: Bytes): unknown {
 export const DATA_DEPTH_MAX = 200;
 
 /**
+ * Estimates the length of `data` as JSON, without the cost of encoding it. The estimate is too low for
+ * text that is escaped or not ASCII. `data` must not be circular.
+ */
+export function estimateBytes(data: unknown): number {
+  if (typeof data === "string") return data.length + 2;
+  if (typeof data !== "object" || data === null) return 4;
+  let bytes = 2;
+  if (Array.isArray(data)) for (const item of data) bytes += estimateBytes(item);
+  else
+    for (const name in data) bytes += name.length + estimateBytes(data[name as keyof typeof data]);
+  return bytes;
+}
+
+/**
  * The type that a value of type `T` has after it was stored as JSON. A value with `toJSON` takes
  * the form that this method returns, so a `Date` becomes a string. Methods are left out.
  */

@@ -36,10 +36,11 @@ export class AttemptBatches<T extends Task, J, D> {
   readonly #batching: Batching<J>;
   readonly #concurrency: number;
   #running: (readonly Attempt<T, J, D>[])[] = [];
-  #awaitsRoom = false;
 
   constructor(on: PrimitiveObject, batching: Batching<J>, concurrency: number) {
-    [this.#on, this.#batching, this.#concurrency] = [on, batching, concurrency];
+    this.#on = on;
+    this.#batching = batching;
+    this.#concurrency = concurrency;
   }
 
   /** Returns how many more attempts fit into the next batch. */
@@ -49,11 +50,11 @@ export class AttemptBatches<T extends Task, J, D> {
 
   /** Returns the monotonic time at which the next batch may start, even if it is not full. */
   dueAt(waiting: ReadonlySet<Attempt<T, J, D>>, mustDrain = false): number {
-    const [[first], { size, waitMs }] = [waiting, this.#batching];
+    const [first] = waiting;
+    const { size, waitMs } = this.#batching;
     if (first === undefined || !this.#isFree) return Infinity;
     const isDue = mustDrain || waiting.size >= size || [...waiting].some(cannotWait);
-    if (isDue) return 0;
-    return this.#awaitsRoom ? Infinity : first.claimedAt + waitMs;
+    return isDue ? 0 : first.claimedAt + waitMs;
   }
 
   /** Starts a batch from `waiting` if one is due. `hasMore` means that more work may be ready. */
@@ -61,13 +62,12 @@ export class AttemptBatches<T extends Task, J, D> {
     waiting: Set<Attempt<T, J, D>>,
     claim: Claim,
     now: number,
-    { hasMore, mustDrain, awaitsRoom }: Record<"hasMore" | "mustDrain" | "awaitsRoom", boolean>,
+    { hasMore, mustDrain }: Record<"hasMore" | "mustDrain", boolean>,
   ): boolean {
     const { size, waitMs } = this.#batching;
-    this.#awaitsRoom = awaitsRoom;
     if (this.dueAt(waiting, mustDrain) > now || (hasMore && waiting.size < size)) return false;
     const all = [...waiting].slice(0, size);
-    if (all.length < size && !awaitsRoom && all.some(fillsInBackend))
+    if (all.length < size && all.some(fillsInBackend))
       this.restsUntil = now + Math.min(waitMs, REST_MS_MAX);
     for (const attempt of all) waiting.delete(attempt);
     this.#running.push(all);

@@ -184,11 +184,6 @@ export class Attempt<T extends Task, J, D> {
     this.#log(`${this.task.label} stores no more progress or log lines in this attempt`, error);
   }
 
-  warnOfUnsent(error: QuorateError): void {
-    const what = `the result of ${this.task.label} cannot be sent, although small requests succeed`;
-    this.#log(`${what}. Check the proxy's size limit, or raise claimMs for a slow link`, error);
-  }
-
   /** Tells the user that the backend has failed the work for good. Never rejects. */
   async tellFinal({ error, hasPayload }: StoredFailure<T>): Promise<void> {
     const untold = this.#untold;

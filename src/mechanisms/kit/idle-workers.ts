@@ -101,6 +101,11 @@ export class IdleWorkers {
     return this.#tx.commitRevision;
   }
 
+  /** Returns the names of the workers that would be woken next. */
+  longestIdle(limit: number): readonly string[] {
+    return this.#oldest(limit).map(({ key }) => key.slice(this.#prefix.length + 1));
+  }
+
   /** Call this when a worker has no capacity left, stops or expires. */
   remove(worker: string): void {
     if (this.#tx.get(this.#keyOf(worker)) !== undefined) this.#tx.delete(this.#keyOf(worker));

@@ -1,36 +1,18 @@
 /**
- * What a primitive provides to the worker loop in `worker.ts`: where work comes from, and how its
+ * What a primitive provides to the worker loop in `worker-loop.ts`: where work comes from, and how its
  * outcomes are stored. `T` is a claimed piece of work, `J` is the handler's argument, and `D` is the
  * data that a successful attempt stores.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import type { Keyspace } from "../../contract/keyspace.ts";
-import type { Bulky } from "../../contract/send-window.ts";
 import type { Traceable } from "./diagnostics.ts";
 import type { Outcome } from "./outcome.ts";
 
-/** The bytes that a request may send and receive. A link can be slow in one direction only. */
-export interface Traffic {
-  readonly up: number;
-  readonly down: number;
-}
-
-/** `up` is certainly uploaded. `down` is what the spare connection downloads, because it has no copy. */
-export interface Moves {
-  /** Absent if a success only deletes small records. */
-  readonly done?: Traffic | undefined;
-  readonly failedForGood: Traffic;
-  readonly other: Traffic;
-}
-
 /** One claim on a piece of work. */
-export interface Task extends Traceable, Bulky {
+export interface Task extends Traceable {
   /** Identifies the work. It is the same for all claims on that work, and for no other work. */
   readonly key: string;
   /** Names the work in messages, such as `job #17`. */
   readonly label: string;
-  /** Where clients run the procedures, what each kind of report moves of the task's stored data. */
-  readonly moves?: Moves | undefined;
   readonly attempt: number;
   /** The number of the last attempt. A failure of that attempt is final. */
   readonly lastAttempt: number;
@@ -47,8 +29,6 @@ export interface Task extends Traceable, Bulky {
   readonly aloneMs?: number | undefined;
   /** True if a rate limit or an ordering counts the claim as the start, so the task cannot wait. */
   readonly claimIsStart?: boolean | undefined;
-  /** The reason, if the work was cancelled before the worker received it. */
-  readonly cancelled?: string | undefined;
   /** When the work was added or planned, by the backend's clock. */
   readonly addedAt?: number | undefined;
   /** Further fields for the log lines about this work. */
@@ -69,8 +49,6 @@ export interface TurnRequest<T, D> {
   readonly reports: readonly { readonly task: T; readonly outcome: Outcome<D> }[];
   /** What `onProgress` has received last for some tasks. It must be stored before `reports`. */
   readonly progress: readonly object[];
-  /** Returns the outcomes that wait for a later turn, except those with unsent progress. */
-  readonly later: () => TurnRequest<T, D>["reports"];
   /** Returns all tasks that the worker believes it holds, including those in `reports`. */
   readonly held: () => readonly T[];
   /** The ids of the stored failures that `onError` or the logger has handled. */
@@ -79,8 +57,8 @@ export interface TurnRequest<T, D> {
   readonly wantsFailures: boolean;
   /** The number of tasks that the worker can start. */
   readonly want: number;
-  /** A source claims no further task once their payloads have about this many bytes. */
-  readonly bulkMax: number;
+  /** True if the worker should leave a share of the waiting work to idle workers. */
+  readonly sharesBursts: boolean;
   /** The age of the newest attempt outside `reports`, if any. Undefined after a stop. */
   readonly busyMs: number | undefined;
   /** True if the worker gives back every task that it gets, so that it needs no payloads. */
@@ -89,12 +67,6 @@ export interface TurnRequest<T, D> {
   readonly leaves: boolean;
   /** The timeout of each request, in ms. */
   readonly timeoutMs: number;
-  /** Ends the turn early, because it delays the outcomes of a stopped worker. */
-  readonly signal: AbortSignal | undefined;
-  /** The `SPARE` of the turn's requests. */
-  readonly spare: Keyspace | undefined;
-  /** A source whose turns can conflict with other workers passes this as their `HEARTBEAT`. */
-  readonly heartbeat: (mayHaveCommitted: boolean) => Promise<boolean>;
 }
 
 export type TurnReply<T> =
@@ -111,8 +83,6 @@ export type TurnReply<T> =
       readonly isPaused?: ((task: T) => boolean) | undefined;
       /** True if the worker gets no more tasks until its own have ended. A batch cannot fill then. */
       readonly mustDrain?: boolean | undefined;
-      /** True if more tasks wait for room on the link. The source asks for a turn when they have it. */
-      readonly awaitsRoom?: boolean | undefined;
       /** True if there will never be more work. */
       readonly isFinished?: boolean | undefined;
     }
@@ -143,16 +113,12 @@ export interface Prepared<J, D> {
 export interface WorkSource<T extends Task, J, D> {
   /** How long a claim lasts. A turn may change this, but must not shorten an existing claim. */
   readonly claimMs: number;
-  /** On a fast link, a turn times out as if its claim were this short. Default: `claimMs`. */
-  readonly shortClaimMs?: number;
   /** Stores outcomes, renews claims and claims new work. The worker takes one turn at a time. */
   turn(request: TurnRequest<T, D>): Promise<TurnReply<T>>;
-  /**
-   * Renews the claims while a turn waits for other writers or behind a transfer. Before a long turn,
-   * it renews them for `longMs`, and no turn shortens them. Returns false if they have ended.
-   * `via` names the only client to use. By default, a blocked renewal uses both.
-   */
-  renew(timeoutMs: number, longMs?: number, via?: Keyspace): Promise<boolean>;
+  /** Renews the claims for `claimMs`, also while a turn is in flight. Returns false if they have ended. */
+  renew(timeoutMs: number): Promise<boolean>;
+  /** Returns the reason if the source already knows that a task is cancelled. Later it calls `cancel`. */
+  whyCancelled?(task: T): string | undefined;
   /** The start of this worker's keys in `IdleWorkers`. When one is deleted, it takes a turn. */
   readonly idleKey?: Bytes | undefined;
   /** Each function watches the backend until `signal` aborts. It is restarted if it throws. */

@@ -7,7 +7,7 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { ExpireArgs, FoundJob, QueueArgs } from "../../assignment/queue/jobs.ts";
 import { afterInstant, instantOf, ranges } from "../../assignment/queue/layout.ts";
 import type { PolicyInfo } from "../../assignment/queue/policy-calls.ts";
-import { ripen, settle, type SideCalls, sideCalls } from "../../assignment/queue/procedures.ts";
+import { heartbeats, ripen, settle } from "../../assignment/queue/procedures.ts";
 import { inspect } from "../../assignment/queue/inspect.ts";
 import { LARGEST_AMONG } from "../../assignment/queue/tenants.ts";
 import {
@@ -162,7 +162,7 @@ export const expire: Procedure<ExpireArgs, void> = deadlineProcedure(
   byPrefix,
 );
 
-export const sagaSideCalls: SideCalls = sideCalls("agreement/saga", expire);
+export const sagaHeartbeats: ReturnType<typeof heartbeats> = heartbeats("agreement/saga", expire);
 
 const PURGE_PAGE = 32;
 const ITEM_KEYS_PAGE = 60;

@@ -5,13 +5,12 @@
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { exactBulk } from "../../../contract/spare.ts";
 import { partText } from "../../assignment/queue/layout.ts";
 import { withRetry } from "../../assignment/queue/policy.ts";
 import type { Report } from "../../assignment/queue/reports.ts";
 import type { JobData, JobTask } from "../../assignment/queue/running-job.ts";
 import type { TurnResult, WorkerStep } from "../../assignment/queue/turn.ts";
-import { JobSource } from "../../assignment/queue/worker.ts";
+import { JobSource } from "../../assignment/queue/job-source.ts";
 import { exceedsLimit } from "../../kit/batch.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { fencingToken } from "../../kit/token.ts";
@@ -19,7 +18,7 @@ import type * as kit from "../../kit/work-source.ts";
 import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
 import { type Action, Actions, type WorkerSteps } from "./actions.ts";
 import { actionText, type PlannedStep } from "./layout.ts";
-import { sagaSideCalls, sagaTurns } from "./procedures.ts";
+import { sagaHeartbeats, sagaTurns } from "./procedures.ts";
 import type { Assignment } from "./runs.ts";
 import type { StepContext } from "./step-types.ts";
 
@@ -48,22 +47,21 @@ export function startSagaWorker(
 }
 
 class SagaSource extends JobSource<Call> {
-  protected readonly sideCalls = sagaSideCalls;
+  protected readonly heartbeats = sagaHeartbeats;
   readonly #on: PrimitiveObject;
   readonly #plan: readonly PlannedStep[];
   readonly #actions: Actions;
 
   constructor(on: PrimitiveObject, steps: WorkerSteps, events: kit.WorkerEvents<JobTask>) {
     super(on, steps.definition, events);
-    [this.#on, this.#actions] = [on, new Actions(on.unordered, steps)];
+    this.#on = on;
+    this.#actions = new Actions(on.unordered, steps);
     this.#plan = steps.list.map(({ planned }) => planned);
   }
 
   protected call(step: WorkerStep, options: CallOptions): Promise<TurnResult> {
-    const [on, given] = [
-      this.#on.unordered.urgent,
-      { ...withoutEndedStarts(step), prefix: this.#on.prefix, plan: this.#plan },
-    ];
+    const on = this.#on.unordered.urgent;
+    const given = { ...withoutEndedStarts(step), prefix: on.prefix, plan: this.#plan };
     return on.step(sagaTurns, given, options).catch((error: unknown) => {
       // If the turn has several reports, rethrow: the worker loop then splits it.
       if (given.do !== "turn" || given.reports.length > 1 || !exceedsLimit(error)) throw error;
@@ -72,17 +70,15 @@ class SagaSource extends JobSource<Call> {
     });
   }
 
-  /** The end of a step stores its run again, which is about as large as the assignment. */
-  protected override movesOf({ payload }: JobTask["job"], bulk: number): kit.Moves {
-    const down = exactBulk(payload, bulk);
-    return { done: { up: down, down }, failedForGood: { up: down, down }, other: { up: 0, down } };
+  override whyCancelled(task: JobTask): string | undefined {
+    return (task.job.payload as Assignment | undefined)?.cancelled ?? super.whyCancelled(task);
   }
 
   /** Each attempt gets the policy in force, so a deployment can correct it for open runs. */
   protected override describe(task: JobTask): JobTask {
     const assignment = task.job.payload as Assignment | undefined;
     if (assignment === undefined) return task;
-    const { id, action, step, traceparent, item, round, cancelled = task.cancelled } = assignment;
+    const { id, action, step, traceparent, item, round } = assignment;
     const code = this.#actions.steps.get(step.name);
     const part = { index: step.kind === "each" ? item?.index : undefined, round };
     const retry = withRetry(this.policy.retry, action === "run" ? code?.retry : undefined);
@@ -91,7 +87,6 @@ class SagaSource extends JobSource<Call> {
       retry,
       traceparent,
       tracedAt: assignment.tracedAt,
-      cancelled,
       id: text(id as Bytes),
       step: action === "run" ? step.name : `${action} ${step.name}`,
       label: `${actionText(action, step.name, part)} of run ${text(id as Bytes)}`,

@@ -1,6 +1,6 @@
 /** Chooses the jobs that a worker gets, within the limits of the queue, their tenants and their keys. */
 import type { Bytes } from "../../../base/bytes.ts";
-import { bulkOf } from "../../../contract/send-window.ts";
+import { estimateBytes } from "../../../contract/json-data.ts";
 import {
   aloneMsOf,
   claimText,
@@ -108,7 +108,6 @@ export interface ClaimResult {
   /** True if the queue's concurrency limit lets no other worker claim a job. */
   readonly isAtLimit?: boolean | undefined;
   readonly hasMetId?: boolean | undefined;
-  readonly hasMetLarge?: boolean | undefined;
   /** The job that is delayed until the worker can run it alone. */
   readonly awaits?: string | undefined;
   /** The position of the last tenant that was skipped. The worker's next turn continues after it. */
@@ -116,7 +115,7 @@ export interface ClaimResult {
 }
 
 /** Without `worker`, each job is claimed by a holder of its own. */
-type Wanted = Pick<Turn, "want" | "bulkMax" | "payloadMax" | "busyMs" | "priority"> & {
+type Wanted = Pick<Turn, "want" | "busyMs" | "priority"> & {
   readonly worker: string | undefined;
   readonly passedTo?: ClaimResult["passedTo"];
   readonly waiter?: string | undefined;
@@ -142,9 +141,7 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
   const turn: Progress = {
     taken,
     bytes: 0,
-    bulkLeft: wanted.bulkMax ?? Infinity,
     hasMetId: false,
-    hasMetLarge: false,
     started: (rate && jobs.numbers(keys.rate)) ?? [],
     hasCancelledAncestor: cancelledAncestorTest(jobs),
   };
@@ -168,15 +165,15 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
     tenants.requeue(tenant, served);
     if (served > 0 || !tenants.get(tenant).hasReady || tenants.get(tenant).isHeld)
       left -= served || 1;
-    else if (!turn.hasMetLarge) {
+    else {
       passedTo = only && next.position;
       if (only === undefined || ++passed > PASSED_MAX) break;
     }
   }
-  const { started, pauseMs, hasMetId, hasMetLarge, awaits } = turn;
+  const { started, pauseMs, hasMetId, awaits } = turn;
   if (rate !== undefined && taken.length > 0) jobs.put(keys.rate, started.join(" "));
   const isCutShort = isFull(turn) || (limit > 0 && left === 0);
-  const reasons = { isCutShort, isAtLimit: taken.length >= allowed, hasMetId, hasMetLarge, awaits };
+  const reasons = { isCutShort, isAtLimit: taken.length >= allowed, hasMetId, awaits };
   return { taken, pauseMs: pauseMs || undefined, passedTo, ...reasons };
 }
 
@@ -185,18 +182,15 @@ interface Progress {
   readonly taken: ClaimedJob[];
   readonly hasCancelledAncestor: (job: Job) => boolean;
   bytes: number;
-  bulkLeft: number;
   /** The state of the queue's rate limit. */
   started: readonly number[];
   hasMetId: boolean;
-  hasMetLarge: boolean;
   pauseMs?: number;
   awaits?: string;
 }
 
-function isFull({ hasMetId, hasMetLarge, bulkLeft, bytes, taken }: Progress): boolean {
-  if (hasMetId || hasMetLarge) return true;
-  return bulkLeft <= 0 || bytes >= PAYLOAD_BYTES || taken[0]?.aloneMs !== undefined;
+function isFull({ hasMetId, bytes, taken }: Progress): boolean {
+  return hasMetId || bytes >= PAYLOAD_BYTES || taken[0]?.aloneMs !== undefined;
 }
 
 /** Claims jobs from a tenant's ready `entries`. Returns how many count towards the tenant's share. */
@@ -208,7 +202,7 @@ function serveTenant(
   entries: readonly { rest: string; value: Bytes }[],
 ): number {
   const [{ tx, tenants }, { rate }, { taken }] = [jobs, jobs.policy, turn];
-  const { worker, busyMs = Infinity, payloadMax = Infinity } = wanted;
+  const { worker, busyMs = Infinity } = wanted;
   let served = 0;
   for (const { rest, value } of entries) {
     if (isFull(turn) || !tenants.mayStart(tenant)) break;
@@ -247,10 +241,6 @@ function serveTenant(
       turn.pauseMs = counted - tx.now;
       break;
     }
-    const bulk = job === undefined ? 0 : payloadBulk(jobs, name, job);
-    // A job that must run alone may have waited long for this worker, so it does not wait for room.
-    turn.hasMetLarge = bulk > payloadMax && aloneMsOf(tries) === undefined;
-    if (turn.hasMetLarge) break;
     const startsAt = job === undefined ? undefined : chargeKeyRate(jobs, job);
     if (startsAt === undefined) turn.started = counted;
     jobs.delete(ranges.ready(tenant) + rest);
@@ -261,8 +251,8 @@ function serveTenant(
       jobs.delay(name, { ...tries, slot: true }, startsAt, dueAtOf(job, tries));
       continue;
     }
-    turn.bytes += bytes;
-    turn.bulkLeft -= bulk;
+    // The worker of a saga gets the step's data, which is not stored with its job.
+    turn.bytes += bytes + estimateBytes(jobs.owner?.dataOf(name, job.payload));
     const whole = jobs.withPayload(name, job);
     if (whole.isUnreadable === true) {
       jobs.setAside(name, job, tries, true);
@@ -274,11 +264,6 @@ function serveTenant(
     if ((job.slots ?? 1) > 1) break;
   }
   return served;
-}
-
-/** Measures the data that a worker receives with a job. */
-export function payloadBulk(jobs: Jobs, name: string, { payload, payloadBytes }: Job): number {
-  return payloadBytes ?? bulkOf(jobs.owner?.dataOf(name, payload) ?? payload);
 }
 
 /** Queues a ready job again if its owner leaves it to other workers. Returns true if so. */

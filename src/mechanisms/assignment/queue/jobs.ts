@@ -35,7 +35,6 @@ import {
   instantOf,
   type Job,
   jobName,
-  jobNumber,
   jobRecord,
   type JobRequest,
   type JobState,
@@ -74,8 +73,6 @@ import {
  */
 const DELAYED_STEP_MS = 100;
 const KEPT_STEP_MS = 1_000;
-/** While jobs are ready, only one new job in this many wakes a worker. */
-const JOBS_PER_WAKE_UP = 36;
 /** An ended job may be deleted late, by up to this fraction of its retention period. */
 const LATE_SHARE = 1 / 64;
 /**
@@ -138,7 +135,7 @@ export interface QueueArgs {
 export interface RipenArgs extends QueueArgs {
   /** If set, the deadline applies a new policy instead. It has reached this tenant. */
   readonly reviewed?: string | undefined;
-  /** If set, the deadline deletes the payload of this deleted job instead. */
+  /** If set, the deadline deletes the payload of this deleted job instead. Only data format 2 has it. */
   readonly orphan?: string | undefined;
   /** If set, the deadline deletes the tombstone of a deleted queue instead. */
   readonly isTombstone?: boolean | undefined;
@@ -206,8 +203,6 @@ export class Jobs {
   readonly history: History = new History(this);
   /** Set during a turn. Jobs that become ready wake nobody, because that turn may claim them. */
   isInTurn = false;
-  /** Set in a turn that passes a transfer. It leaves the deletion of large payloads to a deadline. */
-  isPassing = false;
   /** Set in a step that deletes the queue. Its jobs leave no endings. */
   isDeleting = false;
   /** Set during a worker's turn. That worker gets the failures that its reports cause. */
@@ -620,9 +615,7 @@ export class Jobs {
     const { tenant = "", weight, priority, demotedAt } = job;
     if (demotedAt !== undefined) this.put(keys.demoted(demotedAt, name), "");
     this.addEntry(keys.ready(tenant, priority, name), name, tries, job.tenant);
-    const isBehindOthers = this.tenants.addReady(tenant, weight, ticket);
-    if (isBehindOthers && !this.isInTurn && jobNumber(name) % JOBS_PER_WAKE_UP === 0)
-      this.idle.wakeAnother();
+    this.tenants.addReady(tenant, weight, ticket);
   }
 
   /** Wakes one more worker if jobs are ready, and the queue is not paused. */
@@ -745,12 +738,9 @@ export class Jobs {
     if (how === undefined || !storeEnding(this, name, job, how)) this.dropId(name, job.id);
   }
 
-  /** A client without a copy of the payload may have to download it in order to delete it. */
   deletePayload(name: string, { payloadBytes = 0 }: Pick<Job, "payloadBytes">): void {
-    const [{ tx, prefix }, key] = [this, keys.payload(name)];
     this.used.bytes += payloadBytes;
-    if (!this.isPassing) return this.delete(key);
-    tx.setDeadline(tx.now, prefix + key, this.deadlines.ripen, { prefix, orphan: name });
+    this.delete(keys.payload(name));
   }
 
   /** Sets the deadline that applies a new policy to the backlog, and to the tenants after `reviewed`. */

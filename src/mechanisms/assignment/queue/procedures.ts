@@ -43,7 +43,6 @@ import {
   partSchema,
   type FlowPart,
 } from "./flows.ts";
-import { handOver, type HandOver, handOverSchema } from "./hand-over.ts";
 import { inspect } from "./inspect.ts";
 import {
   type End,
@@ -443,28 +442,23 @@ export const queueTurns: typeof queueSteps = {
       : queueSteps.contention(steps),
 };
 
-/** A worker's calls beside its turns. They touch no shared key, so other workers cause no conflict. */
-export interface SideCalls {
-  /** Renews the claims of a worker. */
-  readonly heartbeats: BatchProcedure<Heartbeat, number>;
-  readonly handOvers: BatchProcedure<HandOver, true>;
+/**
+ * Declares the renewal of a worker's claims. It touches no shared key, so other workers cause no
+ * conflict. It can set a deadline, so each primitive that runs jobs needs its own.
+ */
+export function heartbeats(
+  primitive: string,
+  ownExpire: Deadlines["expire"],
+): BatchProcedure<Heartbeat, boolean> {
+  return batchProcedure(`${primitive}/heartbeats@2`, heartbeatSchema, (tx, step) =>
+    renewWorker(new Jobs(tx, step.prefix, { ripen, settle, expire: ownExpire }), step),
+  );
 }
 
-/** Both calls set deadlines, so each primitive that runs jobs needs its own pair. */
-export function sideCalls(primitive: string, ownExpire: Deadlines["expire"]): SideCalls {
-  const open = (tx: Tx, { prefix }: QueueArgs): Jobs =>
-    new Jobs(tx, prefix, { ripen, settle, expire: ownExpire });
-  return {
-    heartbeats: batchProcedure(`${primitive}/heartbeats@1`, heartbeatSchema, (tx, step) =>
-      renewWorker(open(tx, step), step),
-    ),
-    handOvers: batchProcedure(`${primitive}/hand-overs@1`, handOverSchema, (tx, step) =>
-      handOver(open(tx, step), step),
-    ),
-  };
-}
-
-export const queueSideCalls: SideCalls = sideCalls("assignment/queue", expire);
+export const queueHeartbeats: BatchProcedure<Heartbeat, boolean> = heartbeats(
+  "assignment/queue",
+  expire,
+);
 
 function isNewerThanListed(jobs: Jobs, { name, listedAt }: NamedJob): boolean {
   if (listedAt === undefined) return false;

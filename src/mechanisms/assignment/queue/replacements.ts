@@ -4,7 +4,7 @@
  * Invariants:
  * - I1 Only a job with an id can be replaced. Before a turn may claim one, the worker waits for the
  *   staged replacements of its queue.
- * - I2 A turn also renews claims, so that wait has a short timeout. After a timeout, turns skip the
+ * - I2 A turn also stores outcomes, so that wait has a short timeout. After a timeout, turns skip the
  *   wait until the staged calls are applied. A replacement whose job has started runs after it.
  *
  * Cost: none until the worker meets a job with an id. Then one read before each turn that claims.

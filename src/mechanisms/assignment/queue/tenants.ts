@@ -96,18 +96,15 @@ export class Tenants {
   }
 
   /**
-   * Notes that a tenant has a ready job. Returns true if the job may start but other jobs were
-   * ready, so no worker was woken.
+   * Notes that a tenant has a ready job.
    *
    * A tenant whose other jobs are parked leaves the queue at each start, although it is not idle.
    * `ticket` is the one that it had then, or 0. A job without a `weight` keeps that of the ready ones.
    */
-  addReady(name: string, weight: number | undefined, ticket: number): boolean {
+  addReady(name: string, weight: number | undefined, ticket: number): void {
     const before = this.get(name);
-    if (before.hasReady && weight && weight !== before.weight) this.update(name, { weight });
-    const isFirst =
-      !before.hasReady && this.update(name, { hasReady: 1, weight: weight ?? 1, ticket });
-    return !isFirst && !this.get(name).isHeld;
+    if (!before.hasReady) this.update(name, { hasReady: 1, weight: weight ?? 1, ticket });
+    else if (weight && weight !== before.weight) this.update(name, { weight });
   }
 
   /** Returns the tenant to serve. With `after`, returns the first one behind that position. */
@@ -166,8 +163,8 @@ export class Tenants {
     return last;
   }
 
-  /** Changes a tenant, and holds or releases it. Returns true if it has joined an empty tenant queue. */
-  update(name: string, changes?: Partial<Tenant>): boolean {
+  /** Changes a tenant, and holds or releases it. */
+  update(name: string, changes?: Partial<Tenant>): void {
     const [jobs, { now }, before] = [this.#jobs, this.#jobs.tx, this.get(name)];
     const next = { ...before, ...changes };
     const [startsAt, [expiresAt = 0]] = [
@@ -184,7 +181,6 @@ export class Tenants {
     for (const [key, value] of wanted) if (old.get(key) !== value) jobs.put(key, value);
     this.#records.set(name, next);
     if (isFirst && !jobs.isInTurn) jobs.idle.wake();
-    return isFirst;
   }
 
   /** Returns when a tenant may start a job. Infinity means that time alone changes nothing. */

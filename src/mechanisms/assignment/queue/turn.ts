@@ -12,7 +12,8 @@ import { outageGraceMs } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
 import * as is from "../../kit/schema.ts";
 import { claimForWorker } from "./alone.ts";
-import { type ClaimedJob, claimedJob, type ClaimResult, payloadBulk } from "./claiming.ts";
+import { shareOfBurst } from "./bursts.ts";
+import { type ClaimedJob, claimedJob, type ClaimResult } from "./claiming.ts";
 import { keys, PRIORITY_MAX, ranges, RETIRED_TURN, triesOf, workerId, workerOf } from "./layout.ts";
 import type { Jobs } from "./jobs.ts";
 import { confirmNotices, type FailedJob, takeNotices, wakeForNotices } from "./notices.ts";
@@ -36,20 +37,16 @@ export interface Turn {
   /** The number of jobs that the worker can start. */
   readonly want: number;
   /** `TurnRequest` in the kit explains these four. */
-  readonly bulkMax?: number | undefined;
+  readonly sharesBursts?: boolean | undefined;
   readonly told?: readonly string[] | undefined;
   readonly wantsFailures?: boolean | undefined;
   readonly busyMs?: number | undefined;
   /** True if the worker is stopping, so its entry can be deleted. */
   readonly leaves?: boolean | undefined;
-  /** True if the turn uses the spare connection, and so must download nothing large. */
-  readonly isPassing?: boolean | undefined;
   /** If set, the worker claims only jobs with this priority. */
   readonly priority?: number | undefined;
   /** If set, the worker stops claiming at the first job with an id. See `Replacements`. */
   readonly stopsAtId?: boolean | undefined;
-  /** If set, the worker stops claiming at the first payload with more bulk. See `ClaimRoom`. */
-  readonly payloadMax?: number | undefined;
   /** True if the store has refused outcomes of this worker for lack of room. `explain` reports it. */
   readonly lacksRoom?: boolean | undefined;
   /** Stored in the worker's record. */
@@ -75,8 +72,6 @@ export type TurnResult =
       readonly paused?: true | readonly string[] | undefined;
       /** Set if `stopsAtId` has stopped the turn. */
       readonly hasMetId?: true | undefined;
-      /** Set if `payloadMax` has stopped the turn. */
-      readonly hasMetLarge?: true | undefined;
       /** Set if the worker gets no jobs until its own have ended. See `alone.ts`. */
       readonly mustDrain?: true | undefined;
       /** Set if the worker is idle, so it is woken when there is work. */
@@ -94,15 +89,13 @@ const turnFields: is.FieldsOf<Turn> = {
   restMs: is.optional(is.durationMs),
   reports: is.list(reportSchema),
   want: is.count,
-  bulkMax: is.optional(is.count),
+  sharesBursts: is.optional(is.flag),
   told: is.optional(is.list(is.key)),
   wantsFailures: is.optional(is.flag),
   busyMs: is.optional(is.count),
   leaves: is.optional(is.flag),
-  isPassing: is.optional(is.flag),
   priority: is.optional(is.integerBetween(-PRIORITY_MAX, PRIORITY_MAX)),
   stopsAtId: is.optional(is.flag),
-  payloadMax: is.optional(is.count),
   lacksRoom: is.optional(is.flag),
   version: is.optional(is.shortText),
 };
@@ -116,8 +109,6 @@ export type WorkerStep =
 interface KnownClaims {
   readonly worker: string;
   readonly knows: Record<string, number>;
-  /** If their payloads have more bulk in total, the reply has `hasMetLarge` and no jobs. */
-  readonly payloadMax?: number | undefined;
   /** True if the worker only gives the jobs back. The reply then has no payloads. */
   readonly isStopped?: boolean | undefined;
 }
@@ -130,7 +121,6 @@ export const workerStepFields: {
   claims: {
     worker: workerId,
     knows: is.numbersByName,
-    payloadMax: turnFields.payloadMax,
     isStopped: is.optional(is.flag),
   },
 };
@@ -167,7 +157,6 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   const definition = leaves === true ? before?.definition : arrive(jobs, step.policy);
   const { claimMs, rate, tenantRate, keyRate } = jobs.policy;
   jobs.isInTurn = true;
-  jobs.isPassing = step.isPassing === true;
   jobs.idle.arrive(worker);
   confirmNotices(jobs, step.told ?? []);
   const { failures = [], isLarge = false } = step.wantsFailures ? takeNotices(jobs, worker) : {};
@@ -182,9 +171,11 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
     if (claim !== undefined && applyReport(jobs, report, claim, by) && isOwn) claims--;
   }
   jobs.owner?.beforeClaims();
+  const share =
+    before?.awaits === undefined ? shareOfBurst(jobs, { ...step, want }, claims) : undefined;
   const result = claimForWorker(
     jobs,
-    { ...step, want, passedTo: before?.passedTo },
+    { ...step, want: share ?? want, passedTo: before?.passedTo },
     before?.awaits,
   );
   const { taken, isCutShort, isAtLimit, awaits, passedTo } = result;
@@ -211,12 +202,16 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
     policy: jobs.stored.otherThan(step.policy),
     hasRate: (rate ?? tenantRate ?? keyRate) && true,
     ...(result.hasMetId === true && { hasMetId: true as const }),
-    ...(result.hasMetLarge === true && { hasMetLarge: true as const }),
     ...(awaits !== undefined && { mustDrain: true as const }),
     ...(failures.length > 0 && { failures }),
     paused: claims > taken.length ? pausedIn(jobs) : undefined,
   } as const;
-  if (isIdle) return { ...claimed, ...goIdle(jobs, worker, step, result) };
+  if (isIdle) {
+    const idle = goIdle(jobs, worker, step, result);
+    // The worker is idle first, so that it gets the rest if the woken one does not come.
+    if (taken.length === share && isAtLimit !== true) jobs.wakeIfReady();
+    return { ...claimed, ...idle };
+  }
   if (isAtLimit !== true) jobs.wakeIfReady();
   if (leaves === true) wakeForNotices(jobs);
   return claimed;
@@ -254,10 +249,7 @@ export function goIdle(
 }
 
 /** Lists the jobs that a worker has claimed, except those in `knows`. Writes nothing. */
-export function claimsOf(
-  jobs: Jobs,
-  { worker, knows, payloadMax = Infinity, isStopped }: KnownClaims,
-): TurnResult {
+export function claimsOf(jobs: Jobs, { worker, knows, isStopped }: KnownClaims): TurnResult {
   const unknown = jobs
     .scan(ranges.claims(worker), CLAIMS_MAX)
     .flatMap(({ rest: name, value, modRevision: claim }) => {
@@ -265,10 +257,6 @@ export function claimsOf(
       return job === undefined ? [] : { name, job, claim, tries: triesOf(value) };
     });
   const reply = { is: "claimed", tokenBase: jobs.tx.tokenBase } as const;
-  let bulk = 0;
-  for (const { name, job } of isStopped === true ? [] : unknown)
-    bulk += payloadBulk(jobs, name, job);
-  if (bulk > payloadMax) return { ...reply, jobs: [], hasMetLarge: true };
   const claimed = unknown.flatMap(({ name, job, claim, tries }) => {
     const sent = isStopped === true ? { ...job, payload: undefined } : jobs.withPayload(name, job);
     if (sent.isUnreadable === true) return [];

@@ -76,21 +76,16 @@ export const heartbeatSchema = is.shape({
   prefix: is.prefix,
   worker: workerId,
   claimMs: is.durationMs,
-  /** Set before a long turn. The deadline then moves too, or it could fire and conflict with that turn. */
-  isLong: is.optional(is.flag),
 });
 export type Heartbeat = is.Read<typeof heartbeatSchema>;
 
-/** Renews all claims of a worker. Returns the ms that they have left, or 0. */
-export function renewWorker(jobs: Jobs, { worker, claimMs, isLong }: Heartbeat): number {
-  const { now } = jobs.tx;
+/** Renews all claims of a worker. Returns false if they have ended. */
+export function renewWorker(jobs: Jobs, { worker, claimMs }: Heartbeat): boolean {
   const record = workerOf(jobs.get(keys.worker(worker)));
-  if (record === undefined) return 0;
-  const until = Math.max(record.until, Math.ceil(now + claimMs));
-  if (isLong) jobs.tx.cancelDeadline(record.dueAt, jobs.prefix + keys.worker(worker));
-  const dueAt = isLong ? undefined : record.dueAt;
-  storeWorker(jobs, worker, { ...record, until, graceMs: outageGraceMs(claimMs) }, dueAt);
-  return until - now;
+  if (record === undefined) return false;
+  const until = Math.max(record.until, Math.ceil(jobs.tx.now + claimMs));
+  storeWorker(jobs, worker, { ...record, until, graceMs: outageGraceMs(claimMs) }, record.dueAt);
+  return true;
 }
 
 export function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | undefined): void {

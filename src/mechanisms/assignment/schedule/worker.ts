@@ -16,7 +16,7 @@ import { WORKER_CLAIM_MS } from "../../kit/claim.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { epochOf } from "../../../contract/epoch.ts";
-import { type RunOptions, SPARE } from "../../../contract/keyspace.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
 import { follow } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { type FencingToken, fencingToken } from "../../kit/token.ts";
@@ -80,7 +80,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   #reported: string | undefined;
   /** The id of the next claim. It lets the worker recognise its claim after a lost reply. */
   #claim: string | undefined;
-  /** The claim that the worker held at its latest turn. */
+  /** The claim that the worker holds. */
   #running: string | undefined;
   /** The record on which the next turn acts, so that a lost reply repeats only the write. */
   #seen: ScheduleReply | undefined;
@@ -108,8 +108,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
 
   /** Also returns final failures: this worker's own, and those that another has not confirmed within `claimMs`. */
   async turn(request: kit.TurnRequest<RunTask, never>): Promise<Reply> {
-    const call = { signal: request.signal, [SPARE]: request.spare };
-    for (const at of request.told) await this.#step({ do: "told", at: Number(at) }, call);
+    for (const at of request.told) await this.#step({ do: "told", at: Number(at) });
     const reply = await this.#turn(request);
     const { state: { untold = [] } = {}, now = 0 } = this.#latest ?? {};
     if (reply.is === "lost" || untold.length === 0) return reply;
@@ -133,17 +132,14 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   }
 
   async #turn(request: kit.TurnRequest<RunTask, never>): Promise<Reply> {
-    const { reports, held, want, timeoutMs, signal, spare } = request;
+    const { reports, held, want, timeoutMs } = request;
     const [report, running] = [reports[0], held()[0]];
     this.#running = running?.claim;
     if (report !== undefined) {
       const { task, outcome } = report;
       const how = outcome.is === "refused" ? "release" : outcome.is;
       const failure = outcome.is === "failed" ? outcome : {};
-      await this.#step(
-        { do: "end", claim: task.claim, ...failure, how },
-        { signal, [SPARE]: spare },
-      );
+      await this.#step({ do: "end", claim: task.claim, ...failure, how });
       this.#reported = task.claim;
       return waitFor(0);
     }
@@ -152,11 +148,16 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     return (await this.#step(extend, { timeoutMs })).ok ? waitFor(Infinity) : { is: "lost" };
   }
 
-  async renew(timeoutMs: number, claimMs: number = this.claimMs): Promise<boolean> {
-    const [claim, key] = [this.#running, this.#on.key("state")];
+  async renew(timeoutMs: number): Promise<boolean> {
+    const claim = this.#running;
     if (claim === undefined) return false;
-    const step = { do: "extend", key, claim, claimMs } as const;
-    return (await this.#on.urgent.step(scheduleSteps, step, { timeoutMs })).ok;
+    const step = {
+      do: "extend",
+      key: this.#on.key("state"),
+      claim,
+      claimMs: this.claimMs,
+    } as const;
+    return (await this.#on.renewing.step(scheduleSteps, step, { timeoutMs })).ok;
   }
 
   prepare(
@@ -240,6 +241,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
       return waitFor(0);
     }
     this.#claim = undefined;
+    this.#running = claim;
     const { at, attempt, lost = 0 } = state.run;
     const task: RunTask = {
       ...namesOf(at),
@@ -256,7 +258,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     return { is: "ok", tasks: [task], pollInMs: 0 };
   }
 
-  async #step(step: Step | "declare", options?: RunOptions): Promise<ScheduleReply> {
+  async #step(step: Step | "declare", options?: CallOptions): Promise<ScheduleReply> {
     const key = this.#on.key("state");
     const { clock } = this.#on.layer;
     const [hadFailed, sentAt] = [this.#hasFailed, clock.monotonicMs()];

@@ -28,7 +28,6 @@ import {
 import { errorText } from "../../kit/error-text.ts";
 import { waitWarner, warn } from "../../kit/warn.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { SMALL_BULK } from "../../kit/pending-outcomes.ts";
 import { waitBounded } from "../../kit/retry-release.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { isTransient } from "../../kit/transient.ts";
@@ -315,7 +314,7 @@ function sendSmall(on: PrimitiveObject, claimed: ClaimOf, step: Step): Promise<b
   const timeoutMs = step.do === "finish" ? attemptMs(claimed.claimMs) : undefined;
   const sendOn = (spare?: Keyspace): Promise<boolean> => send(on, claimed, step, timeoutMs, spare);
   // Many larger outcomes would fill the spare connection too.
-  const mayPass = (): boolean => bulkOf(step) <= SMALL_BULK || on.layer.closing.aborted;
+  const mayPass = (): boolean => bulkOf(step) <= 2 << 10 || on.layer.closing.aborted;
   return whileBlocked(on.layer, sendOn(), async (spare) => (mayPass() ? sendOn(spare) : undefined));
 }
 
