@@ -29,7 +29,7 @@ import { BENCH_DIRECTORY } from "./servers.ts";
 import { busyShare, detectSetup } from "./setup.ts";
 
 const RUN = join(import.meta.dirname, "run.js");
-const TIMEOUT_S = 1_200;
+const TIMEOUT_S = 1_800;
 /** `mesh` counts the bytes on the loopback interface, so it gets its own where that is allowed. */
 const OWN_NETWORK = ["-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"];
 
@@ -48,7 +48,8 @@ export async function runAll(names: readonly string[], flags: Flags): Promise<bo
   const elapsedS = (): number => Math.round((performance.now() - started) / 1_000);
   for (const [at, name] of chosen.entries()) {
     console.log(`\n[${at + 1}/${chosen.length}, after ${elapsedS()} s] ${name}`);
-    const [busy, beganS] = [await busyShare(), elapsedS()];
+    const busy = await busyShare();
+    const beganS = elapsedS();
     const outcome = await runOne(name, toArguments(flags));
     if (outcome.failure !== undefined) console.error(`${name} failed: ${outcome.failure}`);
     results.benchmarks[name] = { date, tookS: elapsedS() - beganS, busy, options, ...outcome };

@@ -1,7 +1,8 @@
 /**
- * Every benchmark, with its fixed settings. The settings are small, because `all` must end within
- * 20 minutes on two cores.
+ * Every benchmark, with its fixed settings. They are chosen so that `all` ends within about
+ * 45 minutes on two cores.
  */
+import { callsBench } from "./calls/bench.ts";
 import { checkBench } from "./check.ts";
 import { deltasBench, sequenceBench } from "./convergence.ts";
 import { documentBench } from "./document/bench.ts";
@@ -11,12 +12,10 @@ import { floodsBench } from "./floods.ts";
 import { growingBench } from "./growing.ts";
 import { inventoryBench } from "./inventory.ts";
 import { keysBench } from "./keys.ts";
-import { latencyBench } from "./latency.ts";
 import { LOADS } from "./load.ts";
 import { meshBench } from "./mesh/bench.ts";
 import type { BenchOptions } from "./options.ts";
 import { overloadBench } from "./overload.ts";
-import { postgresBench, redisBench } from "./postgres/bench.ts";
 import { queueBench } from "./queue.ts";
 import type { Report } from "./rounds.ts";
 import { sagaBench } from "./saga/bench.ts";
@@ -34,53 +33,53 @@ export type Benchmark = readonly [
   settings?: Partial<BenchOptions>,
 ];
 
+const CALLS = { processes: 4, seconds: 3 };
+
 /** `all` runs these, and the page of figures shows their rows. */
 export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
-  put: ["durable puts through the SDK, beside etcd", LOADS.put, { inFlight: [1, 64] }],
-  lock: ["locks through the SDK, beside etcd", LOADS.lock],
+  "calls-postgres": [
+    "limits, `once`, locks and jobs on PostgreSQL, beside SQL, pg-boss, graphile-worker and BullMQ",
+    callsBench("postgres"),
+    CALLS,
+  ],
+  "calls-slow-postgres": [
+    "a part of that, with 2 ms more for each flush",
+    callsBench("slow-postgres"),
+    CALLS,
+  ],
+  "calls-redis": [
+    "the same calls on Redis, beside rate-limiter-flexible, redlock and BullMQ",
+    callsBench("redis"),
+    CALLS,
+  ],
+  "calls-server": [
+    "the same calls on a server, beside the peers on Redis",
+    callsBench("server"),
+    CALLS,
+  ],
+  put: ["durable puts through the SDK, beside etcd", LOADS.put, { inFlight: [1, 64], seconds: 2 }],
+  lock: ["locks through the SDK, beside etcd", LOADS.lock, { seconds: 2 }],
   "etcd-api": ["puts and reads through the etcd API, beside etcd", LOADS.etcdApi],
   watch: ["changes delivered to 1,000 watchers, beside etcd", LOADS.watch, { inFlight: [1] }],
-  http: ["the HTTP protocol, beside etcd's JSON gateway", LOADS.http, { inFlight: [1, 64] }],
-  cluster: ["durable puts on three members, beside etcd", LOADS.cluster],
+  http: ["the HTTP protocol, beside etcd's JSON gateway", LOADS.http],
+  cluster: ["durable puts on three members, beside etcd", LOADS.cluster, { seconds: 2 }],
   failover: [
     "how long writes stop when the leader fails, beside etcd",
     failoverBench,
     { rows: ["kill", "stop"] },
   ],
-  requests: ["rate limits and idempotency keys on a server, beside Redis", LOADS.requests],
-  queue: ["jobs on a server, beside BullMQ", queueBench, { keys: 50_000 }],
+  queue: [
+    "the takeover of a dead worker's jobs, and the size of a job",
+    queueBench,
+    { keys: 50_000 },
+  ],
   growing: ["jobs on each backend, and on two stores", growingBench],
   stores: ["a queue and a limit on up to 64 stores of a Redis Cluster", storesBench],
-  postgres: [
-    "jobs, limits and locks on PostgreSQL, beside pg-boss, graphile-worker and SQL",
-    postgresBench,
-    { processes: 2 },
-  ],
-  "postgres-8": [
-    "a part of that with 8 processes",
-    postgresBench,
-    { processes: 8, rows: ["queue", "locks"] },
-  ],
-  redis: [
-    "jobs, limits and locks on Redis, beside BullMQ, rate-limiter-flexible and redlock",
-    redisBench,
-    { processes: 2, rows: ["queue", "bulk", "limits", "locks", "lock"] },
-  ],
-  "redis-8": [
-    "a part of that with 8 processes",
-    redisBench,
-    { processes: 8, rows: ["queue", "limits"] },
-  ],
-  latency: [
-    "single calls at an ordinary load, also while other processes block or freeze",
-    latencyBench,
-    { processes: 6, seconds: 1.5 },
-  ],
   tx: ["jobs in the application's transactions, beside a plain insert", transactionsBench],
   saga: [
     "runs of three steps, beside DBOS and Restate",
     sagaBench,
-    { inFlight: [256, 1], keys: 10_000 },
+    { inFlight: [256, 1], keys: 10_000, seconds: 2 },
   ],
   topic: ["events, beside Redis Streams and a table", topicBench, { keys: 50_000 }],
   inventory: ["buyers sell out a concert, beside SQL", inventoryBench, { seconds: 1.5 }],

@@ -1,6 +1,6 @@
 /**
  * The `growing` benchmark measures the jobs per second of one store on each backend.
- * Each store has one producer and one worker, as in `queue`. Every
+ * Each store has one producer and one worker. Every
  * backend flushes before it replies, and runs alone.
  */
 import { rmSync } from "node:fs";
@@ -68,17 +68,15 @@ export async function growingBench(options: BenchOptions, report: Report): Promi
 /** Returns the rates of all stores together. Each round takes its size from the one before. */
 async function jobsPerSecond(stores: readonly Store[], options: BenchOptions): Promise<number[]> {
   const pairs: Pair[] = [];
-  for (const { url } of stores) {
-    const side = { name: url, product: "quorate", url } as const;
-    pairs.push({ worker: await startClient(side), producer: await startClient(side) });
-  }
+  for (const { url } of stores)
+    pairs.push({ worker: await startClient(url), producer: await startClient(url) });
   for (const { worker } of pairs) await worker.request({ kind: "work" });
   const rates: number[] = [];
   // The first two rounds warm up.
   for (let jobs = WARM_UP_JOBS; rates.length < options.rounds + 2;) {
     const load = { kind: "add", callers: CALLERS, atOnce: 1, jobs } as const;
     const each = await Promise.all(pairs.map((pair) => measure(pair, load)));
-    const slowest = Math.min(...each.map((figures) => figures["jobs/s"]));
+    const slowest = Math.min(...each);
     rates.push(slowest * pairs.length);
     jobs = Math.ceil(slowest * options.seconds);
   }

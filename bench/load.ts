@@ -1,5 +1,5 @@
 /**
- * The benchmarks that put the same load on a Quorate server and on etcd or Redis. The two sides
+ * The benchmarks that put the same load on a Quorate server and on etcd. The two sides
  * alternate. Each server stays up but idle while the other is measured, and each round has a new
  * client with a warm-up of its own.
  */
@@ -10,7 +10,7 @@ import type { BenchOptions } from "./options.ts";
 import { childrenCpuMs, cpuMs } from "./process-usage.ts";
 import { requirePrograms } from "./programs.ts";
 import { alternate, beside, medians, pick, type Report } from "./rounds.ts";
-import { type BenchServer, startEtcd, startQuorate, startRedis } from "./servers.ts";
+import { type BenchServer, startEtcd, startQuorate } from "./servers.ts";
 import { KEY, VALUE } from "./workload.ts";
 
 type Driver = (server: BenchServer, shape: LoadShape) => Promise<LoadResult>;
@@ -35,20 +35,15 @@ const CLUSTERS: Servers = {
   ours: () => startCluster("quorate"),
   peer: () => startCluster("etcd"),
 };
-/** V8 needs this long to optimise these clients on two busy cores. */
-const REDIS: Servers = { ...ETCD, needs: ["redis-server"], peer: startRedis, warmUpS: 2 };
 
 const client =
   (name: string) =>
   (work: string): Driver =>
   (server, shape) =>
     runClient(name, server, work, shape);
-const [sdk, grpc, http, redis] = [
-  client("native"),
-  client("etcd"),
-  client("http"),
-  client("redis"),
-];
+const sdk = client("native");
+const grpc = client("etcd");
+const http = client("http");
 const put: Driver = (server, shape) => runH2load(server, putCall(KEY, VALUE), shape);
 const range: Driver = (server, shape) => runH2load(server, getCall(KEY), shape);
 
@@ -67,10 +62,6 @@ export const LOADS = {
     ["`counter/add`", http("counter add"), "etcd, put", http("put")],
     ["`counter/get`", http("counter get"), "etcd, range", http("range")],
     ["`lock/lease` and release", http("lease and release"), "etcd, lock", http("lock and unlock")],
-  ]),
-  requests: load(REDIS, [
-    ["`limit.allow`", sdk("limit"), "rate-limiter-flexible", redis("limit")],
-    ["`once.run`", sdk("once"), "`SET NX`, then `SET`", redis("once")],
   ]),
 };
 

@@ -11,6 +11,9 @@ export interface BenchOptions {
   readonly rows?: readonly string[];
   readonly latencyMs?: number;
   readonly input?: string;
+  /** The folder of another build of Quorate. */
+  readonly against?: string;
+  readonly withoutPeers?: boolean;
 }
 
 export const DEFAULTS: BenchOptions = {
@@ -30,6 +33,8 @@ export const FLAGS = {
   rows: { type: "string" },
   latency: { type: "string" },
   input: { type: "string" },
+  against: { type: "string" },
+  peers: { type: "string" },
 } as const;
 export type Flags = { readonly [Flag in keyof typeof FLAGS]?: string | undefined };
 
@@ -39,9 +44,14 @@ export const FLAGS_HELP = `  --rounds N        rounds of each side
   --processes N     client processes, or members of a mesh
   --keys N          keys, jobs, events, edits or sleeping runs
   --rows LIST       only these parts of a benchmark. A wrong name lists them
-  --latency 1       postgres and redis: connect through a proxy that adds about 1 ms
   --input FILE      a sequential trace (.json.gz) from github.com/josephg/editing-traces.
-                    Without it, the typing is invented`;
+                    Without it, the typing is invented
+
+Only for calls-…:
+  --rows LIST       loads and paces, for example add,once,steady
+  --against DIR     also runs another build of Quorate: a built checkout or an installed package
+  --peers none      leaves out the other products
+  --latency 1       connects through a proxy that adds about 1 ms`;
 
 /** Returns only the settings that the flags name. */
 export function parseFlags(flags: Flags): Partial<BenchOptions> {
@@ -50,6 +60,8 @@ export function parseFlags(flags: Flags): Partial<BenchOptions> {
     exitWithError(`--seconds must be a positive number, not ${seconds}`);
   if (latency !== undefined && !/^[01]$/.test(latency))
     exitWithError(`--latency takes 0 or 1, not ${latency}`);
+  if (flags.peers !== undefined && flags.peers !== "none")
+    exitWithError(`--peers takes only none, not ${flags.peers}`);
   const given = {
     rounds: rounds && parsePositiveInteger("rounds", rounds),
     seconds: Number(seconds),
@@ -59,6 +71,8 @@ export function parseFlags(flags: Flags): Partial<BenchOptions> {
     rows: rows?.split(","),
     latencyMs: Number(latency),
     input,
+    against: flags.against,
+    withoutPeers: flags.peers === "none",
   };
   return Object.fromEntries(Object.entries(given).filter(([, value]) => Boolean(value)));
 }

@@ -10,7 +10,7 @@ import { withPooler } from "../test/backends/postgres/pooler.ts";
 import { startPostgres } from "../test/backends/postgres/postgres-process.ts";
 import type { Call, Counts } from "./clients/open-loop.ts";
 import { type BenchOptions, chosenRows } from "./options.ts";
-import { startChild } from "./postgres/processes.ts";
+import { startChild } from "./child.ts";
 import { progress, type Report } from "./rounds.ts";
 import { type BenchServer, startEtcd, startQuorate, startRedis } from "./servers.ts";
 

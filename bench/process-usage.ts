@@ -3,7 +3,7 @@
  * Elsewhere, CPU times are NaN.
  */
 import { execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 
 /**
  * The kernel's clock tick as user space sees it: 100 per second on every Linux platform that Node
@@ -34,6 +34,12 @@ export function mainThreadMs(pid: number): number {
   } catch {
     return Number.NaN;
   }
+}
+
+/** Returns the CPU time of the living threads of `pid`. Unlike `cpuMs`, it is finer than a tick. */
+export function allThreadsMs(pid: number): number {
+  const threads = readdirSync(`/proc/${pid}/task`).map(Number);
+  return threads.reduce((sum, thread) => sum + (mainThreadMs(thread) || 0), 0);
 }
 
 /** Returns the CPU steal time of all cores since boot, or 0 if it is not available. */

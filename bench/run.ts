@@ -3,14 +3,15 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { exitWithError, parseCommandLine } from "../tools/command-line.ts";
 import type { Row } from "../tools/figures/rows.ts";
 import { runAll } from "./all.ts";
+import { OTHER_BUILD } from "./calls/builds.ts";
 import { type Benchmark, BENCHMARKS, PROBES } from "./catalog.ts";
 import { DEFAULTS, FLAGS, FLAGS_HELP, parseFlags } from "./options.ts";
-import { printRow } from "./rounds.ts";
+import { printRow, printSummary } from "./rounds.ts";
 import { BENCH_DIRECTORY } from "./servers.ts";
 
 const list = (benchmarks: typeof BENCHMARKS): string =>
   Object.entries(benchmarks)
-    .map(([name, [about]]) => `  ${name.padEnd(12)}${about}`)
+    .map(([name, [about]]) => `  ${name.padEnd(21)}${about}`)
     .join("\n");
 
 const USAGE = `npm run bench -- NAME… [options]      runs benchmarks and prints their rows
@@ -40,6 +41,8 @@ const find = (name: string): Benchmark =>
   known[name] ??
   exitWithError(`unknown benchmark: ${name}. Choose from: ${Object.keys(known).join(", ")}`);
 const chosen = names.map(find);
+if (given.against !== undefined && (isAll || !names.every((name) => name.startsWith("calls-"))))
+  exitWithError("--against works only with the benchmarks calls-…, and without `all`");
 mkdirSync(BENCH_DIRECTORY, { recursive: true });
 
 if (isAll) process.exitCode = (await runAll(names, flags)) ? 0 : 1;
@@ -51,4 +54,5 @@ else {
       printRow(row);
       if (json !== undefined) writeFileSync(json, JSON.stringify(rows));
     });
+  if (given.against !== undefined) printSummary(rows.filter((row) => row.peerName === OTHER_BUILD));
 }

@@ -65,17 +65,17 @@ export async function startEtcd(): Promise<BenchServer> {
   return server;
 }
 
-/** Starts Redis. By default it flushes before it replies, as the other servers do. */
-export async function startRedis(
-  appendfsync: "always" | "everysec" = "always",
-): Promise<BenchServer> {
+/** Starts Redis. It flushes before it replies, as the other servers do. */
+export async function startRedis(): Promise<BenchServer> {
   const directory = scratchDirectory("redis");
   const port = await freePort();
   const child = spawn(
     "redis-server",
     [
       ["--port", String(port), "--bind", "127.0.0.1", "--dir", directory, "--save", ""],
-      ["--appendonly", "yes", "--appendfsync", appendfsync],
+      ["--appendonly", "yes", "--appendfsync", "always"],
+      // A rewrite of the log would fall into one round.
+      ["--auto-aof-rewrite-percentage", "0"],
     ].flat(),
     { stdio: "ignore" },
   );
@@ -115,6 +115,8 @@ export async function startRestate(): Promise<BenchServer & { readonly adminPort
 
 /** Options of a Quorate server under test. */
 export interface QuorateServerOptions {
+  /** The command `quorate` of another build. */
+  readonly cli?: string | undefined;
   /** An existing data directory. The default is a new directory. */
   readonly directory?: string | undefined;
   /** Arguments for Node itself, for example `--cpu-prof`. */
@@ -135,7 +137,8 @@ export async function startQuorate(options: QuorateServerOptions = {}): Promise<
     [
       ...(probed ? ["--expose-gc", "--import", PROBE] : []),
       ...(options.nodeArguments ?? []),
-      ...[CLI, "serve", "--etcd-api", "--listen", `127.0.0.1:${port}`, "--data-dir", directory],
+      options.cli ?? CLI,
+      ...["serve", "--etcd-api", "--listen", `127.0.0.1:${port}`, "--data-dir", directory],
       ...(options.serveArguments ?? []),
     ],
     {

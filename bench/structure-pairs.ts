@@ -3,14 +3,10 @@
  * packages are imported on demand.
  */
 import {
-  countMinSketch,
   ddSketch,
-  hyperLogLog,
-  topK,
   hashRing,
   jumpHash,
   rendezvousHash,
-  hybridClock,
   ulid,
   uuidv7,
   policy,
@@ -24,7 +20,7 @@ interface Pair {
   readonly name: string;
   readonly peerName: string;
   /**
-   * Returns the operations to time: first Quorate's, then the competing package's if there is one.
+   * Returns the operations to time: first Quorate's, then the competing package's.
    */
   create(): Promise<Operation[]>;
 }
@@ -37,7 +33,6 @@ const pair = (name: string, peerName: string, create: Pair["create"]): Pair => (
   peerName,
   create,
 });
-const bloomFilters = async () => (await import("bloom-filters")).default;
 /** Reads a character of the result, so that the cost of flattening the string is measured too. */
 const withFlattening =
   (next: () => string): Operation =>
@@ -94,18 +89,6 @@ export const PAIRS: readonly Pair[] = [
       (key, at) => (at % 2 === 0 ? peer.add(key) : peer.test(key)),
     ];
   }),
-  pair("hyperLogLog, add", "bloom-filters", async () => {
-    const [ours, peer] = [hyperLogLog(), new (await bloomFilters()).HyperLogLog(2 ** 14)];
-    return [(key) => ours.add(key), (key) => peer.update(key)];
-  }),
-  pair("countMinSketch, add", "bloom-filters", async () => {
-    const [ours, peer] = [countMinSketch(), new (await bloomFilters()).CountMinSketch(2_719, 5)];
-    return [(key) => ours.add(key), (key) => peer.update(key)];
-  }),
-  pair("topK, add", "bloom-filters", async () => {
-    const [ours, peer] = [topK(), new (await bloomFilters()).TopK(100, 0.001, 0.99)];
-    return [(key) => ours.add(key), (key) => peer.add(key)];
-  }),
   pair("ddSketch, add", "@datadog/sketches-js", async () => {
     const [ours, peer] = [ddSketch(), new (await import("@datadog/sketches-js")).DDSketch()];
     const values = new Float64Array(KEYS).map(() => 1 / (1 - Math.random()));
@@ -120,10 +103,6 @@ export const PAIRS: readonly Pair[] = [
   pair("uuidv7", "uuidv7", async () =>
     [uuidv7, (await import("uuidv7")).uuidv7].map(withFlattening),
   ),
-  pair("hybridClock, tick", "", async () => {
-    const clock = hybridClock();
-    return [withFlattening(() => clock.tick())];
-  }),
   policies("signal used", async ({ signal }) => signal.aborted),
   policies("signal unused", async () => false),
 ];

@@ -14,7 +14,7 @@ declare module "hashring" {
 }
 declare module "redlock" {
   export default class Redlock {
-    constructor(clients: readonly unknown[], settings: { readonly retryCount: number });
-    using<T>(resources: string[], durationMs: number, routine: () => Promise<T>): Promise<T>;
+    constructor(clients: readonly unknown[], settings: Readonly<Record<string, number>>);
+    acquire(resources: string[], durationMs: number): Promise<{ release(): Promise<unknown> }>;
   }
 }

@@ -15,18 +15,13 @@ export function lockName(worker: number): string {
   return `bench/lock/${worker}`;
 }
 
-/** The number of rate-limited users. */
-const USERS = 10_000;
-/** No user reaches this limit, so every call is admitted and causes a write. */
-export const CALLS_PER_MINUTE = 1_000_000;
-
-export function someUser(): string {
-  return `user-${Math.floor(Math.random() * USERS)}`;
-}
-
 /** The result that is stored for each idempotency key. */
 export const RESULT: { readonly status: number; readonly id: string } = {
   status: 201,
   id: "0123456789",
 };
 export const KEEP_MS = 3_600_000;
+
+/** The settings of the queue in `queue` and `growing`. */
+export const CLAIM_MS = 2_000;
+export const CONCURRENCY = 200;

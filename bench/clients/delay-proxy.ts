@@ -6,12 +6,6 @@ import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 
-/** The totals since the start. */
-export interface Delays {
-  readonly chunks: number;
-  readonly ms: number;
-}
-
 /** Timers tick once per ms. Sending at the first tick after 0.5 ms gives 1 ms on average. */
 const HOLD_MS_MIN = 0.5;
 
@@ -23,7 +17,6 @@ interface Held {
 }
 
 const held: Held[] = [];
-const delays = { chunks: 0, ms: 0 };
 
 function hold(client: Socket, bytes?: Buffer): void {
   if (held.push({ client, bytes, since: performance.now() }) === 1) setTimeout(sendDue, 1);
@@ -34,8 +27,6 @@ function sendDue(): void {
     const ms = performance.now() - next.since;
     if (ms < HOLD_MS_MIN) return void setTimeout(sendDue, 1);
     held.shift();
-    delays.chunks++;
-    delays.ms += ms;
     if (next.bytes === undefined) next.client.end();
     else next.client.write(next.bytes);
   }
@@ -53,6 +44,5 @@ const proxy = createServer({ noDelay: true }, (client) => {
   for (const each of [client, server]) each.on("error", () => {});
 });
 await once(proxy.listen(0, "127.0.0.1"), "listening");
-process.on("message", () => process.send?.({ reply: delays }));
 process.once("disconnect", () => process.exit());
 process.send?.({ reply: (proxy.address() as AddressInfo).port });

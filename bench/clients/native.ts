@@ -1,17 +1,7 @@
 /** Generates load on a Quorate server through the SDK, as an application would. */
-import { randomUUID } from "node:crypto";
 import type { Bytes } from "../../src/base/bytes.ts";
 import { connect } from "../../src/sdk/index.ts";
-import {
-  CALLS_PER_MINUTE,
-  KEEP_MS,
-  KEY,
-  lockName,
-  RESULT,
-  someUser,
-  VALUE,
-  WATCHERS,
-} from "../workload.ts";
+import { KEY, lockName, VALUE, WATCHERS } from "../workload.ts";
 import { closedLoop, parseJob } from "./closed-loop.ts";
 import { openWatchers } from "./native-watchers.ts";
 
@@ -49,19 +39,6 @@ switch (job.work) {
       const held = await locks[worker]?.acquire();
       await held?.release();
     });
-    break;
-  }
-  case "limit": {
-    const limit = q.limit("bench", { rate: `${CALLS_PER_MINUTE}/min`, onOutage: "closed" });
-    await closedLoop(job, async () => {
-      const result = await limit.allow(someUser());
-      if (!result.ok) throw new Error(result.why);
-    });
-    break;
-  }
-  case "once": {
-    const once = q.once("bench", { keepMs: KEEP_MS, onUnknown: "rerun" });
-    await closedLoop(job, () => once.run(randomUUID(), () => RESULT));
     break;
   }
   default:

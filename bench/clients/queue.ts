@@ -1,66 +1,64 @@
-/**
- * A producer or worker of the queue benchmark. It executes one command from its parent at a time
- * and replies with a number.
- */
+/** A producer or worker of `queue` and `growing`. It executes one command from its parent at a time. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { median } from "../../tools/figures/rows.ts";
-import { PRODUCTS, type Payload, type ProductName } from "../queue-products.ts";
-import { VALUE } from "../workload.ts";
+import { connect } from "../../src/sdk/index.ts";
+import { CLAIM_MS, CONCURRENCY, VALUE } from "../workload.ts";
+
+/** Each caller adds `atOnce` jobs per call. */
+interface Add {
+  readonly kind: "add";
+  readonly jobs: number;
+  readonly callers: number;
+  readonly atOnce: number;
+}
 
 export type Command =
-  /** Each caller adds `atOnce` jobs per call and waits `pauseMs` between calls. */
-  | {
-      readonly kind: "add";
-      readonly jobs: number;
-      readonly callers: number;
-      readonly atOnce: number;
-      readonly pauseMs?: number;
-    }
+  | Add
   /** Starts the worker. With `hangs`, its handlers never return. */
   | { readonly kind: "work"; readonly hangs?: boolean }
-  /**
-   * Waits until `jobs` more jobs have started. Replies with the median delay from `add` to the
-   * start, in ms.
-   */
+  /** Waits until `jobs` more jobs have started. */
   | { readonly kind: "await"; readonly jobs: number };
 
-const [name, url = ""] = process.argv.slice(2);
-const product = await PRODUCTS[name as ProductName](url);
-const nowMs = (): number => Number(process.hrtime.bigint()) / 1e6;
-const payload = (): Payload => ({ addedAt: nowMs(), text: VALUE });
-const delaysMs: number[] = [];
+const q = await connect(process.argv[2] ?? "");
+const queue = q.queue("bench", { claimMs: CLAIM_MS });
+const payload = () => ({ addedAt: Number(process.hrtime.bigint()) / 1e6, text: VALUE });
+/** The jobs that have started, and that no command has awaited yet. */
+let started = 0;
 
-async function execute(command: Command): Promise<number> {
-  switch (command.kind) {
-    case "add": {
-      const { callers, atOnce, pauseMs } = command;
-      let left = command.jobs;
-      const caller = async (): Promise<void> => {
-        while (left > 0) {
-          const length = Math.min(left, atOnce);
-          left -= length;
-          if (atOnce === 1) await product.add(payload());
-          else await product.addMany(Array.from({ length }, payload));
-          if (pauseMs !== undefined) await sleep(pauseMs);
-        }
-      };
-      await Promise.all(Array.from({ length: callers }, caller));
-      return 0;
+async function add({ jobs, callers, atOnce }: Add): Promise<void> {
+  let left = jobs;
+  const caller = async (): Promise<void> => {
+    while (left > 0) {
+      const length = Math.min(left, atOnce);
+      left -= length;
+      if (atOnce === 1) await queue.add(payload());
+      else await queue.addMany(Array.from({ length }, () => ({ payload: payload() })));
     }
-    case "work":
-      await product.work(({ addedAt }) => {
-        delaysMs.push(nowMs() - addedAt);
+  };
+  await Promise.all(Array.from({ length: callers }, caller));
+}
+
+async function execute(command: Command): Promise<void> {
+  switch (command.kind) {
+    case "add":
+      await add(command);
+      break;
+    case "work": {
+      const handle = (): Promise<void> => {
+        started++;
         return command.hangs === true ? new Promise(() => {}) : Promise.resolve();
-      });
-      return 0;
+      };
+      queue.work(handle, { concurrency: CONCURRENCY });
+      break;
+    }
     case "await":
-      while (delaysMs.length < command.jobs) await sleep(2);
-      return median(delaysMs.splice(0, command.jobs));
+      while (started < command.jobs) await sleep(2);
+      started -= command.jobs;
+      break;
   }
 }
 
 process.on("message", (command: Command) => {
-  void execute(command).then((reply) => process.send?.(reply));
+  void execute(command).then(() => process.send?.("done"));
 });
 process.once("disconnect", () => process.exit());
-process.send?.(0);
+process.send?.("ready");

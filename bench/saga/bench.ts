@@ -4,7 +4,7 @@
  * run and waits for its result. The sides alternate, after a round of warm-up.
  */
 import { type BenchOptions, chosenRows } from "../options.ts";
-import { startServer } from "../postgres/server.ts";
+import { startServer } from "../postgres-server.ts";
 import { requirePostgres } from "../programs.ts";
 import { alternate, beside, pick, type Report } from "../rounds.ts";
 import { startQuorate, startRestate } from "../servers.ts";
@@ -28,8 +28,8 @@ export async function sagaBench(options: BenchOptions, report: Report): Promise<
 async function besideDbos(options: BenchOptions, report: Report): Promise<void> {
   const server = await startServer(100 + CONNECTIONS_EACH * options.processes);
   try {
-    await server.withDatabase(server.port, (ours) =>
-      server.withDatabase(server.port, (url) =>
+    await server.withDatabase((ours) =>
+      server.withDatabase((url) =>
         compare("on PostgreSQL", ours, { name: "DBOS", product: "dbos", url }, options, report),
       ),
     );

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { median } from "../../tools/figures/rows.ts";
 import type { Commands } from "../clients/saga.ts";
-import { startChild } from "../postgres/processes.ts";
+import { startChild } from "../child.ts";
 import type { ProductName, Workload } from "./product.ts";
 
 export interface SagaProcess {

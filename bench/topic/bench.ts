@@ -9,8 +9,8 @@ import { connect } from "../../src/sdk/index.ts";
 import { formatNumber } from "../../tools/figures/rows.ts";
 import type { Commands, Load } from "../clients/topic.ts";
 import { type BenchOptions, chosenRows } from "../options.ts";
-import { startChild } from "../postgres/processes.ts";
-import { startServer } from "../postgres/server.ts";
+import { startChild } from "../child.ts";
+import { startServer } from "../postgres-server.ts";
 import { memoryOf } from "../probe-client.ts";
 import { cpuMs } from "../process-usage.ts";
 import { requirePostgres, requirePrograms } from "../programs.ts";
@@ -50,7 +50,7 @@ export async function topicBench(options: BenchOptions, report: Report): Promise
 }
 
 async function besideRedis(options: BenchOptions, report: Report): Promise<void> {
-  const [quorate, redis] = [await startQuorate(), await startRedis("always")];
+  const [quorate, redis] = [await startQuorate(), await startRedis()];
   const ours = await startSide("quorate", `quorate://127.0.0.1:${quorate.port}`, 1);
   const peer = await startSide("redis", `redis://127.0.0.1:${redis.port}`, 1);
   const sides = [

@@ -2,12 +2,13 @@
  * Writes the stored results into the pages. A page has blocks that begin with `<!-- figures: … -->`
  * and end with `<!-- /figures -->`. The first comment names benchmarks, or says `setup`. Without a
  * name, the block is the short comparison of the README. `<!-- figures beside PEER -->` begins such
- * a comparison with one peer.
+ * a comparison with one peer. A benchmark without stored results is left out.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { BESIDE_PEERS, type Comparison, IN_README } from "./comparisons.ts";
 import { type Outcome, type Results, ROOT } from "./results.ts";
-import { formatNumber, isClose, median, noiseOf, ratioOf, type Row } from "./rows.ts";
+import { formatNumber, isTie, median, noiseOf, ratioOf, type Row } from "./rows.ts";
 
 export const PAGES: readonly string[] = [
   "docs/reference/performance.md",
@@ -21,48 +22,6 @@ export const PAGES: readonly string[] = [
 const BLOCK = /(<!-- figures(?:: (.+?)| beside (.+?))? -->\n)[^]*?(?=<!-- \/figures -->)/g;
 /** With a larger share of the CPU in use before a benchmark, the machine was not idle. */
 const BUSY_MAX = 0.25;
-
-/** `label` is the start of a row's label in the results of `benchmark`. */
-type Comparison = readonly [
-  workload: string,
-  backend: string,
-  benchmark: string,
-  label: string,
-  peer: string,
-];
-
-const FLEXIBLE = "rate-limiter-flexible";
-const timeOf = (what: string, call: string, backend: string, peer: string): Comparison => [
-  `median time ${what}, at 600/s`,
-  backend,
-  "latency",
-  `${call} on ${backend}: p50`,
-  peer,
-];
-
-const IN_README: readonly Comparison[] = [
-  ["durable puts, 64 in flight", "a server", "put", "put, 64 ", "etcd"],
-  ["jobs, added one by one", "Redis", "redis", "jobs, added one", "BullMQ"],
-  ["jobs, added one by one", "PostgreSQL", "postgres", "jobs, added one", "pg-boss"],
-  ["sagas of three steps", "PostgreSQL", "saga", "256 callers", "DBOS"],
-  ["jobs, added in bulk", "PostgreSQL", "postgres", "jobs, added in bulk", "pg-boss"],
-  ["a rate limit for each user", "Redis", "redis", "a limit for each", FLEXIBLE],
-  ["a lock for each caller", "Redis", "redis", "a lock for each", "redlock"],
-  timeOf("of a rate limit", "`limit.allow`", "Redis", FLEXIBLE),
-  timeOf("to add a job", "`queue.add`", "PostgreSQL", "pg-boss"),
-];
-
-const BESIDE_PEERS: readonly Comparison[] = [
-  ...IN_README,
-  ["jobs, added in bulk", "Redis", "redis", "jobs, added in bulk", "BullMQ"],
-  ["jobs, from 8 processes", "Redis", "redis-8", "jobs, added one", "BullMQ"],
-  ["jobs, from 8 processes", "PostgreSQL", "postgres-8", "jobs, added one", "pg-boss"],
-  ["rate limits, from 8 processes", "Redis", "redis-8", "a limit for each", FLEXIBLE],
-  ["one hot lock", "Redis", "redis", "one hot lock", "redlock"],
-  ["time of a single saga", "PostgreSQL", "saga", "one run from start", "DBOS"],
-  timeOf("to add a job", "`queue.add`", "Redis", "BullMQ"),
-  timeOf("of a free lock", "a free lock", "Redis", "redlock"),
-];
 
 export function writePages(results: Results): void {
   for (const path of PAGES.map((page) => join(ROOT, page)))
@@ -79,14 +38,8 @@ export function render(page: string, results: Results): string {
         : names === "setup"
           ? setup(results)
           : figures(names.split(" "), results);
-    return `${begin}${content}\n`;
+    return content === "" ? begin : `${begin}${content}\n`;
   });
-}
-
-function outcomeOf(name: string, { benchmarks }: Results): Outcome {
-  const outcome = benchmarks[name];
-  if (outcome === undefined) throw new Error(`the results have no benchmark named ${name}`);
-  return outcome;
 }
 
 /** Leaves out the columns that are empty in every line. */
@@ -101,12 +54,14 @@ const amount = (value: number, unit: string): string =>
   `${formatNumber(value)}${unit === "/s" ? "" : " "}${unit}`;
 const percent = (share: number): string => `${Math.round(100 * share)} %`;
 const hasPeer = ({ peer }: Row): boolean => peer !== undefined;
-const isBehind = (row: Row): boolean => ratioOf(row) < 1;
+const isAhead = (row: Row): boolean => !isTie(row) && ratioOf(row) > 1;
+const isBehind = (row: Row): boolean => !isTie(row) && ratioOf(row) < 1;
 
 function verdict(row: Row): string {
   const { ours, limit, unit } = row;
   if (hasPeer(row)) {
-    const ratio = `${isClose(row) ? "≈ " : ""}${formatNumber(ratioOf(row))}`;
+    const ratio = formatNumber(ratioOf(row));
+    if (isTie(row)) return `${ratio}, a tie`;
     return isBehind(row) ? `**${ratio}, behind**` : ratio;
   }
   if (limit === undefined) return "";
@@ -114,8 +69,20 @@ function verdict(row: Row): string {
   return median(ours) > limit ? `**misses ${target}**` : `meets ${target}`;
 }
 
-function figures(names: readonly string[], results: Results): string {
-  const rows = names.flatMap((name) => outcomeOf(name, results).rows);
+function figures(names: readonly string[], { benchmarks }: Results): string {
+  const stored = names.filter((name) => name in benchmarks);
+  const rows = stored.flatMap((name) => benchmarks[name]?.rows ?? []);
+  const remarks = stored.flatMap((name) => benchmarks[name]?.retired ?? []);
+  const failures = stored.flatMap((name) => {
+    const failure = benchmarks[name]?.failure;
+    return failure === undefined ? [] : `**\`${name}\` has no figures: ${failure}.**`;
+  });
+  const parts = [...remarks, ...figuresTable(stored, rows), ...detailsTable(rows), ...failures];
+  return parts.join("\n\n");
+}
+
+function figuresTable(names: readonly string[], rows: readonly Row[]): string[] {
+  if (rows.length === 0) return [];
   const lines = rows.map((row) => [
     row.what,
     amount(median(row.ours), row.unit),
@@ -126,24 +93,42 @@ function figures(names: readonly string[], results: Results): string {
   ]);
   const result = rows.some(hasPeer) ? "ratio" : "result";
   const header = [`\`npm run bench -- ${names.join(" ")}\``, "Quorate", "peer", "its figure"];
-  const failures = names.flatMap((name) => {
-    const { failure } = outcomeOf(name, results);
-    return failure === undefined ? [] : `**\`${name}\` has no figures: ${failure}.**`;
-  });
-  const tables = rows.length > 0 ? [table([...header, result, "noise"], lines)] : [];
-  return [...tables, ...failures].join("\n\n");
+  return [table([...header, result, "noise"], lines)];
 }
 
-function comparison(comparisons: readonly Comparison[], results: Results): string {
-  const lines = comparisons.map(([workload, backend, name, label, peerName]) => {
-    const { rows, failure } = outcomeOf(name, results);
+/** Has a line for each side of each row, and a column for each kind of detail. */
+function detailsTable(rows: readonly Row[]): string[] {
+  const titleOf = ({ what, unit }: Row): string => (unit === "" ? what : `${what}, ${unit}`);
+  const titles = [...new Set(rows.flatMap(({ details = [] }) => details.map(titleOf)))];
+  const cellsOf = ({ details = [] }: Row, side: "ours" | "peer"): string[] =>
+    titles.map((title) => {
+      const rounds = details.find((detail) => titleOf(detail) === title)?.[side];
+      return rounds === undefined ? "" : formatNumber(median(rounds));
+    });
+
+  const detailed = rows.filter(({ details = [] }) => details.length > 0);
+  const lines: string[][] = [];
+  for (const [at, row] of detailed.entries()) {
+    if (row.what !== detailed[at - 1]?.what)
+      lines.push([row.what.replace(/: p\d+$/, ""), "Quorate", ...cellsOf(row, "ours")]);
+    if (row.peerName !== undefined) lines.push(["", row.peerName, ...cellsOf(row, "peer")]);
+  }
+  return lines.length === 0 ? [] : [table(["for each call", "product", ...titles], lines)];
+}
+
+function comparison(comparisons: readonly Comparison[], { benchmarks }: Results): string {
+  const lines = comparisons.flatMap(([workload, backend, name, label, peerName]) => {
+    const outcome = benchmarks[name];
+    if (outcome === undefined) return [];
+    const { rows, failure = "not measured" } = outcome;
     const row = rows.find((each) => each.what.startsWith(label) && each.peerName === peerName);
-    if (row?.peer === undefined) return [workload, backend, failure ?? "not measured", peerName];
-    const unit = row.unit === "ms" ? "ms" : "/s";
-    const [ours, peer] = [amount(median(row.ours), unit), amount(median(row.peer), unit)];
-    return isBehind(row)
-      ? [workload, backend, ours, peerName, `**${peer}**`]
-      : [workload, backend, `**${ours}**`, peerName, peer];
+    if (row?.peer === undefined) return [[workload, backend, failure, peerName]];
+    const cellOf = (rounds: readonly number[], isBetter: boolean): string => {
+      const text = amount(median(rounds), row.unit === "ms" ? "ms" : "/s");
+      return isBetter ? `**${text}**` : text;
+    };
+    const peer = cellOf(row.peer, isBehind(row)) + (isTie(row) ? ", a tie" : "");
+    return [[workload, backend, cellOf(row.ours, isAhead(row)), peerName, peer]];
   });
   return table(["workload", "backend", "Quorate", "peer", "its figure"], lines);
 }
@@ -151,6 +136,7 @@ function comparison(comparisons: readonly Comparison[], results: Results): strin
 function setup(results: Results): string {
   const outcomes = Object.entries(results.benchmarks);
   const compared = outcomes.flatMap(([, { rows }]) => rows).filter(hasPeer);
+  const count = (test: (row: Row) => boolean): number => compared.filter(test).length;
   const noises = compared.map(noiseOf).filter((each) => !Number.isNaN(each));
   const minutes = outcomes.reduce((sum, [, { tookS }]) => sum + tookS, 0) / 60;
   const versions = Object.entries(results.versions).map((each) => each.join(" "));
@@ -166,7 +152,7 @@ function setup(results: Results): string {
     `**Run:** ${results.date} UTC, ${Math.round(minutes)} minutes`,
     `**Machine:** ${results.machine}`,
     `**Versions, as each reports it:** ${versions.join(", ")}`,
-    `**Result:** Quorate is behind in ${compared.filter(isBehind).length} of ${compared.length} comparisons`,
+    `**Result:** of ${compared.length} comparisons, Quorate is ahead in ${count(isAhead)}, ties in ${count(isTie)} and is behind in ${count(isBehind)}`,
     `**Noise:** ${percent(median(noises) || 0)} in the median row, and at most ${percent(Math.max(0, ...noises))}`,
     ...exceptions("Missing", ({ failure }) => failure),
     ...exceptions("Measured again later", ({ date }) => date !== results.date && date),

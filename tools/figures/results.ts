@@ -23,6 +23,8 @@ export interface Outcome {
   readonly options?: string | undefined;
   /** Why it has no rows. */
   readonly failure?: string | undefined;
+  /** Set if the benchmark has been replaced. It says how the rows were measured. `all` drops them. */
+  readonly retired?: string | undefined;
   readonly rows: readonly Row[];
 }
 

@@ -10,7 +10,9 @@ export interface Row {
   readonly peer?: readonly number[] | undefined;
   /** The most that a row without a peer should show. */
   readonly limit?: number | undefined;
-  /** Details for the terminal. They are not stored. */
+  /** Further figures of the same rounds, such as costs. They have the row's peer. */
+  readonly details?: readonly Row[] | undefined;
+  /** A remark for the terminal. It is not stored. */
   readonly note?: string | undefined;
 }
 
@@ -29,7 +31,8 @@ export function formatNumber(value: number): string {
 
 /** Returns how many times better than the peer Quorate did, or NaN without a peer. */
 export function ratioOf({ unit, ours, peer = [] }: Row): number {
-  const [own, other] = [median(ours), median(peer)];
+  const own = median(ours);
+  const other = median(peer);
   if (own === other) return 1;
   return unit.endsWith("/s") ? own / other : other / own;
 }
@@ -42,7 +45,10 @@ export function noiseOf({ ours, peer = ours }: Row): number {
   return Math.max(rangeOf(ours), rangeOf(peer));
 }
 
-/** Whether each side had a round that was as good as a round of the other. */
-export function isClose({ ours, peer = [] }: Row): boolean {
-  return Math.min(...ours) <= Math.max(...peer) && Math.min(...peer) <= Math.max(...ours);
+/** Whether the rounds of the two sides overlap, or their medians differ by no more than the noise. */
+export function isTie(row: Row): boolean {
+  const { ours, peer = [] } = row;
+  if (Math.min(...ours) <= Math.max(...peer) && Math.min(...peer) <= Math.max(...ours)) return true;
+  const ratio = ratioOf(row);
+  return Math.max(ratio, 1 / ratio) - 1 <= noiseOf(row);
 }

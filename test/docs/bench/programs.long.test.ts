@@ -1,8 +1,12 @@
 /** Tests `npm run bench`. */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { before, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { PAGES } from "../../../tools/figures/pages.ts";
+import { ROOT } from "../../../tools/figures/results.ts";
 import { postgresMissing } from "../../backends/postgres/postgres-process.ts";
 import { redisMissing } from "../../backends/redis/redis-process.ts";
 import { testOtherLibraries } from "./other-libraries.ts";
@@ -13,6 +17,11 @@ const BUILD = fileURLToPath(new URL("../../../tools/build-bench.js", import.meta
 // This also type-checks the benchmarks, which `npm run build` skips.
 before(() => void execFileSync(process.execPath, [BUILD], { stdio: "inherit" }));
 
+/** Returns the output of a command. `words` are split at spaces, and `more` are not. */
+function bench(words: string, ...more: readonly string[]): string {
+  return execFileSync(process.execPath, [RUN, ...words.split(" "), ...more], { encoding: "utf8" });
+}
+
 test("[BENCH-1] a benchmark names its missing programs and the packages to install", () => {
   const env = { ...process.env, PATH: "/nowhere" };
   const { status, stderr } = spawnSync(process.execPath, [RUN, "put"], { env, encoding: "utf8" });
@@ -21,30 +30,51 @@ test("[BENCH-1] a benchmark names its missing programs and the packages to insta
   assert.equal(status, 2);
 });
 
+test("[BENCH-6] the pages have a place for each benchmark of `all`", () => {
+  const [, listed = ""] = bench("--help").split(/^Benchmarks:$|^Probes/m);
+  const names: string[] = listed.match(/(?<=^ {2})\S+/gm) ?? [];
+  const pages = PAGES.map((page) => readFileSync(join(ROOT, page), "utf8")).join("");
+  assert.ok(names.includes("put"));
+  for (const name of names) assert.match(pages, new RegExp(`<!-- figures:.* ${name} `));
+});
+
 test(
-  "[BENCH-2] the postgres benchmark reports the costs of each cell",
+  "[BENCH-2] on slow PostgreSQL, plain SQL takes two flushes and two round trips for a key",
   { skip: postgresMissing },
   () => {
-    const options = "--rows once --latency 1 --rounds 1 --seconds 0.5".split(" ");
-    const out = execFileSync(process.execPath, [RUN, "postgres", ...options], { encoding: "utf8" });
-    const [header = [], , ours = [], sql = []] = out
-      .split("\n")
-      .filter((line) => line.startsWith("|"))
-      .map((line) => line.split("|").map((cell) => cell.trim()));
-    const figure = (line: readonly string[], column: string): number =>
-      Number(line[header.indexOf(column)]?.replaceAll(",", ""));
-    for (const column of ["per second", "CPU, ms", "round trips", "WAL, bytes"])
-      assert.ok(figure(ours, column) > 0, `${column} is missing:\n${out}`);
-    assert.equal(figure(sql, "round trips"), 2);
-    assert.ok(figure(sql, "proxy's delay, ms") >= 0.5, out);
+    const out = bench(
+      "calls-slow-postgres --rows once,single --processes 1 --rounds 1 --seconds 0.4",
+    );
+    const peerFigure = (label: string): number =>
+      Number(new RegExp(`${label}: .*, plain SQL (\\S+):`).exec(out)?.[1]?.replaceAll(",", ""));
+    for (const label of ["clients' CPU", "server's CPU", "WAL"])
+      assert.ok(peerFigure(label) > 0, out);
+    assert.equal(peerFigure("round trips"), 2);
+    assert.ok(peerFigure("p50") >= 4, out);
   },
 );
 
-test("[BENCH-2] the redis benchmark runs beside its peer", { skip: redisMissing }, () => {
-  const options = "--rows limit --rounds 1 --seconds 0.5".split(" ");
-  const out = execFileSync(process.execPath, [RUN, "redis", ...options], { encoding: "utf8" });
-  for (const product of ["quorate", "rate-limiter-flexible"])
-    assert.match(out, new RegExp(`\\| ${product} \\| [1-9]`));
+test("[BENCH-2] jobs on Redis run at a fixed rate beside BullMQ", { skip: redisMissing }, () => {
+  const out = bench("calls-redis --rows add,steady,blocked --processes 2 --rounds 1 --seconds 0.4");
+  for (const label of ["at a fixed rate: p50", "until the job starts", "neighbours block: p99"])
+    assert.match(out, new RegExp(`${label}: [\\d,.]+ ms, BullMQ [\\d,.]+: `));
+});
+
+test("[BENCH-8] --against reports the ratio to another build, with its noise", () => {
+  const options = "--peers none --rows lock,full --processes 1 --rounds 2 --seconds 0.3";
+  const out = bench(`calls-server ${options} --against`, ROOT);
+  assert.match(
+    out,
+    /at full load: [\d,.]+ \/s, the other build [\d,.]+: [\d.]+×, .*\(noise \d+ %\)/,
+  );
+  assert.doesNotMatch(out, /redlock/);
+});
+
+test("[BENCH-8] --against refuses a folder that has no build", () => {
+  const args = [RUN, "calls-server", "--against", import.meta.dirname];
+  const { status, stderr } = spawnSync(process.execPath, args, { encoding: "utf8" });
+  assert.match(stderr, /is not a built checkout or an installed package/);
+  assert.equal(status, 2);
 });
 
 test(
@@ -58,19 +88,6 @@ test(
     });
     assert.match(out, /from start to result on PostgreSQL: [\d,.]+ ms, DBOS [\d,.]+: /);
     assert.match(out, /store for each of 200 sleeping runs: [\d,]+ bytes/);
-  },
-);
-
-test(
-  "[BENCH-8] the latency benchmark reports each figure beside its peer",
-  { skip: redisMissing },
-  () => {
-    const options = "--rows redis,once --processes 2 --seconds 0.4".split(" ");
-    const out = execFileSync(process.execPath, [RUN, "latency", ...options], { encoding: "utf8" });
-    assert.deepEqual(
-      out.match(/(?<=^`once.run` on Redis: ).*(?=: [\d,.]+ ms, `SET NX`.* [\d,.]+: )/gm),
-      ["p50", "p99", "p99, neighbours block", "p99, neighbours freeze"],
-    );
   },
 );
 
