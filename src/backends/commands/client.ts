@@ -269,7 +269,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
     const bytes = requestBytes(request as contract.Command);
     if (bytes > COMMIT_BYTES_MAX) return Promise.reject(new QuorateError(tooLarge(bytes)));
     const send: Send = (outgoing) => {
-      const { done, timeoutMs, deadline } = outgoing;
+      const { done, deadline } = outgoing;
       const onError = (reason: Failure): void => done({ ok: false, failure: reason });
       const onResult = (result: Result): void => {
         try {
@@ -278,14 +278,12 @@ export abstract class CommandClient implements keyspace.Keyspace {
           onError(asFailure(error, this.label));
         }
       };
-      const isUrgent = outgoing.priority === "renew";
       const entry: Entry = {
         command,
         bytes,
         state: outgoing,
         isWanted: true,
-        isUrgent,
-        timeoutMs,
+        isRenewal: outgoing.priority === "renew",
         deadline,
         onResult,
         onError,
@@ -307,7 +305,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
     const result = await new Promise<Result>((onResult, reject) => {
       const onError = (reason: Failure): void => reject(new QuorateError(reason));
       const entry = { command, bytes: 0, state: { sent: false }, isWanted: true };
-      lane.add({ ...entry, timeoutMs: Infinity, deadline: Infinity, onResult, onError });
+      lane.add({ ...entry, deadline: Infinity, onResult, onError });
     });
     return command.unwrap(result);
   }

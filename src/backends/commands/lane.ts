@@ -12,7 +12,6 @@
  */
 import type { Failure } from "../../base/errors.ts";
 import type { CallState } from "../../contract/await-reply.ts";
-import { Shedding, shedFailure } from "../../contract/shedding.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
@@ -35,9 +34,8 @@ export interface Entry {
   readonly bytes: number;
   readonly state: CallState;
   isWanted: boolean;
-  /** True for a heartbeat, which must not wait behind a backlog. */
-  readonly isUrgent?: boolean;
-  readonly timeoutMs: number;
+  /** A renewal goes to the front, so that it never waits for more than one message. */
+  readonly isRenewal?: boolean;
   /** The monotonic time after which the command must not be executed. */
   readonly deadline: number;
   /** Set if a batch with this command was too slow. The command is then sent alone. */
@@ -75,7 +73,6 @@ export class Lane {
   fault: unknown;
   readonly #options: LaneOptions;
   readonly #borrowers: ((resume: () => void) => void)[] = [];
-  readonly #shedding = new Shedding();
   #waiting: Entry[] = [];
   #sent: Entry[] = [];
   #running: Promise<void> | undefined;
@@ -113,7 +110,7 @@ export class Lane {
   }
 
   add(entry: Entry): void {
-    if (entry.isUrgent === true) this.#waiting.unshift(entry);
+    if (entry.isRenewal === true) this.#waiting.unshift(entry);
     else this.#waiting.push(entry);
     this.#running ??= this.#run();
   }
@@ -165,12 +162,10 @@ export class Lane {
     do {
       // Yield, so that callers that just got a reply can add commands to the next message.
       await new Promise<void>((resolve) => clock.soon(resolve));
-      const beganAt = clock.monotonicMs();
       const borrower = this.#borrowers.shift();
       if (borrower !== undefined) await new Promise<void>(borrower);
       await connection.release();
       await this.#sendNext();
-      this.#shedding.noteBatch(this.#sent.length, clock.monotonicMs() - beganAt);
       this.#sent = [];
     } while (this.#waiting.length > 0 || this.#borrowers.length > 0);
     this.#running = undefined;
@@ -207,10 +202,6 @@ export class Lane {
   /** Removes the queued commands that must not run. Returns true if others remain. */
   #prune(): boolean {
     const now = this.#options.clock.monotonicMs();
-    for (const entry of this.#shedding.select(this.#waiting, now)) {
-      if (entry.isWanted) entry.onError(shedFailure(this.#options.label));
-      entry.isWanted = false;
-    }
     this.#waiting = this.#waiting.filter((entry) => entry.isWanted && entry.deadline > now);
     return this.#waiting.length > 0;
   }

@@ -20,12 +20,9 @@ export interface Call {
 
 /** A call of this process. */
 export interface OwnCall extends Call {
-  /** The weight of this call towards the maximum number of calls in a message. */
-  readonly count: number;
-  readonly timeoutMs: number;
   /** The monotonic time at which the call times out. */
   readonly deadline: number;
-  readonly isUrgent?: boolean;
+  readonly isRenewal: boolean;
   readonly state: CallState;
   /** How often the call may still be posted. With 0, only this process runs it. */
   postsLeft: number;
@@ -34,6 +31,29 @@ export interface OwnCall extends Call {
   /** True if the call has timed out or was aborted. */
   isAbandoned: boolean;
   readonly finish: (reply: Reply) => void;
+}
+
+/** The calls of this process that have not ended: first the renewals, then the others, each in their order. */
+export class OwnCalls implements Iterable<OwnCall> {
+  readonly #renewals = new Set<OwnCall>();
+  readonly #others = new Set<OwnCall>();
+
+  get size(): number {
+    return this.#renewals.size + this.#others.size;
+  }
+
+  add(call: OwnCall): void {
+    (call.isRenewal ? this.#renewals : this.#others).add(call);
+  }
+
+  delete(call: OwnCall): void {
+    (call.isRenewal ? this.#renewals : this.#others).delete(call);
+  }
+
+  *[Symbol.iterator](): Iterator<OwnCall> {
+    yield* this.#renewals;
+    yield* this.#others;
+  }
 }
 
 export function firesDeadline({ name }: Call): boolean {

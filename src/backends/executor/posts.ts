@@ -10,8 +10,6 @@
  * notifications, the caller polls with growing pauses.
  */
 import type { Cancel } from "../../base/ports/clock.ts";
-import { TIMEOUT_MS } from "../../contract/keyspace.ts";
-import { uploadMs } from "../../contract/send-window.ts";
 import { decodeAnswer, encodeCalls, type OwnCall } from "./calls.ts";
 import type { Messages } from "./messages.ts";
 import { PollDelay } from "./poll-delay.ts";
@@ -47,11 +45,6 @@ export function canPost(
   { backend }: RunnerOptions,
 ): boolean {
   return call !== undefined && call.postsLeft > 0 && role.isServed && backend.canUseExecutor;
-}
-
-/** A large call with a long timeout may be slow to arrive. Its post must not expire meanwhile. */
-function extraMsOf({ args, timeoutMs }: OwnCall): number {
-  return Math.max(0, Math.min(uploadMs(args.length), timeoutMs - TIMEOUT_MS));
 }
 
 function countUnanswered(calls: readonly OwnCall[]): void {
@@ -115,7 +108,7 @@ export class Posts {
     return backend.withLink(async (link) => {
       const calls = take();
       if (calls.length === 0) return false;
-      const lifeMs = POST_MS_MAX * this.#role.sharedSlowness + Math.max(...calls.map(extraMsOf));
+      const lifeMs = POST_MS_MAX * this.#role.sharedSlowness;
       const message = this.#messages.next(calls, lifeMs);
       const post = { caller: backend.caller, calls: encodeCalls(calls), ...message };
       const setSent = (isSent: boolean): void => {

@@ -8,7 +8,7 @@
  *
  * Invariants:
  * - I1 A call takes effect at most once. A call that fails with a definite error has no effect.
- * - I2 Calls of one procedure run in the order in which they were made.
+ * - I2 Calls of one procedure run in the order in which they were made. Only renewals go first.
  * - I3 An executor without work does not keep the process alive.
  */
 import type { Bytes } from "../../base/bytes.ts";
@@ -18,10 +18,9 @@ import { idle, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { ProcedureSet } from "../../contract/procedure.ts";
 import type { RunRequest } from "../../contract/requests.ts";
-import { Shedding, shedFailure } from "../../contract/shedding.ts";
 import type { Send } from "../send-queue/call.ts";
 import { Bypass } from "./bypass.ts";
-import { firesDeadline, type OwnCall } from "./calls.ts";
+import { firesDeadline, type OwnCall, OwnCalls } from "./calls.ts";
 import { inDoubt, Messages, PAUSES } from "./messages.ts";
 import { Interrupted, type ExecutorBackend, type Post } from "./port.ts";
 import { canPost, Posts, POSTS_MAX } from "./posts.ts";
@@ -55,8 +54,7 @@ export class Runner {
   readonly #rounds: Rounds;
   readonly #posts: Posts;
   readonly #bypass: Bypass;
-  readonly #shedding = new Shedding();
-  readonly #calls = new Set<OwnCall>();
+  readonly #calls = new OwnCalls();
   #running: Promise<void> | undefined;
   #lastCallEndedAt: number | undefined;
   #isClosing = false;
@@ -85,17 +83,15 @@ export class Runner {
   /** Takes a call of `Keyspace.run` from the send queue. */
   readonly send: Send = (outgoing) => {
     const { clock, procedures } = this.#options;
-    const { procedure, timeoutMs, deadline } = outgoing;
+    const { procedure, deadline } = outgoing;
     const { procedure: name, args, prefix = "" as Bytes } = outgoing.request as RunRequest;
     const call: OwnCall = {
       name,
       procedure,
       prefix,
       args,
-      count: 1,
-      timeoutMs,
       deadline,
-      isUrgent: outgoing.priority !== "new",
+      isRenewal: outgoing.priority === "renew",
       state: outgoing,
       postsLeft: procedures.get(name)?.run === procedure?.run ? POSTS_MAX : 0,
       isOver: false,
@@ -198,8 +194,6 @@ export class Runner {
     )
       return await this.#resign();
     this.#bypass.review();
-    for (const call of this.#shedding.select(this.#calls, this.#options.clock.monotonicMs()))
-      call.finish({ ok: false, failure: shedFailure(this.#options.label) });
     const first = this.#bypass.firstForExecutor(this.#calls);
     if (canPost(first, role, this.#options))
       return await this.#bypassDuring(this.#send("post"), backoff);
@@ -253,9 +247,6 @@ export class Runner {
       else for (const call of taken) call.finish({ ok: false, failure: asFailure(error, label) });
       throw error;
     } finally {
-      // The calls of an unanswered post are sent again. One stall must not count as two slow batches.
-      if (!posts || taken.some(({ isOver }) => isOver))
-        this.#shedding.noteBatch(taken.length, clock.monotonicMs() - beganAt);
       if (isBypassing) this.#bypass.noteRound(taken, beganAt);
       else this.#noteSurvivors(taken);
       if (taken.some((call) => call.isOver && firesDeadline(call))) this.#moveDeadlinesToBack();
@@ -307,10 +298,8 @@ export class Runner {
 /** Returns the first calls that fit into one message, and at least one. */
 function fitting(calls: readonly OwnCall[]): readonly OwnCall[] {
   let bytes = 0;
-  let count = 0;
   return calls.filter((call, at) => {
     bytes += call.args.length;
-    count += call.count;
-    return at === 0 || (bytes <= ARGS_BYTES_MAX && count <= CALLS_MAX);
+    return at === 0 || bytes <= ARGS_BYTES_MAX;
   });
 }

@@ -143,3 +143,16 @@ test("[EXE-7] a large write commits at once although other keys keep changing", 
   assert.ok(isDone);
   assert.deepEqual(client.requests, ["commit"]);
 });
+
+test("[EXE-6] a renewal passes the calls that wait for a round", async () => {
+  const scene = new Scene();
+  const client = scene.addClient(NEVER);
+  const calls = Array.from({ length: 3 }, () => client.run(upload, "new"));
+  const renewal = client.run(upload, "renewal", { priority: "renew" });
+  const results = await scene.finish(Promise.all([renewal, ...calls]));
+  const revisions = results.map(({ revision }) => revision);
+  assert.deepEqual(
+    revisions,
+    revisions.toSorted((a, b) => a - b),
+  );
+});
