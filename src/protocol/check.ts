@@ -9,6 +9,7 @@
 import * as z from "zod";
 import { EMPTY } from "../base/bytes.ts";
 import { fail, QuorateError } from "../base/errors.ts";
+import { ConnectionState } from "../contract/connection-state.ts";
 import { changesState } from "../contract/await-reply.ts";
 import { decodeData, encodeArgs } from "../contract/json-data.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
@@ -54,7 +55,9 @@ export async function runCheck(exchange: Exchange): Promise<string> {
   };
   const { channels: _, tracer: _tracer, ...layer } = load.reading(grant).commitment;
   const keyspace = withoutWrites(layer.keyspace, end);
-  const commitment = { ...layer, keyspace, session: end, logger: { warn: () => {} } };
+  // Real calls must not find a producer or a cache that uses this keyspace.
+  const state = new ConnectionState();
+  const commitment = { ...layer, keyspace, state, session: end, logger: { warn: () => {} } };
   try {
     const { name, client: _client, ...input } = validate("input", call.body, given["input"]);
     const target = { commitment, name: String(name), options: {}, isTenant: Boolean(grant.tenant) };

@@ -12,6 +12,7 @@ import { text } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";
 import { Limiter } from "../base/limiter.ts";
 import type { Clock } from "../base/ports/clock.ts";
+import { ConnectionState } from "../contract/connection-state.ts";
 import { type CallOptions, type Keyspace, TIMEOUT_MS } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import { lru } from "../mechanisms/kit/lru.ts";
@@ -54,8 +55,11 @@ const users = new Map<string, { caller?: Caller }>();
 class Caller {
   readonly counts = zero();
   readonly warned = new Set<Kind>();
-  /** The layer on which a tenant's requests run (I3). */
-  readonly paced: Pick<CommitmentLayer, "keyspace" | "clock">;
+  /**
+   * The layer on which a tenant's requests run (I3). It has its own state, because a shared producer
+   * or watch would send the requests of all tenants through the keyspace of the first.
+   */
+  readonly paced: Pick<CommitmentLayer, "keyspace" | "clock" | "state">;
   readonly ledger: Ledger;
 
   constructor(layer: CommitmentLayer) {
@@ -68,7 +72,7 @@ class Caller {
         return send();
       }),
     );
-    this.paced = { keyspace, clock };
+    this.paced = { keyspace, clock, state: new ConnectionState() };
     this.ledger = new Ledger(layer);
   }
 }
@@ -146,7 +150,9 @@ export class Load {
       this.hold(sizeOf(response));
       return response;
     });
-    return { ...grant, commitment: { ...grant.commitment, keyspace } };
+    // Other requests must not use this keyspace, which counts against this request.
+    const state = new ConnectionState();
+    return { ...grant, commitment: { ...grant.commitment, keyspace, state } };
   }
 
   /** Idempotent. */

@@ -1,13 +1,16 @@
 /** Decides a call to a limit: by the backend if it replies, and otherwise in this process. */
-import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
-import type { CommitmentLayer } from "../../../contract/layer.ts";
+import { QuorateError } from "../../../base/errors.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { PrimitiveObject, Refused } from "../../kit/object.ts";
+import type { Accepted } from "../../kit/results.ts";
+import { interruptionError } from "../../kit/retry-waiting.ts";
 import { warn } from "../../kit/warn.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { decideLocally } from "./local.ts";
-import { type LastReply, OutageDetector } from "./outage.ts";
-import type { LimitOptions } from "./policy.ts";
 import type { Reply } from "./admission.ts";
-import type { TakeStep } from "./procedures.ts";
+import { decideLocally } from "./local.ts";
+import { type LastReply, OutageDetector, type Outcome } from "./outage.ts";
+import type { LimitOptions } from "./policy.ts";
+import { take, type TakeStep } from "./procedures.ts";
 import { Refusals } from "./refusals.ts";
 
 /**
@@ -27,85 +30,161 @@ export type Decision = readonly [reply: Reply, isOutage: boolean];
 interface Waiter {
   /** True if the caller already has a local slot. The `onOutage` policy then gives it no second one. */
   readonly hasSlot: boolean;
-  /** Refunds a request whose reply came after the timeout. The caller sends a new request. */
-  refund(late: Reply): void;
 }
 
 /** Handles may be created per request, so this state belongs to the connection. */
-interface Shared {
-  readonly detector: OutageDetector;
-  readonly lastReply: LastReply;
-  readonly refusals: Refusals;
+class Limits {
+  detector: OutageDetector | undefined;
+  readonly lastReply: LastReply = { at: -Infinity };
+  readonly refusals = new Refusals();
   /** The limits for which the current outage or overload has been logged. */
-  readonly logged: Map<string, PrimitiveObject>;
-}
+  readonly logged = new Map<string, PrimitiveObject>();
+  readonly #refunding: (() => void)[] = [];
 
-const SHARED = new WeakMap<Keyspace, Shared>();
-
-function sharedBy({ keyspace, clock }: CommitmentLayer): Shared {
-  let shared = SHARED.get(keyspace);
-  if (shared === undefined) {
-    const lastReply = { at: -Infinity };
-    shared = {
-      detector: new OutageDetector(keyspace, clock, lastReply),
-      lastReply,
-      refusals: new Refusals(),
-      logged: new Map(),
-    };
-    SHARED.set(keyspace, shared);
+  /**
+   * One abort or `close()` can end a whole queue of waits, oldest first. A token bucket takes back
+   * only the last turn of its queue, so this lets their refunds go in reverse order.
+   */
+  newestFirst(): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    if (this.#refunding.push(resolve) === 1)
+      void Promise.resolve().then(() => {
+        for (const proceed of this.#refunding.splice(0).reverse()) proceed();
+      });
+    return promise;
   }
-  return shared;
 }
 
-/** Admits or refuses `step`. Throws only errors that are not an outage. */
-export async function decideCall(
-  on: PrimitiveObject,
-  onOutage: LimitOptions["onOutage"],
-  step: TakeStep,
-  { signal, timeoutMs = TIMEOUT_MS }: CallOptions = {},
-  waiter?: Waiter,
-): Promise<Decision> {
-  const { keyspace, clock } = on.layer;
-  const { detector: shared, lastReply, refusals, logged } = sharedBy(on.layer);
-  // Edge runtimes stop a request's timers when it ends, so calls there cannot share a detector.
-  const detector =
-    keyspace.spansRequests === true ? new OutageDetector(keyspace, clock, lastReply) : shared;
-  let isFinal = false;
-  const onLate = waiter && ((late: Reply): void => (isFinal ? undefined : waiter.refund(late)));
-  const outcome = await detector.send(on, step, timeoutMs, signal, onLate);
-  if (outcome.is === "reply") {
-    refusals.record(on.layer, step, outcome.reply);
-    // A full store still replies with refusals, so only an admission shows that it has recovered.
-    if (outcome.reply.ok && logged.size > 0) {
-      for (const [event, each] of logged)
-        if (event.startsWith("outage")) warn(each, "the backend is back", "calls count again");
-      logged.clear();
+/** Decides and refunds the calls of one limit. */
+export class Decider {
+  readonly #on: PrimitiveObject;
+  readonly #onOutage: LimitOptions["onOutage"];
+  readonly #limits: Limits;
+
+  constructor(on: PrimitiveObject, onOutage: LimitOptions["onOutage"]) {
+    this.#on = on;
+    this.#onOutage = onOutage;
+    this.#limits = on.layer.state.of(Limits);
+  }
+
+  /** Admits or refuses `step`. Throws only errors that are not an outage. */
+  async decide(
+    step: TakeStep,
+    { signal, timeoutMs = TIMEOUT_MS }: CallOptions = {},
+    waiter?: Waiter,
+  ): Promise<Decision> {
+    const { layer } = this.#on;
+    const { refusals, logged } = this.#limits;
+    let isFinal = false;
+    // A waiter sends a new request after an outage, so a reply that comes late must be refunded.
+    const onLate = waiter && ((late: Reply) => void (isFinal || this.refund(step, [late, false])));
+    const outcome = await this.#detector().send(this.#on, step, timeoutMs, signal, onLate);
+    if (outcome.is === "reply") {
+      refusals.record(layer, step, outcome.reply);
+      // A full store still replies with refusals, so only an admission shows that it has recovered.
+      if (outcome.reply.ok && logged.size > 0) this.#logRecovery();
+      return [outcome.reply, false];
     }
-    return [outcome.reply, false];
+    this.#logProblem(outcome);
+    const refusal = refusals.find(layer, step);
+    if (refusal !== undefined && (refusal.blockedMs > 0 || refusal.delayMs > step.waitMs))
+      return [refusal, false];
+    // A refund in the step belongs to the backend's count, and not to the local one.
+    const local = { ...step, back: undefined, afterMs: refusal?.delayMs };
+    const mayAdmit = outcome.is === "outage" && waiter?.hasSlot !== true;
+    const own = decideLocally(layer, mayAdmit ? this.#onOutage : "closed", local);
+    isFinal = own.ok && own.delayMs <= ASK_AGAIN_MS;
+    return [own, true];
   }
-  const event = `${outcome.is} ${on.name}`;
-  if (!logged.has(event) && logged.size < LOGGED_MAX) {
+
+  /**
+   * Decides a call that can be refunded. An abort does not stop the request, because only its reply
+   * tells what to refund.
+   */
+  book(
+    step: TakeStep,
+    { signal, timeoutMs }: CallOptions = {},
+    waiter?: Waiter,
+  ): Promise<Decision> {
+    if (signal?.aborted === true) return this.decide(step, { signal, timeoutMs });
+    const deciding = this.decide(step, { timeoutMs }, waiter);
+    if (signal === undefined) return deciding;
+    return new Promise((resolve, reject) => {
+      const stopListening = onAbort(signal, () => {
+        const untrack = this.#on.layer.trackCallback(this.#on.object);
+        const refunding = deciding.then((decision) => this.refund(step, decision, signal));
+        refunding.then(untrack, untrack);
+        reject(interruptionError(this.#on, signal));
+      });
+      // Remove the listener first. Otherwise an abort could refund a decision that the caller has.
+      void deciding.then(
+        (decision) => (stopListening(), resolve(decision)),
+        (error) => (stopListening(), reject(error)),
+      );
+    });
+  }
+
+  /** Gives back what `step` has taken, to the backend or to the local count. Never throws. */
+  async refund(
+    step: TakeStep,
+    [back, isOutage]: Decision,
+    signal?: AbortSignal,
+    onDefiniteError?: () => void,
+  ): Promise<Accepted | Refused<"outage">> {
+    const { layer, object } = this.#on;
+    const refund = { ...step, cost: 0, back };
+    const untrack = layer.trackCallback(object);
+    try {
+      // Any other refund leaves at once, so that it comes before the caller's next request.
+      if (signal?.aborted === true || layer.closing.aborted) await this.#limits.newestFirst();
+      if (isOutage) decideLocally(layer, this.#onOutage, refund);
+      else if (back.ok) {
+        await this.#on.step(take, refund);
+        this.#limits.refusals.forget(layer, step.keys, "refund");
+      }
+      return { ok: true, duplicate: false };
+    } catch (error) {
+      if (QuorateError.is(error) && error.outcome === "definite") onDefiniteError?.();
+      // If the refund is lost, the capacity still refills over time.
+      return { ok: false, reason: "outage", why: String(error) };
+    } finally {
+      untrack();
+    }
+  }
+
+  /** Forgets that the stored key `key` was refused or blocked. */
+  noteReset(key: string): void {
+    this.#limits.refusals.forget(this.#on.layer, [key], "reset");
+  }
+
+  #detector(): OutageDetector {
+    const { keyspace, clock } = this.#on.layer;
+    const { lastReply } = this.#limits;
+    // Edge runtimes stop a request's timers when it ends, so calls there cannot share a detector.
+    if (keyspace.spansRequests === true) return new OutageDetector(keyspace, clock, lastReply);
+    return (this.#limits.detector ??= new OutageDetector(keyspace, clock, lastReply));
+  }
+
+  #logProblem(outcome: Exclude<Outcome, { is: "reply" }>): void {
+    const on = this.#on;
+    const { logged } = this.#limits;
+    const event = `${outcome.is} ${on.name}`;
+    if (logged.has(event) || logged.size >= LOGGED_MAX) return;
     logged.set(event, on);
     if (outcome.is === "overload")
       warn(on, "a call was refused", "this process or another one delayed it for too long");
-    else warn(on, `the backend is unavailable, so onOutage "${onOutage}" applies`, outcome.cause);
+    else
+      warn(
+        on,
+        `the backend is unavailable, so onOutage "${this.#onOutage}" applies`,
+        outcome.cause,
+      );
   }
-  const refusal = refusals.find(on.layer, step);
-  if (refusal !== undefined && (refusal.blockedMs > 0 || refusal.delayMs > step.waitMs))
-    return [refusal, false];
-  // A refund in the step belongs to the backend's count, and not to the local one.
-  const local = { ...step, back: undefined, afterMs: refusal?.delayMs };
-  const mayAdmit = outcome.is === "outage" && waiter?.hasSlot !== true;
-  const own = decideLocally(on.layer, mayAdmit ? onOutage : "closed", local);
-  isFinal = own.ok && own.delayMs <= ASK_AGAIN_MS;
-  return [own, true];
-}
 
-/** Forgets that `keys` were refused. Call this after freeing their capacity. */
-export function forgetRefusals(
-  { layer }: PrimitiveObject,
-  keys: readonly string[],
-  after: "refund" | "reset",
-): void {
-  sharedBy(layer).refusals.forget(layer, keys, after);
+  #logRecovery(): void {
+    const { logged } = this.#limits;
+    for (const [event, each] of logged)
+      if (event.startsWith("outage")) warn(each, "the backend is back", "calls count again");
+    logged.clear();
+  }
 }

@@ -9,44 +9,31 @@
  *   own reason, because it is not the caller's fault.
  */
 import { utf8 } from "../../../base/bytes.ts";
-import { fail, QuorateError } from "../../../base/errors.ts";
+import { fail } from "../../../base/errors.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { sleep } from "../../../base/ports/clock.ts";
-import { onAbort } from "../../../base/ports/on-abort.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
 import type { Listed, ListOptions } from "../../kit/list.ts";
 import { pollChanges, type WaitOptions } from "../../kit/follow.ts";
 import { isPart, keyPart, nameText, type Name } from "../../kit/name.ts";
 import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { type Accepted, type Deleted, deleteResult } from "../../kit/results.ts";
-import { interruptionError } from "../../kit/retry-waiting.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
-import { isQueueFull, type Reply, unpackReply } from "./admission.ts";
-import { ASK_AGAIN_MS, decideCall, type Decision, forgetRefusals } from "./decision.ts";
+import { isQueueFull, unpackReply } from "./admission.ts";
+import { Decider, type Decision } from "./decision.ts";
 import { explainLimit, type LimitExplanation, type LimitKey, listKeys } from "./explanation.ts";
-import { askInOrder } from "./in-flight.ts";
-import { decideLocally } from "./local.ts";
-import { type NoRoom, Overflow } from "./overflow.ts";
 import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
 import { requireSweepable, take, type TakeStep } from "./procedures.ts";
-import { refundTogether } from "./refunds.ts";
 import { Results, type Admitted, type NotAdmitted } from "./result.ts";
 import { shareOf } from "./share.ts";
-import { stallsOf, takeTurn } from "./turns.ts";
+import { waitForTurn } from "./wait.ts";
 
 export const LIMIT: Kind = {
   name: "limit",
   keyPrefix: "l",
   requires: { consistency: "linearizable" },
 };
-
-/**
- * After this many missed turns, `wait` accepts a reply even if the event loop stalled during the
- * request. Otherwise a process that often stalls would never get a turn.
- */
-const MISSES_MAX = 3;
 
 export interface CostOptions {
   /** The amount of capacity that this call uses. Default: 1. */
@@ -58,7 +45,8 @@ export interface Reservation extends Admitted {
   readonly delayMs: number;
   /**
    * Cancels an unused reservation and refunds its capacity. Capacity that has already refilled is
-   * not refunded again. Never throws. If the refund certainly failed, you can call `cancel` again.
+   * not refunded again, and a token bucket may refund nothing while later calls wait. Never throws.
+   * If the refund certainly failed, you can call `cancel` again.
    */
   cancel(): Promise<Accepted | Refused<"outage">>;
 }
@@ -94,9 +82,9 @@ export interface LimitHandle {
    * new one within the rest of `waitMs`. A request in flight can outlast `waitMs`. `remaining` and
    * `headers` describe the time at which the turn was booked.
    *
-   * The backend's queue for a key or group holds about 1,000 turns or more. If it is full, the call
-   * waits in this process for room. Until then, later calls can pass it, and it can still be refused
-   * because of `waitMs`.
+   * The backend's queue for a key or group holds about 2,000 turns or more. If it is full, the call
+   * sleeps and asks again. Until then, later calls can pass it, and it can still be refused
+   * because of `waitMs`. An aborted wait may waste its turn.
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /**
@@ -135,7 +123,10 @@ class Limit implements LimitHandle {
   /** What the stored keys of each policy start with. */
   readonly #keyPrefixes: readonly string[];
   readonly #costMax: number;
+  readonly #decider: Decider;
   readonly #results: Results;
+  /** The first call checks this, because only a call may throw TOO_LARGE. */
+  #isSweepable = false;
 
   constructor(on: OnCommitment, name: Name, options: LimitOptions) {
     this.#object = objectOf(on, LIMIT, name);
@@ -146,19 +137,21 @@ class Limit implements LimitHandle {
       this.#object.key(`${letter}${periodMs / 1_000}/`),
     );
     this.#costMax = Math.min(...this.#policies.map(({ burst }) => burst));
+    this.#decider = new Decider(this.#object, options.onOutage);
     this.#results = new Results(this.name, this.#policies);
   }
 
   async allow(key: Name, call?: CallOptions & CostOptions): Promise<Admitted | NotAdmitted> {
     requireCallOptions(this.#object.object, call, { cost: true });
     const step = this.#step(key, call);
+    const decider = this.#decider;
     // An aborted call must not renew the share, because the refund would never be sent.
     if (this.#options.share !== true || call?.signal?.aborted === true)
-      return this.#result(key, await this.#decide(step, call));
+      return this.#result(key, await decider.decide(step, call));
     const decision = await shareOf(this.#object.layer, step).decide(step, {
       take: (sent) =>
-        sent.ahead || sent.back ? this.#book(sent, undefined, call) : this.#decide(sent, call),
-      refund: (back) => void this.#refund(step, [back, false]),
+        sent.ahead || sent.back ? decider.book(sent, call) : decider.decide(sent, call),
+      refund: (back) => void decider.refund(step, [back, false]),
     });
     return this.#result(key, decision);
   }
@@ -166,143 +159,38 @@ class Limit implements LimitHandle {
   async reserve(key: Name, call?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted> {
     requireCallOptions(this.#object.object, call, { cost: true, waitMs: true });
     const step = { ...this.#step(key, call), mayRefund: true };
-    const decision = await this.#book(step, undefined, call);
-    const result = this.#reservation(key, step, decision);
+    const decision = await this.#decider.book(step, call);
+    const [reply, isOutage] = decision;
+    const result = this.#result(key, decision);
     // Throw, because a caller that accepts any delay may not check `ok`.
-    if (!decision[1] && isQueueFull(decision[0], step))
+    if (!isOutage && isQueueFull(reply, step))
       throw fail("TOO_LARGE", {
         object: this.#object.object,
         what: "has too many waiting calls for one key or group",
         remedy: "Use wait, reserve fewer calls at once, or give a shorter waitMs.",
       });
-    return result;
-  }
-
-  async #askForTurn(
-    key: Name,
-    call: WaitOptions & CostOptions,
-    waiting: { readonly hasSlot: boolean; readonly hasMissed: boolean },
-    overflow: Overflow,
-  ): Promise<Reservation | NotAdmitted | NoRoom> {
-    const step = { ...this.#step(key, call), mayRefund: true };
-    // A call that has already waited has respected the rate, so its refusal must not block the key.
-    if (waiting.hasMissed || overflow.hasWaited) step.blockMs = undefined;
-    const noRoom = ({ refusedBy, delayMs }: Reply, isRefused: boolean): NoRoom => ({
-      key: step.keys[refusedBy] ?? "",
-      delayMs,
-      isRefused,
-    });
-    if (step.keys.some((each) => overflow.mustYield(each))) {
-      // A call that fits now needs no room in the queue.
-      const now = await this.#book({ ...step, waitMs: 0, blockMs: undefined }, waiting, call);
-      if (now[0].ok || now[1]) return this.#reservation(key, step, now, call.signal);
-      const behind = noRoom(now[0], false);
-      if (isQueueFull(now[0], step) && overflow.mustYield(behind.key)) return behind;
-    }
-    const decision = await this.#book(step, waiting, call);
-    const [reply, isOutage] = decision;
-    // If the key was blocked while this call waited for room, the call keeps waiting.
-    const judged = overflow.hasWaited ? { ...reply, blockedMs: 0 } : reply;
-    if (!isOutage && isQueueFull(judged, step)) return noRoom(reply, true);
-    return this.#reservation(key, step, decision, call.signal);
-  }
-
-  #reservation(
-    key: Name,
-    step: TakeStep,
-    decision: Decision,
-    signal?: AbortSignal,
-  ): Reservation | NotAdmitted {
-    const result = this.#result(key, decision);
     if (!result.ok) return result;
     let cancelling: ReturnType<Reservation["cancel"]> | undefined;
+    const allowRetry = (): void => void (cancelling = undefined);
     const cancel: Reservation["cancel"] = async () => {
       const duplicate = cancelling !== undefined;
-      const allowRetry = (): void => void (cancelling = undefined);
-      const first = await (cancelling ??= this.#refund(step, decision, signal, allowRetry));
+      cancelling ??= this.#decider.refund(step, decision, undefined, allowRetry);
+      const first = await cancelling;
       return first.ok ? { ok: true, duplicate } : first;
     };
-    return { ...result, delayMs: decision[0].delayMs, cancel };
+    return { ...result, delayMs: reply.delayMs, cancel };
   }
 
   async wait(key: Name, call?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted> {
     requireCallOptions(this.#object.object, call, { cost: true, waitMs: true });
-    const { waitMs = Infinity, signal } = call ?? {};
-    const { layer } = this.#object;
-    const groupOrKey = this.#step(key, call).keys.at(-1) ?? "";
-    const endsAt = layer.clock.monotonicMs() + waitMs;
-    const leftMs = (): number => Math.max(0, endsAt - layer.clock.monotonicMs());
-    const stalls = stallsOf(layer, this.#policies);
-    const following = layer.anySignal([signal, layer.closing]);
-    // Makes `close()` wait for this call, so that its refund is still sent.
-    const untrack = layer.trackCallback(this.#object.object);
-    const limits = { signal: following.signal, timeoutMs: call?.timeoutMs, leftMs };
-    const overflow = new Overflow(layer);
-    let slot: Reservation | undefined;
-    let [turnAt, isUsed, misses] = [Infinity, false, 0];
-    try {
-      for (;;) {
-        const hasSlot: boolean = slot !== undefined;
-        const waiting = { hasSlot, hasMissed: misses > 0 };
-        const [result, hasStalled] = await askInOrder(layer, groupOrKey, limits, () => {
-          if (following.signal.aborted) throw interruptionError(this.#object, signal);
-          return stalls.during(() =>
-            this.#askForTurn(key, { ...call, waitMs: leftMs() }, waiting, overflow),
-          );
-        });
-        if (!("ok" in result)) {
-          void slot?.cancel();
-          [slot, turnAt] = [undefined, Infinity];
-          await overflow.pause(result, leftMs(), following.signal);
-          if (following.signal.aborted) throw interruptionError(this.#object, signal);
-          continue;
-        }
-        // Book again. The delay counts from the backend's decision, so a stall may have outdated
-        // it.
-        if (result.ok && !result.outage && hasStalled && misses < MISSES_MAX) {
-          void result.cancel();
-          misses++;
-          continue;
-        }
-        const now = layer.clock.monotonicMs();
-        if (result.ok) {
-          if (!result.outage) overflow.leave();
-          // The backend's slot replaces a local one.
-          void slot?.cancel();
-          [slot, turnAt] = [result, now + result.delayMs];
-        } else if (result.reason === "limited" || (leftMs() === 0 && !hasSlot)) return result;
-        const delayMs = result.ok ? result.delayMs : turnAt - now;
-        const isFinal = slot?.outage === false || delayMs <= ASK_AGAIN_MS;
-        const retryMs = result.ok || hasSlot ? Infinity : Math.min(leftMs(), result.retryAfterMs);
-        const pauseMs = isFinal ? delayMs : Math.min(retryMs, ASK_AGAIN_MS);
-        if (pauseMs > 0) await sleep(layer.clock, pauseMs, following.signal);
-        // A timer can fire a little early, and a very long one is cut short.
-        while (isFinal && !following.signal.aborted && turnAt - layer.clock.monotonicMs() > 1e-3)
-          await sleep(
-            layer.clock,
-            Math.max(1, turnAt - layer.clock.monotonicMs()),
-            following.signal,
-          );
-        if (following.signal.aborted) throw interruptionError(this.#object, signal);
-        if (!isFinal || slot === undefined) continue;
-        isUsed = (result.ok && delayMs === 0) || takeTurn(layer.clock, turnAt, this.#policies);
-        const { remaining, outage, headers }: Admitted = slot;
-        if (isUsed) return { ok: true, remaining, outage, headers };
-        void slot.cancel();
-        [slot, turnAt, misses] = [undefined, Infinity, misses + 1];
-      }
-    } finally {
-      if (!isUsed) void slot?.cancel();
-      overflow.leave();
-      following.stop();
-      untrack();
-    }
+    const step = { ...this.#step(key, call), mayRefund: true };
+    return this.#result(key, await waitForTurn(this.#object, this.#decider, step, call));
   }
 
   async reset(key: Name, options?: CallOptions): Promise<Deleted> {
     const [own = ""] = this.#step(key).keys;
     const existed = await this.#object.delete(own as never, options);
-    forgetRefusals(this.#object, [own], "reset");
+    this.#decider.noteReset(own);
     const { rate, algorithm = "token-bucket" } = this.#options;
     return deleteResult(`key ${nameText(key, "key")} for the rate ${rate} (${algorithm})`, existed);
   }
@@ -340,8 +228,9 @@ class Limit implements LimitHandle {
     const object = this.#object;
     const { cost = 1, waitMs = 0 } = call ?? {};
     requireKey(object, key);
-    requireSweepable(object.withNamespace(object.prefix));
-    object.requireCount("cost", cost);
+    if (!this.#isSweepable) requireSweepable(object.withNamespace(object.prefix));
+    this.#isSweepable = true;
+    if (cost !== 1) object.requireCount("cost", cost);
     if (cost > this.#costMax)
       throw object.invalid(
         `cost ${cost} exceeds the maximum burst of ${this.#costMax}`,
@@ -364,68 +253,6 @@ class Limit implements LimitHandle {
       blockMs,
       waitMs: Math.min(waitMs, Number.MAX_SAFE_INTEGER),
     };
-  }
-
-  #decide(step: TakeStep, call: CallOptions | undefined): Promise<Decision> {
-    return decideCall(this.#object, this.#options.onOutage, step, call);
-  }
-
-  /**
-   * Decides a call that can be refunded. An abort does not stop the request, because only its reply
-   * tells what to refund.
-   */
-  #book(
-    step: TakeStep,
-    waiting: { readonly hasSlot: boolean } | undefined,
-    { signal, timeoutMs }: CallOptions = {},
-  ): Promise<Decision> {
-    if (signal?.aborted === true) return this.#decide(step, { signal, timeoutMs });
-    const refund = (late: Reply): void => void this.#refund(step, [late, false]);
-    const waiter = waiting && { ...waiting, refund };
-    const deciding = decideCall(this.#object, this.#options.onOutage, step, { timeoutMs }, waiter);
-    if (signal === undefined) return deciding;
-    return new Promise((resolve, reject) => {
-      const stopListening = onAbort(signal, () => {
-        const untrack = this.#object.layer.trackCallback(this.#object.object);
-        const refunding = deciding.then((decision) => this.#refund(step, decision, signal));
-        refunding.then(untrack, untrack);
-        reject(interruptionError(this.#object, signal));
-      });
-      // Remove the listener first. Otherwise an abort could refund a decision that the caller has.
-      void deciding.then(
-        (decision) => (stopListening(), resolve(decision)),
-        (error) => (stopListening(), reject(error)),
-      );
-    });
-  }
-
-  /** Gives back what `step` has taken, to the backend or to the local count. Never throws. */
-  async #refund(
-    step: TakeStep,
-    [back, isOutage]: Decision,
-    signal?: AbortSignal,
-    onDefiniteError?: () => void,
-  ): ReturnType<Reservation["cancel"]> {
-    const { layer, object } = this.#object;
-    const refund = { ...step, cost: 0, back: [back] };
-    const untrack = layer.trackCallback(object);
-    try {
-      if (isOutage) decideLocally(layer, this.#options.onOutage, refund);
-      else if (back.ok) {
-        // Any other refund leaves at once, so that it comes before the caller's next request.
-        if (signal?.aborted === true || layer.closing.aborted)
-          await refundTogether(this.#object, step, back);
-        else await this.#object.step(take, refund);
-        forgetRefusals(this.#object, step.keys, "refund");
-      }
-      return { ok: true, duplicate: false };
-    } catch (error) {
-      if (QuorateError.is(error) && error.outcome === "definite") onDefiniteError?.();
-      // If the refund is lost, the capacity still refills over time.
-      return { ok: false, reason: "outage", why: String(error) };
-    } finally {
-      untrack();
-    }
   }
 
   #result(key: Name, [reply, outage]: Decision): Admitted | NotAdmitted {

@@ -25,10 +25,11 @@ import { Backoff } from "../../../base/ports/backoff.ts";
 import { idle, type Clock } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { isStoreGone } from "../../../contract/gone.ts";
-import type { Keyspace } from "../../../contract/keyspace.ts";
+import type { Keyspace, ProcedureResult } from "../../../contract/keyspace.ts";
 import { wasShed } from "../../../contract/shedding.ts";
+import { type StepResult, unwrapStep } from "../../kit/batch.ts";
 import { attachObjectName, type PrimitiveObject } from "../../kit/object.ts";
-import { type Reply, unpackReply } from "./admission.ts";
+import { type PackedReply, type Reply, unpackReply } from "./admission.ts";
 import { take, type TakeStep } from "./procedures.ts";
 
 const TICK_MS = 10;
@@ -48,7 +49,7 @@ const PROBE_BACKOFF = { minMs: 250, maxMs: 1_000 };
 const RESEND_BACKOFF = { minMs: 20, maxMs: 250 };
 
 /** "overload" means that the call ran out of time, although the backend was not silent. */
-type Outcome =
+export type Outcome =
   | { readonly is: "reply"; readonly reply: Reply }
   | { readonly is: "outage"; readonly cause: string }
   | { readonly is: "overload" };
@@ -115,14 +116,15 @@ export class OutageDetector {
     const either = signal && on.layer.anySignal([signal, group.giveUp.signal]);
     const giveUp = (either ?? group.giveUp).signal;
     try {
-      const call = { signal: onLate ? signal : giveUp, timeoutMs: leftMs };
-      const sent = on.step(take, step, call);
-      const packed = await (onLate ? unlessAborted(sent, group.giveUp.signal) : sent);
-      if (packed === undefined) {
-        sent.then(unpackReply).then(onLate, () => {});
+      // The handle has checked the options, so this skips the check of `on.step`.
+      const call = { signal: onLate ? signal : giveUp, timeoutMs: leftMs, prefix: on.layer.prefix };
+      const sent = on.layer.keyspace.run(take, [step], call);
+      const response = await (onLate ? unlessAborted(sent, group.giveUp.signal) : sent);
+      if (response === undefined) {
+        sent.then(replyOf).then(onLate, () => {});
         return this.#onSilence(on, step, timeoutMs);
       }
-      const reply = unpackReply(packed);
+      const reply = replyOf(response);
       this.#endSilence();
       this.#lastReply.at = this.#countedAt;
       return { is: "reply", reply };
@@ -190,7 +192,8 @@ export class OutageDetector {
   }
 
   #endSilence(): void {
-    this.#silentMs = this.#checkedAtMs = 0;
+    this.#silentMs = 0;
+    this.#checkedAtMs = 0;
     this.#blocks = 0;
     this.#countedAt = this.#clock.monotonicMs();
   }
@@ -227,6 +230,10 @@ export class OutageDetector {
     this.#isProbing = false;
     this.#stopIfIdle();
   }
+}
+
+function replyOf({ result }: ProcedureResult<readonly StepResult<PackedReply>[]>): Reply {
+  return unpackReply(unwrapStep(result[0]));
 }
 
 /** Resolves with undefined if `signal` aborts first. */

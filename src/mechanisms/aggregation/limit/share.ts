@@ -62,7 +62,9 @@ class Share {
     const { policies, cost } = step;
     const most = Math.floor(Math.min(...policies.map(({ count }) => count)) * PERIOD_SHARE);
     const ahead = isBusy ? Math.min(most, 2 * this.#demand - cost) : 0;
-    [this.#ahead, this.#demand, this.#expiresAt] = [ahead, 0, -Infinity];
+    this.#ahead = ahead;
+    this.#demand = 0;
+    this.#expiresAt = -Infinity;
     try {
       const [reply, isOutage] = await backend.take({
         ...step,
@@ -75,11 +77,9 @@ class Share {
           SHARE_MS_MAX,
           ...policies.map(({ periodMs }) => periodMs * PERIOD_SHARE),
         );
-        [this.#reply, this.#available, this.#expiresAt] = [
-          reply,
-          reply.taken - cost,
-          now + lastsMs,
-        ];
+        this.#reply = reply;
+        this.#available = reply.taken - cost;
+        this.#expiresAt = now + lastsMs;
         // Delay the refund, so that a busy process can send it with its next renewal.
         if (this.#available > 0) this.#refundAfter(2 * lastsMs, backend);
       }
@@ -92,7 +92,7 @@ class Share {
   #refundAfter(delayMs: number, backend: Backend): void {
     const { clock, closing } = this.#layer;
     const refund = (): void => {
-      const [back] = this.#takeRest() ?? [];
+      const back = this.#takeRest();
       if (back !== undefined) backend.refund(back);
     };
     if (closing.aborted) return refund();
@@ -101,11 +101,12 @@ class Share {
   }
 
   /** Empties the share, and returns what to refund. */
-  #takeRest(): readonly Reply[] | undefined {
+  #takeRest(): Reply | undefined {
     const taken = this.#available;
     this.#cancelRefund?.();
-    [this.#available, this.#cancelRefund] = [0, undefined];
-    return taken > 0 && this.#reply ? [{ ...this.#reply, taken }] : undefined;
+    this.#cancelRefund = undefined;
+    this.#available = 0;
+    return taken > 0 && this.#reply ? { ...this.#reply, taken } : undefined;
   }
 }
 

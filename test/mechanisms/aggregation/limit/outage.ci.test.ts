@@ -1,6 +1,7 @@
 /** Tests rate limits while the backend is unavailable. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { SendQueue } from "../../../../src/backends/send-queue/send-queue.ts";
 import { httpOf, connect, type LimitOptions } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { until } from "../../../support/until.ts";
@@ -52,7 +53,8 @@ describe("limit during an outage", { timeout: 100_000 }, () => {
     assert.ok((await api.allow("ann")).ok);
     const { keyspace } = q.commitment;
     const run = keyspace.run.bind(keyspace);
-    Object.assign(keyspace, { run: () => new Promise(() => {}) });
+    const queue = new SendQueue({ clock: q.commitment.clock, label: "hung", merges: true });
+    keyspace.run = (procedure, args, call) => queue.run(procedure, args, call, () => () => {});
     const from = clock.elapsedMs;
     for (const [options, ms] of [
       [{ timeoutMs: 50 }, 50],

@@ -1,7 +1,9 @@
 /** Tests, in virtual time, what counts as an outage and what a limit knows during one. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { fail } from "../../../../src/base/errors.ts";
+import type { Outgoing, Send } from "../../../../src/backends/send-queue/call.ts";
+import { SendQueue } from "../../../../src/backends/send-queue/send-queue.ts";
+import { asFailure, fail } from "../../../../src/base/errors.ts";
 import { sleep } from "../../../../src/base/ports/clock.ts";
 import type { CommitmentLayer } from "../../../../src/contract/layer.ts";
 import { Refusals } from "../../../../src/mechanisms/aggregation/limit/refusals.ts";
@@ -18,16 +20,28 @@ async function setUp(t: TestContext, blockMs?: number) {
   const client = await made.another("client");
   const { commitment } = client.q;
   const backend = { latencyMs: 1, isHung: false, requests: 0 };
-  const run = commitment.keyspace.run.bind(commitment.keyspace);
-  const slowRun: typeof run = async (...args) => {
+  const call = commitment.keyspace.call.bind(commitment.keyspace);
+  const reply = async (outgoing: Outgoing, given: { isCancelled: boolean }): Promise<void> => {
     backend.requests++;
     // Like a reply on a socket, this one is read only after the timers that are overdue.
     await sleep(commitment.clock, backend.latencyMs);
     do await sleep(commitment.clock, backend.isHung ? 100 : 1);
     while (backend.isHung);
-    return await run(...args);
+    if (given.isCancelled) return;
+    outgoing.sent = true;
+    const response = await call(outgoing.request);
+    outgoing.done({ ok: true, response });
   };
-  Object.assign(commitment.keyspace, { run: slowRun });
+  const send: Send = (outgoing) => {
+    const given = { isCancelled: false };
+    reply(outgoing, given).catch((error) =>
+      outgoing.done({ ok: false, failure: asFailure(error, "slow") }),
+    );
+    return () => void (given.isCancelled = true);
+  };
+  // The delay must come below a send queue, which ends a call at its timeout or abort.
+  const queue = new SendQueue({ clock: commitment.clock, label: "slow", merges: true });
+  commitment.keyspace.run = (procedure, args, options) => queue.run(procedure, args, options, send);
   const lines: string[] = [];
   const layer = { ...commitment, logger: { warn: (line: string) => void lines.push(line) } };
   const login = limit({ commitment: layer }, "login", { rate: "5/h", onOutage: "open", blockMs });

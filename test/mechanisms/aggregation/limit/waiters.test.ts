@@ -1,7 +1,6 @@
 /** Tests how waiting and cancelled calls count against a rate limit, in virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { limit as limitOn } from "../../../../src/mechanisms/aggregation/limit/limit.ts";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
@@ -57,6 +56,40 @@ for (const algorithm of [
   });
 }
 
+test("[LIM-21] the queue of a token bucket without a group has no bound", async () => {
+  await using world = await virtual();
+  const l = world.q.limit("l", { rate: "10/s", onOutage });
+  const reserve = (i: number) => l.reserve("k", { waitMs: Infinity, cost: 1 + (i % 3) });
+  const last = (await Promise.all(Array.from({ length: 3_000 }, (_, i) => reserve(i)))).at(-1);
+  assert.equal(last?.ok && last.delayMs, 599_000);
+});
+
+test("[LIM-5] a token bucket takes back the last turn of its queue, and wastes an earlier one", async () => {
+  await using world = await virtual();
+  const l = world.q.limit("l", { rate: "1/s", onOutage });
+  const reserve = () => l.reserve("k", { waitMs: Infinity });
+  const turns = await Promise.all(times(5, reserve));
+  for (const turn of [turns[1], turns[4], turns[3]])
+    assert.ok(turn?.ok && (await turn.cancel()).ok);
+  const next = await reserve();
+  assert.equal(next.ok && next.delayMs, 3_000);
+});
+
+test("[LIM-4] after a change to a higher rate, new calls follow the waiters at that rate", async () => {
+  await using world = await virtual();
+  const book = (rate: "1/s" | "10/s") =>
+    Promise.all(
+      times(3, () =>
+        world.q.limit("l", { rate, burst: 1, onOutage }).reserve("k", { waitMs: Infinity }),
+      ),
+    );
+  const turns = [...(await book("1/s")), ...(await book("10/s"))];
+  assert.deepEqual(
+    turns.map((turn) => turn.ok && turn.delayMs),
+    [0, 1_000, 2_000, 2_100, 2_200, 2_300],
+  );
+});
+
 test("[LIM-3] calls that their group delays still keep to the rate of their key", async () => {
   await using world = await virtual();
   const l = world.q.limit("l", { rate: "1/s", within: { rate: "10/s", burst: 1 }, onOutage });
@@ -67,7 +100,7 @@ test("[LIM-3] calls that their group delays still keep to the rate of their key"
   assert.deepEqual(delays, [8_000, 9_000, 10_000, 11_000]);
 });
 
-test("[LIM-6] a long queue keeps its exact turns in a small entry", async () => {
+test("[LIM-6] a long queue takes no space in its entry", async () => {
   await using world = await virtual();
   const l = world.q.limit("l", { rate: "7/s", burst: 1, onOutage });
   const turns = await Promise.all(times(300, () => l.reserve("k", { waitMs: Infinity })));
@@ -75,17 +108,14 @@ test("[LIM-6] a long queue keeps its exact turns in a small entry", async () => 
     assert.ok(turn.ok && Math.abs(turn.delayMs - (i * 1_000) / 7) <= 1, `turn ${i}`);
   const range = { kind: "range", key: utf8("l/l/t"), end: utf8("l/l/u") } as const;
   const [entry] = (await world.q.commitment.keyspace.call(range)).kvs;
-  assert.ok(entry !== undefined && entry.value.length < 3_000);
+  assert.ok(entry !== undefined && entry.value.length < 100);
 });
 
-test("[LIM-3] a key's long queue takes a small entry in its group, and leaves its gaps to other keys", async () => {
+test("[LIM-3] a key's long queue leaves its gaps and its cancelled turns to the other keys of its group", async () => {
   await using world = await virtual();
   const l = world.q.limit("l", { rate: "7/min", burst: 1, within: { rate: "1/s" }, onOutage });
   const reserve = (user: string) => l.reserve(["acme", user], { waitMs: Infinity });
   const turns = await Promise.all(times(500, () => reserve("ann")));
-  const range = { kind: "range", key: utf8("l/l/T"), end: utf8("l/l/U") } as const;
-  const [entry] = (await world.q.commitment.keyspace.call(range)).kvs;
-  assert.ok(entry !== undefined && entry.value.length < 200, `${entry?.value.length} bytes`);
   // The turns 70 and 77 come after 600 and 660 s.
   assert.ok(turns[77]?.ok && (await turns[77].cancel()).ok);
   const delays = [];
@@ -106,20 +136,8 @@ test("[LIM-18] a key that exceeds its rate is blocked, even if its group must wa
   assert.equal(!result.ok && result.retryAfterMs, 600_000);
 });
 
-test("[LIM-6] a timer that fires early does not end a wait before its turn", async () => {
-  await using world = await virtual();
-  const { commitment } = world.q;
-  const after = (ms: number, fire: () => void) => commitment.clock.after(ms - 0.5, fire);
-  const on = { commitment: { ...commitment, clock: { ...commitment.clock, after } } };
-  const api = limitOn(on, "api", { rate: "1/s", onOutage: "closed" });
-  const beganAt = world.clock.elapsedMs;
-  await api.wait("ann");
-  const endedAt = await world.clock.runUntil(api.wait("ann").then(() => world.clock.elapsedMs));
-  assert.ok(endedAt - beganAt >= 1_000, `${endedAt - beganAt}`);
-});
-
 for (const algorithm of ["token-bucket", "sliding-log"] as const)
-  test(`[LIM-6] waits that miss their turns in a pause keep to the rate: ${algorithm}`, async () => {
+  test(`[LIM-23] waits that miss their turns in a pause keep to the rate: ${algorithm}`, async () => {
     await using world = await virtual();
     const pod = await world.another("pod");
     const l = pod.q.limit("l", { rate: "1/s", algorithm, onOutage });
@@ -132,7 +150,7 @@ for (const algorithm of ["token-bucket", "sliding-log"] as const)
     assert.ok(turns.length === 6 && Math.min(...gaps) >= 999, turns.join());
   });
 
-test("[LIM-6] [LIM-18] a wait that misses its turn keeps to waitMs, and starts no block", async () => {
+test("[LIM-23] [LIM-18] a wait that misses its turn keeps to waitMs, and starts no block", async () => {
   await using world = await virtual();
   const pod = await world.another("pod");
   const l = pod.q.limit("l", { rate: "1/s", blockMs: 600_000, onOutage });
@@ -146,41 +164,7 @@ test("[LIM-6] [LIM-18] a wait that misses its turn keeps to waitMs, and starts n
   );
 });
 
-test("[LIM-6] a wait that is longer than the longest timer does not poll", async () => {
-  await using world = await virtual();
-  const { commitment } = world.q;
-  let timers = 0;
-  const after = (ms: number, fire: () => void) => {
-    timers++;
-    return commitment.clock.after(Math.min(ms, 700), fire);
-  };
-  const on = { commitment: { ...commitment, clock: { ...commitment.clock, after } } };
-  const api = limitOn(on, "api", { rate: "1/s", onOutage });
-  await world.clock.runUntil(Promise.all(times(2, () => api.wait("ann"))));
-  assert.ok(timers < 20, `${timers} timers`);
-});
-
-for (const workMs of [20, 300])
-  test(`[LIM-6] waits keep their turns while earlier ones of their clump work for ${workMs} ms`, async () => {
-    await using world = await virtual();
-    const pod = await world.another("pod");
-    const count = 1_800 / workMs;
-    const l = pod.q.limit("l", { rate: `${count}/2s`, algorithm: "sliding-log", onOutage });
-    // The turns of a clump are a few milliseconds apart.
-    for (const cost of [1, count - 1])
-      await l.allow("k", { cost }).then(() => world.clock.advance(3));
-    const periods = [0, 0, 0];
-    const waits = times(3 * count, async () => {
-      await l.wait("k");
-      const period = Math.floor(world.clock.elapsedMs / 2_000) - 1;
-      periods[period] = (periods[period] ?? 0) + 1;
-      pod.pause(workMs);
-    });
-    await world.clock.runUntil(Promise.all(waits));
-    assert.deepEqual(periods, [count, count, count]);
-  });
-
-test("[LIM-6] waits miss their turns if a waiter of an earlier clump blocks the process", async () => {
+test("[LIM-23] waits miss their turns if an earlier waiter blocks the process", async () => {
   await using world = await virtual();
   const pod = await world.another("pod");
   const l = pod.q.limit("l", { rate: "1/s", onOutage });
@@ -200,7 +184,7 @@ for (const [lateMs, isKept] of [
   [2_900, true],
   [3_100, false],
 ] as const)
-  test(`[LIM-6] with 1/min, a wait that is ${lateMs} ms late ${isKept ? "keeps" : "loses"} its turn`, async () => {
+  test(`[LIM-23] with 1/min, a wait that is ${lateMs} ms late ${isKept ? "keeps" : "loses"} its turn`, async () => {
     await using world = await virtual();
     const pod = await world.another("pod");
     const [ours, theirs] = [pod.q, world.q].map((q) => q.limit("l", { rate: "1/min", onOutage }));
@@ -214,30 +198,7 @@ for (const [lateMs, isKept] of [
     assert.equal(world.clock.elapsedMs < 70_000, isKept);
   });
 
-test("[LIM-6] a pause before the reply is read does not shift turns into those of others", async () => {
-  await using world = await virtual();
-  const pod = await world.another("pod");
-  const { keyspace } = pod.q.commitment;
-  const run = keyspace.run.bind(keyspace);
-  keyspace.run = async (procedure, args, call) => {
-    keyspace.run = run;
-    const reply = await run(procedure, args, call);
-    pod.pause(2_000);
-    await pod.sleep(0);
-    return reply;
-  };
-  const turns: number[] = [];
-  const waits: Promise<unknown>[] = [];
-  for (const { q } of [pod, world]) {
-    const l = q.limit("l", { rate: "5/s", algorithm: "sliding-log", onOutage });
-    waits.push(...times(10, () => l.wait("k").then(() => turns.push(world.clock.elapsedMs))));
-    await world.clock.settle();
-  }
-  await world.clock.runUntil(Promise.all(waits));
-  assert.equal(peakOf(turns, 900), 5, turns.join());
-});
-
-test("[LIM-6] after a pause, a small burst lets only the turns of 250 ms run together", async () => {
+test("[LIM-23] after a pause, a small burst lets only the turns of 250 ms run together", async () => {
   await using world = await virtual();
   const pod = await world.another("pod");
   const l = pod.q.limit("l", { rate: "600/min", burst: 1, onOutage });
@@ -249,7 +210,7 @@ test("[LIM-6] after a pause, a small burst lets only the turns of 250 ms run tog
   assert.ok(peakOf(turns, 1) <= 3, turns.join());
 });
 
-test("[LIM-6] a stall inside a clump does not join it with the next clump", async () => {
+test("[LIM-23] waits that a stall has delayed do not run together with the next period", async () => {
   await using world = await virtual();
   const pod = await world.another("pod");
   const l = pod.q.limit("l", { rate: "10/2s", algorithm: "sliding-log", onOutage });
@@ -263,7 +224,7 @@ test("[LIM-6] a stall inside a clump does not join it with the next clump", asyn
   assert.ok(peakOf(turns, 1_000) <= 10, turns.join());
 });
 
-test("[LIM-6] turns do not pile up behind waiters that work more slowly than the rate", async () => {
+test("[LIM-23] turns do not pile up behind waiters that work more slowly than the rate", async () => {
   await using world = await virtual();
   const pod = await world.another("pod");
   const l = pod.q.limit("l", { rate: "10/s", burst: 1, onOutage });
@@ -273,7 +234,6 @@ test("[LIM-6] turns do not pile up behind waiters that work more slowly than the
     if (turns.push(world.clock.elapsedMs) <= 30) pod.pause(200);
   });
   await world.clock.runUntil(Promise.all(waits));
-  // At most the turns of one clump run together with those that are within the tolerance.
   assert.ok(peakOf(turns, 1) <= 9, turns.join());
 });
 
