@@ -1,5 +1,5 @@
 /** A call in the send queue, and the request that carries it to the backend. */
-import { fail, QuorateError } from "../../base/errors.ts";
+import { fail, type QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import { causeSuffix } from "../../contract/await-reply.ts";
 import type { Priority } from "../../contract/keyspace.ts";

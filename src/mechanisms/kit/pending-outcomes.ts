@@ -56,7 +56,7 @@ export class PendingOutcomes<A extends Reporter> {
   #retryAt = 0;
   #limit = TURN_ITEMS_MAX;
   /**
-   * After a failed turn, the next carries `only items`, so that its claims cannot be the cause again.
+   * After a refused turn, the next carries `only items`, so that its claims cannot be the cause again.
    * After an item was set aside, turns carry `no items` until one succeeds. That shows whether the
    * backend refuses everything, or only that item.
    */
@@ -115,8 +115,8 @@ export class PendingOutcomes<A extends Reporter> {
   /** Returns true if the next turn differs from this one in a way that can help, so it may follow at once. */
   failed({ items, room }: Cargo<A>, error: QuorateError): boolean {
     const [first] = items;
-    if (this.#next !== "no items") this.#next = "only items";
     if (isTransient(error) && error.code !== "QUOTA") return false;
+    if (this.#next === "everything") this.#next = "only items";
 
     if (room > 0) {
       const mayClaimFewer = exceedsLimit(error) && this.#limit >= 2;

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Outgoing, Send } from "../../../src/backends/send-queue/call.ts";
 import { SendQueue } from "../../../src/backends/send-queue/send-queue.ts";
+import { must } from "../../../src/base/assert.ts";
 import { type Bytes, utf8 } from "../../../src/base/bytes.ts";
 import { type ErrorCode, failure } from "../../../src/base/errors.ts";
 import type { RunOptions } from "../../../src/contract/keyspace.ts";
@@ -115,7 +116,8 @@ test("[SEND-MERGE] a reply of the store ends after the first large value", async
   const run = t.mock.method(keyspace, "run");
   const replays = await Promise.all(keys.map((key) => results.run(key, () => "again")));
   assert.ok(replays.every((each) => each.ok && each.value === MIB));
-  const [procedure, [step]] = run.mock.calls[0]?.arguments as unknown as [typeof ADD, [never]];
+  const { arguments: first } = must(run.mock.calls[0], "a call");
+  const [procedure, [step]] = first as unknown as [typeof ADD, [never]];
   const { result } = await keyspace.run(procedure, [step, step, step]);
   assert.equal(result.length, 1);
 });
@@ -164,7 +166,7 @@ test("[SEND-WINDOW] large replies limit the reads in flight, and small ones do n
   await answerAll(MIB);
   assert.equal(inFlight.length, 1);
   for (let round = 0; round < 3; round++) await answerAll("small");
-  assert.ok(inFlight.length > 100, `${inFlight.length} reads`);
+  assert.ok(inFlight.length > 100);
 });
 
 test("[SEND-WINDOW] on a connection that requests share, no call waits", async () => {

@@ -34,7 +34,7 @@ for (const [workers, jobs] of [
     const taken = await spread(world, workers, jobs, 100);
     const sum = taken.reduce((all, each) => all + each);
     assert.equal(sum, jobs);
-    assert.ok(Math.max(...taken) <= (1.5 * jobs) / workers, `${taken}`);
+    assert.ok(Math.max(...taken) <= (1.5 * jobs) / workers, taken.join());
   });
 
 test("[WRK-23] a backlog fills every worker at once", async () => {
