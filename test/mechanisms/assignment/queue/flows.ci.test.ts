@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fail } from "../../../../src/base/errors.ts";
-import { wrapped } from "../../../support/wrapped.ts";
+import { lostReply, wrapped } from "../../../support/wrapped.ts";
 import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 import {
   type ChildJob,
@@ -35,7 +35,7 @@ test("[QUE-44] if the producer hangs after sending part of a job tree, the paren
   await using world = await virtual();
   const { q, clock } = world;
   const jobs = q.queue("flow");
-  const silent = interruptedQueue(q, () => new Promise(() => {}));
+  const silent = interruptedQueue(q, () => clock.sleep(10_000).then(() => Promise.reject(lostReply())));
   const adding = assert.rejects(silent.add("parent", { id: "it", children }), {
     outcome: "indefinite",
   });
