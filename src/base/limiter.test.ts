@@ -62,14 +62,3 @@ test("only a waiting call has a timer and a listener", async () => {
   assert.deepEqual(await Promise.all(calls), [true, true]);
   assert.deepEqual(counts(), [0, 0]);
 });
-
-test("promoted calls pass the others, but at most four in a row", () => {
-  const { limiter } = limiterOf(1);
-  const started: number[] = [];
-  const starts = [0, 1, 2, 3, 4, 5, 6, 7, 8].map((at) => () => void started.push(at));
-  const withdrawals = starts.map((start) => limiter.request(start));
-  for (const start of starts.slice(3)) limiter.promote(start);
-  withdrawals[4]?.();
-  while (limiter.length > 0) limiter.release();
-  assert.deepEqual(started, [0, 3, 5, 6, 7, 1, 8, 2]);
-});

@@ -2,8 +2,7 @@
  * Limits how many calls run at once. Each running call has a slot.
  *
  * Invariants:
- * - I1 Calls get their slots in the order in which they asked. Promoted calls pass the others,
- *   but at most `PASSES_MAX` in a row.
+ * - I1 Calls get their slots in the order in which they asked.
  * - I2 A call that stops waiting never gets a slot, so its error is definite.
  */
 import { fail } from "./errors.ts";
@@ -16,16 +15,11 @@ interface WaitLimits {
   readonly timeoutMs?: number | undefined;
 }
 
-/** A new call can cause several promoted ones. With fewer passes, their backlog would keep growing. */
-const PASSES_MAX = 4;
-
 export class Limiter {
   readonly #slots: number;
   readonly #clock: Pick<Clock, "after">;
   readonly #waiting = new Set<() => void>();
-  readonly #promoted = new Set<() => void>();
   #running = 0;
-  #passes = 0;
 
   constructor(slots: number, clock: Pick<Clock, "after">) {
     this.#slots = slots;
@@ -34,7 +28,7 @@ export class Limiter {
 
   /** The number of calls that run or wait. */
   get length(): number {
-    return this.#running + this.#waiting.size + this.#promoted.size;
+    return this.#running + this.#waiting.size;
   }
 
   /** Calls `start` once it has a slot. If it must wait, returns a function that ends the wait. */
@@ -44,12 +38,7 @@ export class Limiter {
       return undefined;
     }
     this.#waiting.add(start);
-    return () => this.#withdraw(start);
-  }
-
-  /** Lets a call of `request` pass those that are not promoted. Does nothing unless it waits. */
-  promote(start: () => void): void {
-    if (this.#waiting.delete(start)) this.#promoted.add(start);
+    return () => void this.#waiting.delete(start);
   }
 
   /** Resolves with true when the caller has a slot, or with false when it has stopped waiting. */
@@ -71,12 +60,9 @@ export class Limiter {
 
   /** Frees a slot that `request` or `acquire` gave. */
   release(): void {
-    const mayPass = this.#passes < PASSES_MAX || this.#waiting.size === 0;
-    const passes = mayPass && this.#promoted.size > 0;
-    this.#passes = passes ? this.#passes + 1 : 0;
-    const [next] = passes ? this.#promoted : this.#waiting;
+    const [next] = this.#waiting;
     if (next === undefined) return void this.#running--;
-    this.#withdraw(next);
+    this.#waiting.delete(next);
     next();
   }
 
@@ -92,10 +78,6 @@ export class Limiter {
     const what = `${isAborted ? "was aborted" : "timed out"} before the call began`;
     const failure = { object, what, remedy: "Try again.", outcome: "definite" } as const;
     throw fail(isAborted ? "ABORTED" : "TIMEOUT", failure, limits.signal?.reason);
-  }
-
-  #withdraw(start: () => void): void {
-    if (!this.#waiting.delete(start)) this.#promoted.delete(start);
   }
 
   #takeFree(): boolean {

@@ -7,8 +7,7 @@
  */
 import { fail, QuorateError } from "../base/errors.ts";
 import { findInvalidCallOption } from "./call-options.ts";
-import { TIMEOUT_MS, type RunOptions } from "./keyspace.ts";
-import { offerRecall, RECALL, tooLate } from "./recall.ts";
+import { TIMEOUT_MS, type CallOptions } from "./keyspace.ts";
 import type { Reply, Request, ResponseOf } from "./requests.ts";
 import type { Clock } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
@@ -47,21 +46,20 @@ export function awaitReply<R extends Request>(
   clock: Clock,
   label: string,
   request: R,
-  options: RunOptions | undefined,
+  options: CallOptions | undefined,
   send: (state: CallState, done: (reply: Reply) => void) => void,
   onAbandon: () => QuorateError | undefined = () => undefined,
 ): Promise<ResponseOf[R["kind"]]> {
   const problem = findInvalidCallOption(options);
   if (problem !== undefined)
     return Promise.reject(fail("INVALID", { object: `${request.kind} at ${label}`, ...problem }));
-  const { signal, timeoutMs = TIMEOUT_MS, [RECALL]: recallable } = options ?? {};
+  const { signal, timeoutMs = TIMEOUT_MS } = options ?? {};
   return new Promise((resolve, reject) => {
     const state: CallState = { sent: false };
     let isSettled = false;
     const end = (): boolean => {
       if (isSettled) return false;
       isSettled = true;
-      if (state.sent) offerRecall(recallable, tooLate);
       cancelTimer();
       stopWaiting();
       return true;
@@ -101,10 +99,8 @@ export function awaitReply<R extends Request>(
     const cancelTimer = timeoutMs === Infinity ? (): void => {} : clock.after(timeoutMs, onTimeout);
     const stopWaiting = onAbort(signal, abort);
     if (signal?.aborted === true) return abort();
-    if (recallable !== undefined) offerRecall(recallable, () => !state.sent && (abort(), true));
     send(state, (reply) => {
       if (!end()) return;
-      offerRecall(recallable, tooLate);
       if (reply.ok) resolve(reply.response as ResponseOf[R["kind"]]);
       else reject(new QuorateError(reply.failure));
     });

@@ -15,7 +15,6 @@ import type { Failure, QuorateError } from "../base/errors.ts";
 import type { Lineage } from "./epoch.ts";
 import type { Guarantee, Shortfall } from "./guarantee.ts";
 import type { Procedure } from "./procedure.ts";
-import type { RECALL, Recallable } from "./recall.ts";
 import type { KeyValue, Request, ResponseOf } from "./requests.ts";
 import type { SqlSupport } from "./sql.ts";
 
@@ -202,25 +201,11 @@ export const SPARE: unique symbol = Symbol("spare");
 export interface RunOptions extends SendOptions {
   /** A prefix for every key that the procedure uses. */
   readonly prefix?: Bytes | undefined;
-  /**
-   * Marks a call that renews or finishes work which has begun. It passes the backlog of its client,
-   * and is neither refused nor shed during an overload.
-   */
-  readonly isUrgent?: boolean | undefined;
-  /** Marks an urgent call that renews a claim. It passes large calls, and must limit its own bytes. */
-  readonly renewal?: Renewal | undefined;
   /** The etcd backend sends it while the call conflicts or pauses, and then evaluates the call again. */
   readonly [HEARTBEAT]?: CallHeartbeat | undefined;
   /** Makes a primitive send the call on this result of `Keyspace.spare`. */
   readonly [SPARE]?: Keyspace | undefined;
-  /** Lets the sender take the request back while it is unsent. */
-  readonly [RECALL]?: Recallable | undefined;
 }
-/**
- * A worker's `turn` also takes new work. The other two are short. The library sends an `automatic`
- * renewal for running work, so their number is bounded. A user can send any number of `manual` ones.
- */
-export type Renewal = "turn" | "automatic" | "manual";
 interface CallHeartbeat {
   /**
    * Renews the caller's claims if that is due, and returns whether it has tried. Never rejects.

@@ -46,8 +46,6 @@ export interface TxRangeOptions {
   readonly limit?: number | undefined;
   /** Returns the keys in descending order. */
   readonly reverse?: boolean | undefined;
-  /** A hint that it would be expensive to fetch more than `limit` keys. */
-  readonly hasLargeValues?: boolean | undefined;
 }
 
 /**

@@ -45,14 +45,10 @@ async function loadGrpc(): Promise<Grpc> {
   }
 }
 
-/**
- * Creates a client for `endpoints` (`host:port`). With `endsWrites`, a write fails as soon as the client
- * leaves its connection, as a read does. Errors: BACKEND_MISSING (definite).
- */
+/** Creates a client for `endpoints` (`host:port`). Errors: BACKEND_MISSING (definite). */
 export async function grpcClient(
   endpoints: readonly string[],
   tls: EtcdTls | undefined,
-  { endsWrites = false }: { readonly endsWrites?: boolean } = {},
 ): Promise<GrpcClient> {
   const grpc = await loadGrpc();
   const create: CreateClient = (endpoint, target = endpoint) => {
@@ -62,7 +58,7 @@ export async function grpcClient(
     const client = new grpc.Client(target, own, channelOptions(endpoint, endpoints.length));
     return Object.assign(client, { sockets });
   };
-  return new GrpcJsClient(grpc, endpoints, create, endsWrites);
+  return new GrpcJsClient(grpc, endpoints, create);
 }
 
 /**
@@ -102,30 +98,11 @@ function credentials(grpc: Grpc, tls: EtcdTls | undefined): ChannelCredentials {
 const toBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
-/** A unary call in flight. */
-interface Flight {
-  /** The main client when the call began. `sender` is that client or its bulk client. */
-  readonly client: Client;
-  readonly sender: Client;
-  readonly sentAt: number;
-  readonly partialBytesBefore: number;
-  /** Set if the call ends when the client leaves its connection. */
-  readonly abandon: (() => void) | undefined;
-}
-
 class GrpcJsClient implements GrpcClient {
   readonly #grpc: Grpc;
   readonly #endpoints: readonly string[];
   readonly #create: CreateClient;
-  readonly #endsWrites: boolean;
   readonly #clients: Client[];
-  /**
-   * These connect at their first call. etcd sends 16 KiB of each stream in turn, so on a shared
-   * connection a renewal would wait for every busy stream.
-   */
-  readonly #bulkClients: Client[];
-  /** The bulk clients whose current handshake has taken too long. */
-  readonly #hung = new WeakSet<Client>();
   /**
    * The index of the current endpoint. It advances when that endpoint is unreachable or cannot
    * serve requests.
@@ -133,11 +110,12 @@ class GrpcJsClient implements GrpcClient {
   #at = 0;
   /** The clients that have been asked whether they can serve requests, and have yet to reply. */
   readonly #probed = new Set<Client>();
-  readonly #flights = new Set<Flight>();
-  /** Each key ends an open stream. Its value was the main client when the stream began. */
+  /** Each function ends a read in flight. */
+  readonly #reads = new Set<() => void>();
+  /** Each key ends an open stream. Its value is the client that carries it. */
   readonly #streams = new Map<() => void, Client>();
-  /** The clients that the last redial replaced. They stay open, so that their writes can finish. */
-  #replaced: readonly Client[] = [];
+  /** The client that the last redial replaced. It stays open, so that its writes can finish. */
+  #replaced: Client | undefined;
   #nextRedialMs = -Infinity;
   #redials = 0;
   /** The clients whose member has failed to serve a request, and has served no read since. */
@@ -145,33 +123,29 @@ class GrpcJsClient implements GrpcClient {
   /** The clients that await a reply, with the bytes that each had received at its last request. */
   readonly #expecting = new Map<Client, number>();
 
-  constructor(grpc: Grpc, endpoints: readonly string[], create: CreateClient, endsWrites: boolean) {
+  constructor(grpc: Grpc, endpoints: readonly string[], create: CreateClient) {
     this.#grpc = grpc;
-    this.#endsWrites = endsWrites;
     this.#endpoints = endpoints;
     this.#create = create;
     this.#clients = endpoints.map((each) => create(each));
-    this.#bulkClients = endpoints.map((each) => create(each));
   }
 
   unary(
     path: string,
     request: Uint8Array,
     signal?: AbortSignal,
-    { isBulk = false, isRead = false }: GrpcCallKind = {},
+    { isRead = false }: GrpcCallKind = {},
   ): Promise<Uint8Array> {
     const client = this.#client();
     return new Promise((resolve, reject) => {
       const settle = (error: ServiceError | null, response?: Uint8Array): void => {
         stopWaiting();
-        this.#flights.delete(flight);
-        sender.sockets.noteMessage(response?.length ?? 0);
-        if (error === null && isRead) this.#refused.delete(sender);
+        this.#reads.delete(abandon);
+        if (error === null && isRead) this.#refused.delete(client);
         if (error === null) resolve(response ?? new Uint8Array());
-        else reject(this.#handleError(client, sender, error));
+        else reject(this.#handleError(client, error));
       };
-      const sender = isBulk ? this.#bulkClient() : client;
-      const call = sender.makeUnaryRequest(
+      const call = client.makeUnaryRequest(
         path,
         toBuffer,
         (bytes: Buffer) => bytes,
@@ -184,23 +158,15 @@ class GrpcJsClient implements GrpcClient {
         reject(new GrpcStatus(UNAVAILABLE, "the member cannot serve requests", false));
         call.cancel();
       };
-      const flight: Flight = {
-        client,
-        sender,
-        sentAt: performance.now(),
-        partialBytesBefore: sender.sockets.partialBytes,
-        abandon: isRead || this.#endsWrites ? abandon : undefined,
-      };
-      this.#flights.add(flight);
-      this.#limitHandshake(sender, call, reject);
-      this.#expectReply(sender);
+      if (isRead) this.#reads.add(abandon);
+      this.#limitHandshake(client, call, reject);
+      this.#expectReply(client);
     });
   }
 
-  duplex(path: string, handler: GrpcStreamHandler, isBulk = false): GrpcStream {
+  duplex(path: string, handler: GrpcStreamHandler): GrpcStream {
     const client = this.#client();
-    const sender = isBulk ? this.#bulkClient() : client;
-    const call = sender.makeBidiStreamRequest(
+    const call = client.makeBidiStreamRequest(
       path,
       toBuffer,
       (bytes: Buffer) => bytes,
@@ -218,34 +184,21 @@ class GrpcJsClient implements GrpcClient {
     };
     this.#streams.set(abandon, client);
     call.once("status", () => this.#streams.delete(abandon));
-    this.#limitHandshake(sender, call, end);
-    call.once("data", () => this.#refused.delete(sender));
-    call.on("data", (bytes: Buffer) => {
-      sender.sockets.noteMessage(bytes.length);
-      handler.received(bytes);
-    });
-    call.on("error", (error: ServiceError) => end(this.#handleError(client, sender, error)));
+    this.#limitHandshake(client, call, end);
+    call.once("data", () => this.#refused.delete(client));
+    call.on("data", (bytes: Buffer) => handler.received(bytes));
+    call.on("error", (error: ServiceError) => end(this.#handleError(client, error)));
     call.on("end", () => end(new GrpcStatus(UNAVAILABLE, "the stream was ended", false)));
     return {
       send: (bytes) => {
         call.write(bytes);
-        this.#expectReply(sender);
+        this.#expectReply(client);
       },
       end: () => call.end(),
       pause: () => call.pause(),
       resume: () => call.resume(),
       cancel: () => call.cancel(),
     };
-  }
-
-  isBlocked(ms: number, bytes: number): boolean {
-    const sentBy = performance.now() - ms;
-    for (const { client, sender, sentAt, partialBytesBefore } of this.#flights) {
-      if (sentAt > sentBy) break;
-      if (client !== this.#client()) return true;
-      if (sender.sockets.partialBytes - partialBytesBefore >= bytes) return true;
-    }
-    return false;
   }
 
   /** Connects to all endpoints and selects the first that is ready. */
@@ -266,13 +219,8 @@ class GrpcJsClient implements GrpcClient {
   }
 
   close(): void {
-    for (const client of [
-      ...this.#clients,
-      ...this.#bulkClients,
-      ...this.#replaced,
-      ...this.#probed,
-    ])
-      client.close();
+    for (const client of [...this.#clients, ...this.#probed]) client.close();
+    this.#replaced?.close();
   }
 
   #client(): Client {
@@ -289,46 +237,31 @@ class GrpcJsClient implements GrpcClient {
     return metadata;
   }
 
-  /**
-   * Returns the main client while that is disconnected, so that an outage causes no extra attempts
-   * to connect. It also does so while a second connection is refused or hangs.
-   */
-  #bulkClient(): Client {
-    const { CONNECTING, READY, TRANSIENT_FAILURE } = this.#grpc.connectivityState;
-    const main = this.#client();
-    const bulk = this.#bulkClients[this.#at % this.#clients.length] as Client;
-    if (stateOf(bulk) !== CONNECTING) this.#hung.delete(bulk);
-    const isUsable = stateOf(bulk) !== TRANSIENT_FAILURE && !this.#hung.has(bulk);
-    return stateOf(main) === READY && isUsable ? bulk : main;
-  }
-
-  /**
-   * Ends a call that waits too long for a handshake. Its retry goes to the next member, or to the
-   * main client if `sender` is a bulk client.
-   */
-  #limitHandshake(sender: Client, call: { cancel(): void }, end: (why: GrpcStatus) => void): void {
+  /** Ends a call that waits too long for a handshake. Its retry goes to the next member. */
+  #limitHandshake(client: Client, call: { cancel(): void }, end: (why: GrpcStatus) => void): void {
+    if (this.#clients.length === 1) return;
     const { IDLE, CONNECTING } = this.#grpc.connectivityState;
-    const [isBulk, at, deadline] = [sender !== this.#client(), this.#at, Date.now() + HANDSHAKE_MS];
+    const at = this.#at;
+    const deadline = Date.now() + HANDSHAKE_MS;
     // This sees every change of state, so it never ends a call that a connection has carried.
     const check = (timeout?: Error): void => {
-      const state = stateOf(sender);
+      const state = stateOf(client);
       if (state !== IDLE && state !== CONNECTING) return;
       if (timeout === undefined)
-        return sender.getChannel().watchConnectivityState(state, deadline, check);
-      if (isBulk) this.#hung.add(sender);
-      else if (this.#at === at) this.#at++;
+        return client.getChannel().watchConnectivityState(state, deadline, check);
+      if (this.#at === at) this.#at++;
       end(new GrpcStatus(UNAVAILABLE, `no handshake within ${HANDSHAKE_MS} ms`, true));
       call.cancel();
     };
-    if (isBulk || this.#clients.length > 1) check();
+    check();
   }
 
-  #expectReply(sender: Client): void {
-    const { bytesRead } = sender.sockets;
-    if (sender !== this.#client() || !(bytesRead > 0)) return;
-    const isChecked = this.#expecting.has(sender);
-    this.#expecting.set(sender, bytesRead);
-    if (!isChecked) void this.#leaveIfFrozen(sender);
+  #expectReply(client: Client): void {
+    const { bytesRead } = client.sockets;
+    if (client !== this.#client() || !(bytesRead > 0)) return;
+    const isChecked = this.#expecting.has(client);
+    this.#expecting.set(client, bytesRead);
+    if (!isChecked) void this.#leaveIfFrozen(client);
   }
 
   /**
@@ -352,12 +285,11 @@ class GrpcJsClient implements GrpcClient {
     }
     this.#expecting.delete(client);
     if (silentMs < FROZEN_MS) return;
-    // Renewals and watches move when their streams end. Writes stay, because a slow upload is silent too.
+    // Renewals and watches move when their streams end. Writes stay, because they may still succeed.
     for (const [abandon, owner] of this.#streams) if (owner === client) abandon();
   }
 
-  /** `client` was the main client when the call began. `sender` is that client or its bulk client. */
-  #handleError(client: Client, sender: Client, error: ServiceError): GrpcStatus {
+  #handleError(client: Client, error: ServiceError): GrpcStatus {
     // A learner refuses a request before it executes anything, so any request can be retried.
     const isLearner = LEARNER.test(error.details);
     const code = isLearner ? UNAVAILABLE : error.code;
@@ -365,8 +297,8 @@ class GrpcJsClient implements GrpcClient {
     const lost = stateOf(client) === this.#grpc.connectivityState.TRANSIENT_FAILURE;
     // A partitioned member still accepts connections but cannot serve requests.
     const cannotServe = isLearner || (code === UNAVAILABLE && CANNOT_SERVE.test(error.details));
-    if (client === this.#client() && !this.#replaced.includes(sender)) {
-      if (cannotServe) this.#refused.add(sender);
+    if (client === this.#client()) {
+      if (cannotServe) this.#refused.add(client);
       if (lost) this.#at++;
       else if (cannotServe) this.#findServingMember();
     }
@@ -378,7 +310,8 @@ class GrpcJsClient implements GrpcClient {
    * may be healthy while the next one is the leader that has failed.
    */
   #findServingMember(): void {
-    const [from, count] = [this.#at, this.#clients.length];
+    const from = this.#at;
+    const count = this.#clients.length;
     if (count === 1) void this.#redial();
     for (let to = from + 1; to < from + count; to++) {
       const other = this.#clients[to % count] as Client;
@@ -386,10 +319,7 @@ class GrpcJsClient implements GrpcClient {
       void this.#probe(other).then((canServe) => {
         if (this.#at !== from || !this.#isRefused) return;
         if (!canServe) return void this.#redial();
-        // Behind a load balancer, the bulk client may have reached another member than `other`.
-        const isBulkRefused = this.#refused.has(this.#bulkClients[to % count] as Client);
-        const endpoint = this.#endpoints[to % count] as string;
-        this.#moveTo(to, other, isBulkRefused ? this.#create(endpoint) : undefined);
+        this.#moveTo(to, other);
       });
     }
   }
@@ -405,42 +335,32 @@ class GrpcJsClient implements GrpcClient {
     const endpoint = this.#endpoints[index] as string;
     const targets = await targetsOf(this.#grpc, endpoint);
     this.#nextRedialMs = performance.now() + REDIAL_MS * targets.length;
-    for (const target of targets) void this.#tryTarget(index, () => this.#create(endpoint, target));
+    for (const target of targets) void this.#tryTarget(index, this.#create(endpoint, target));
   }
 
   /** Moves to a new client of the endpoint at `index`, if it can serve before the next redial. */
-  async #tryTarget(index: number, create: () => Client): Promise<void> {
-    const [fresh, untilMs] = [create(), this.#nextRedialMs];
+  async #tryTarget(index: number, fresh: Client): Promise<void> {
+    const untilMs = this.#nextRedialMs;
     while (this.#isRefused && performance.now() < untilMs) {
-      if ((await this.#probe(fresh)) && this.#isRefused) {
-        const main = this.#client();
-        // If a working main client were replaced too, a round-robin balancer could send each new
-        // bulk client to the same member.
-        if (main === this.#clients[index] && !this.#refused.has(main))
-          this.#moveTo(index, main, fresh);
-        else this.#moveTo(index, fresh, create());
-        return;
-      }
+      if ((await this.#probe(fresh)) && this.#isRefused) return this.#moveTo(index, fresh);
       if (stateOf(fresh) !== this.#grpc.connectivityState.READY) break;
       await sleep(TICK_MS, undefined, { ref: false });
     }
     fresh.close();
   }
 
-  /** Makes the endpoint `at` the current one, with these clients. */
-  #moveTo(at: number, main: Client, bulk: Client | undefined): void {
+  /** Makes the endpoint `at` the current one, with this client. */
+  #moveTo(at: number, client: Client): void {
+    const index = at % this.#clients.length;
     this.#at = at;
-    this.#refused.delete(main);
-    if (bulk !== undefined) {
-      const index = at % this.#clients.length;
-      for (const client of this.#replaced) client.close();
-      this.#replaced = [
-        ...this.#clients.splice(index, 1, main),
-        ...this.#bulkClients.splice(index, 1, bulk),
-      ].filter((client) => client !== main);
+    this.#refused.delete(client);
+    if (client !== this.#clients[index]) {
+      this.#replaced?.close();
+      this.#replaced = this.#clients[index];
+      this.#clients[index] = client;
     }
     // A partitioned member holds its reads for seconds, and a renewal may wait for one of them.
-    for (const { abandon } of this.#flights) abandon?.();
+    for (const abandon of this.#reads) abandon();
   }
 
   /**
@@ -450,7 +370,8 @@ class GrpcJsClient implements GrpcClient {
   async #probe(client: Client): Promise<boolean> {
     const { CANCELLED, DEADLINE_EXCEEDED, INTERNAL } = this.#grpc.status;
     const failures = [UNAVAILABLE, CANCELLED, DEADLINE_EXCEEDED, INTERNAL];
-    const [metadata, options] = [this.#metadata(true), { deadline: Date.now() + HANDSHAKE_MS }];
+    const metadata = this.#metadata(true);
+    const options = { deadline: Date.now() + HANDSHAKE_MS };
     this.#probed.add(client);
     const error = await new Promise<ServiceError | null>((done) => {
       client.makeUnaryRequest(RANGE_PATH, toBuffer, toBuffer, Buffer.of(), metadata, options, done);
@@ -459,10 +380,9 @@ class GrpcJsClient implements GrpcClient {
     return error === null || !(failures.includes(error.code) || LEARNER.test(error.details));
   }
 
-  /** True while a client of the current endpoint needs another member. */
+  /** True while the current client needs another member. */
   get #isRefused(): boolean {
-    const bulk = this.#bulkClients[this.#at % this.#clients.length] as Client;
-    return !this.#isClosed && (this.#refused.has(this.#client()) || this.#refused.has(bulk));
+    return !this.#isClosed && this.#refused.has(this.#client());
   }
 
   get #isClosed(): boolean {

@@ -7,8 +7,6 @@ import type { ChannelCredentials } from "@grpc/grpc-js";
 
 /** How long a new socket waits for its first byte. */
 const FIRST_BYTE_MS = 5_000;
-/** The headers and frames of one message take less than this. */
-const MESSAGE_OVERHEAD_BYTES = 256;
 
 /**
  * grpc-js gives an IP address as the name of a TLS server, which Node refuses. Without a name, Node
@@ -21,7 +19,6 @@ function omitAddressAsName(connector: object): void {
 
 export class ChannelSockets {
   readonly #open = new Set<Socket>();
-  #messageBytes = 0;
 
   /**
    * Hooks into the channel's `credentials`, because only they give access to its sockets. Closes each
@@ -57,14 +54,5 @@ export class ChannelSockets {
     let sum = 0;
     for (const socket of this.#open) sum += socket.bytesRead;
     return sum;
-  }
-
-  /** Grows while a large message arrives, and falls back when it is complete. Only its changes have a meaning. */
-  get partialBytes(): number {
-    return this.bytesRead - this.#messageBytes;
-  }
-
-  noteMessage(bytes: number): void {
-    this.#messageBytes += bytes + MESSAGE_OVERHEAD_BYTES;
   }
 }

@@ -43,8 +43,6 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   contention.enter,
   contention.check,
   contention.leave,
-  contention.enterMany,
-  contention.leaveMany,
   contention.expire,
   contention.extend,
   contention.detach,

@@ -58,10 +58,8 @@ export function etcd(options: EtcdOptions = {}): Backend {
         import("../backends/etcd/compaction-check.ts"),
       ]);
       const client = await grpcClient(endpoints, options.tls);
-      // Renewals are small and are repeated, so none needs to wait on a dead connection.
-      const spareClient = () => grpcClient(endpoints, options.tls, { endsWrites: true });
       const opened = await openEtcd(
-        { client, spareClient, clock: hostClock, entropy: hostEntropy, label },
+        { client, clock: hostClock, entropy: hostEntropy, label },
         signal,
       );
       if (logger !== undefined)

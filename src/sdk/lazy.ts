@@ -15,7 +15,6 @@ import type {
   WatchBatch,
   WireState,
 } from "../contract/keyspace.ts";
-import { offerRecall, RECALL } from "../contract/recall.ts";
 import type { GuardTable, Join, SqlSupport } from "../contract/sql.ts";
 import { hostClock } from "../host/clock.ts";
 import type { JoinEarly } from "./backend.ts";
@@ -190,7 +189,7 @@ function deferSql(whenOpen: WhenOpen, join: Join): SqlSupport {
 function withinLimits(
   opening: Promise<Keyspace>,
   object: string,
-  { signal, timeoutMs = Infinity, [RECALL]: recallable }: RunOptions,
+  { signal, timeoutMs = Infinity }: RunOptions,
 ): Promise<Keyspace> {
   return new Promise((resolve, reject) => {
     const giveUp = (code: "ABORTED" | "TIMEOUT", what: string): void => {
@@ -202,9 +201,7 @@ function withinLimits(
     const abort = (): void => giveUp("ABORTED", "was still opening when the call was aborted");
     const stopListening = signal?.aborted === true ? undefined : onAbort(signal, abort);
     const stop = (): void => (cancel?.(), stopListening?.());
-    let hasOpened = false;
-    offerRecall(recallable, () => !hasOpened && (abort(), true));
-    opening.finally(() => ((hasOpened = true), stop())).then(resolve, reject);
+    opening.finally(stop).then(resolve, reject);
     if (signal?.aborted === true) abort();
   });
 }

@@ -2,7 +2,7 @@
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { embeddedKeyspace, MEMORY_GUARANTEE } from "../../src/backends/embedded/embedded.ts";
-import { optimistic } from "../../src/backends/optimistic/pump.ts";
+import { optimistic } from "../support/optimistic-keyspace.ts";
 import { utf8 } from "../../src/base/bytes.ts";
 import { DEADLINE_PREFIX } from "../../src/contract/deadline.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
@@ -40,7 +40,7 @@ async function setUp(t: TestContext, interfere: (store: Keyspace) => Promise<unk
     clock,
     entropy,
     now: () => now,
-    transact: async (request) => {
+    commit: async (request) => {
       const deleted = request.success.flatMap((each) =>
         each.kind === "deleteRange" ? each.key : [],
       );

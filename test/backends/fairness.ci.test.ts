@@ -2,20 +2,18 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PAUSE_PREFIX } from "../../src/backends/optimistic/fairness.ts";
-import { optimistic } from "../../src/backends/optimistic/pump.ts";
+import { optimistic } from "../support/optimistic-keyspace.ts";
 import { utf8 } from "../../src/base/bytes.ts";
 import { fail } from "../../src/base/errors.ts";
-import { HEARTBEAT, type Keyspace } from "../../src/contract/keyspace.ts";
+import type { Keyspace, Priority } from "../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 import { procedure } from "../../src/contract/procedure.ts";
 import type { Request } from "../../src/contract/requests.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { leaveWaiting } from "../support/shorthands.ts";
-import { lostReply, wrapped } from "../support/wrapped.ts";
 
 const RUN_MS = 15_000;
-const HEARTBEAT_READS = 4;
 const increment = procedure(
   "test/counter/increment@1",
   (tx, key: string) => tx.put(utf8(key), utf8(`${Number(tx.get(utf8(key))?.value ?? 0) + 1}`)),
@@ -26,7 +24,7 @@ interface Writer {
   readonly roundTripMs: number;
   readonly key?: string;
   readonly timeoutMs?: number;
-  readonly isUrgent?: boolean;
+  readonly priority?: Priority;
   /** Changes a request before it is sent, or throws. */
   readonly send?: (request: Request) => Request;
 }
@@ -56,7 +54,7 @@ async function write(world: Virtual, writer: Writer) {
   const { keyspace } = connectAt(world, writer).commitment;
   const seen = { done: 0, failed: 0, longestMs: 0 };
   for (let at = time.elapsedMs; at < RUN_MS; at = time.elapsedMs) {
-    await keyspace.run(increment, key, { timeoutMs, isUrgent: writer.isUrgent }).then(
+    await keyspace.run(increment, key, { timeoutMs, priority: writer.priority }).then(
       () => seen.done++,
       () => seen.failed++,
     );
@@ -151,7 +149,7 @@ test("[OPT-24] a user who may not read the requests goes on, and stops asking", 
 });
 
 for (const [title, near, roundTripMs] of [
-  ["finishes work", { ...NEAR, isUrgent: true }, 40],
+  ["renews a claim", { ...NEAR, priority: "renew" }, 40],
   ["has too little time to help", { ...NEAR, timeoutMs: 200 }, 40],
   ["could not help within a second", NEAR, 700],
 ] as const)
@@ -210,208 +208,38 @@ for (const [claimMs, roundTripMs] of [
     assert.ok(count > 1);
   });
 
-for (const [title, workMs, handsOver, expected] of [
-  ["keeps the claim of a running job", 60_000, true, 0],
-  ["lets another client store its result", 1_000, true, 0],
-  ["lets another one take a job whose result it cannot store", 1_000, false, 1],
-] as const)
-  test(`[OPT-27] a worker whose turns always conflict ${title}`, async () => {
-    await using world = await virtual();
-    let [isLosing, repeats] = [false, 0];
-    const commits: string[] = [];
-    const isHandOver = (each: Request): boolean => each.kind === "put" && each.key.includes("/q/C");
-    // Only a heartbeat and a hand-over have at most one condition.
-    const send = (request: Request): Request => {
-      if (!isLosing || request.kind !== "txn") return request;
-      commits.push(request.compare.map(({ key }) => key).join(" "));
-      const loses = request.compare.length > 1 || (!handsOver && request.success.some(isHandOver));
-      return loses ? (HOPELESS.send?.(request) ?? request) : request;
-    };
-    const [near, far] = [world.q, connectAt(world, { roundTripMs: 60, send })];
-    await queue(near, "q", { claimMs: 3_000 }).add(1);
-    queue(far, "q", { claimMs: 3_000 }).work(() => {
-      isLosing = true;
-      queue(near, "q", { claimMs: 3_000 }).work(() => void repeats++);
-      return world.clock.sleep(workMs);
-    });
-    await world.clock.advance(10_000);
-    assert.deepEqual([isLosing, repeats], [true, 0]);
-    await world.clock.advance(10_000);
-    assert.equal(repeats, expected);
-    // The record of a job that has ended may hold a large result, so the turn must not read it.
-    const turn = commits.findLast((keys) => keys.includes("/q/c"));
-    if (workMs < 20_000 && handsOver) assert.doesNotMatch(turn ?? "/q/j", /\/q\/j/);
-    isLosing = false;
-  });
-
-/** Returns a connection on which only heartbeats commit while `isLosing` returns true. */
-function losing(world: Virtual, isLosing: () => boolean, hasGateway: boolean): OnCommitment {
-  const send = (request: Request): Request =>
-    isLosing() && request.kind === "txn" && request.compare.length > HEARTBEAT_READS
-      ? (HOPELESS.send?.(request) ?? request)
-      : request;
-  const { commitment } = connectAt(world, { roundTripMs: 60, send });
-  if (!hasGateway) return { commitment };
-  const keyspace: Keyspace = {
-    ...commitment.keyspace,
-    guarantee: { ...commitment.keyspace.guarantee, time: "clients" },
-    batchesCalls: undefined,
-    run: (procedure, args, { prefix, timeoutMs } = {}) =>
-      commitment.keyspace.run(procedure, args, { prefix, timeoutMs }),
-  };
-  return { commitment: { ...commitment, keyspace } };
-}
-
-for (const [title, hasGateway, timeoutMs] of [
-  ["[OPT-28] a complete that keeps conflicting keeps its claim", false, undefined],
-  ["[OPT-28] a heartbeat extends no claim beyond the job's timeoutMs", false, 3_000],
-  ["[OPT-29] a complete that keeps conflicting behind a gateway keeps its claim", true, undefined],
-] as const)
-  test(title, async () => {
-    await using world = await virtual();
-    const [{ clock }, options] = [
-      world,
-      { claimMs: 2_000, timeoutMs, retry: { maxMs: 1, minMs: 1 } },
-    ];
-    let [isLosing, repeats] = [false, 0];
-    const far = queue(
-      losing(world, () => isLosing, hasGateway),
-      "q",
-      options,
-    );
-    await queue(world.q, "q", options).add(1);
-    const [job] = (await clock.runUntil(far.claim())).jobs;
-    queue(world.q, "q", options).work(() => void repeats++);
-    isLosing = true;
-    const completing = far.complete(job?.claimId ?? "");
-    await clock.advance(5_000);
-    isLosing = false;
-    assert.equal(repeats, timeoutMs === undefined ? 0 : 1);
-    assert.equal((await clock.runUntil(completing)).ok, timeoutMs === undefined);
-  });
-
-test("[OPT-29] a worker whose turns always conflict behind a gateway keeps its claim", async () => {
-  await using world = await virtual();
-  let [isLosing, repeats] = [false, 0];
-  const signals: AbortSignal[] = [];
-  await queue(world.q, "q").add(1);
-  queue(
-    losing(world, () => isLosing, true),
-    "q",
-  ).work(({ signal }) => {
-    isLosing = true;
-    signals.push(signal);
-    queue(world.q, "q").work(() => void repeats++);
-    return world.clock.sleep(50_000);
-  });
-  await world.clock.advance(45_000);
-  isLosing = false;
-  assert.deepEqual([signals.map(({ aborted }) => aborted), repeats], [[false], 0]);
-});
-
-test("[OPT-28] a complete passes calls of claim that keep conflicting", async () => {
+test("[OPT-27] a worker whose turns always conflict keeps the claim of a running job", async () => {
   await using world = await virtual();
   let isLosing = false;
-  const readsPolicy = (request: Request): boolean =>
-    request.kind === "txn" && request.compare.some(({ key }) => key.endsWith("q/P"));
+  let repeats = 0;
+  // Only a renewal reads no more than the worker's own record.
   const send = (request: Request): Request =>
-    isLosing && readsPolicy(request) ? (HOPELESS.send?.(request) ?? request) : request;
-  const far = queue(connectAt(world, { roundTripMs: 150, send }), "q");
-  await world.q.queue("q").addMany([{ payload: 1 }, { payload: 2 }]);
-  const [job] = (await world.clock.runUntil(far.claim())).jobs;
-  isLosing = true;
-  leaveWaiting(far.claim());
-  await world.clock.advance(1_000);
-  const completing = far.complete(job?.claimId ?? "", { timeoutMs: 4_000 });
-  assert.equal((await world.clock.runUntil(completing)).ok, true);
-});
-
-test("[OPT-27] a worker at 450 ms stores its result within 15 s beside a busy one", async () => {
-  await using world = await virtual();
-  const [{ clock }, options] = [world, { keepResultMs: 600_000 }];
-  await world.q.queue("q", options).add(0, { id: "far" });
-  queue(connectAt(world, { roundTripMs: 450 }), "q", options).work(() => clock.sleep(3_000));
-  await clock.advance(4_000);
-  await world.q
-    .queue("q", options)
-    .addMany(Array.from({ length: 900 }, (_, payload) => ({ payload })));
-  queue(connectAt(world, NEAR), "q", options).work(() => {}, { concurrency: 1 });
-  await clock.advance(17_000);
-  const result = world.q.queue("q", options).result("far", { waitMs: 0 });
-  assert.equal((await clock.runUntil(result)).ok, true);
-});
-
-test("[OPT-27] a worker whose turns time out before their first commit keeps its claim", async () => {
-  await using world = await virtual();
-  const [{ clock }, { keyspace, ...ports }] = [world, world.q.commitment];
-  let isStalled = false;
-  const call: Keyspace["call"] = (request) =>
-    isStalled &&
-    JSON.stringify(request, (_, value: unknown) =>
-      typeof value === "bigint" ? "" : value,
-    ).includes("q/P")
-      ? clock.sleep(4_000).then(() => keyspace.call(request))
-      : keyspace.call(request);
-  const run = optimistic(
-    { ...keyspace, call },
-    { ...ports, now: () => ports.clock.wallMs(), isFair: true },
-  );
-  const on: OnCommitment = {
-    commitment: { ...ports, keyspace: { ...keyspace, call, run, batchesCalls: true } },
-  };
-  const signals: AbortSignal[] = [];
-  await world.q.queue("q").add(1);
-  queue(on, "q").work(({ signal }) => {
-    isStalled = true;
-    signals.push(signal);
-    return clock.sleep(70_000);
+    isLosing && request.kind === "txn" && request.compare.length > 1
+      ? (HOPELESS.send?.(request) ?? request)
+      : request;
+  const far = connectAt(world, { roundTripMs: 60, send });
+  await queue(world.q, "q", { claimMs: 3_000 }).add(1);
+  queue(far, "q", { claimMs: 3_000 }).work(() => {
+    isLosing = true;
+    queue(world.q, "q", { claimMs: 3_000 }).work(() => void repeats++);
+    return world.clock.sleep(60_000);
   });
-  await clock.advance(60_000);
-  isStalled = false;
-  assert.deepEqual(
-    signals.map(({ aborted }) => aborted),
-    [false],
-  );
+  await world.clock.advance(20_000);
+  assert.deepEqual([isLosing, repeats], [true, 0]);
+  isLosing = false;
 });
 
-test("[OPT-27] an outage does not use up the heartbeats of a worker that has an outcome to store", async () => {
+test("[OPT-27] a renewal does not wait for a call that keeps conflicting", async () => {
   await using world = await virtual();
-  const { clock } = world;
-  const isLosing = (): boolean => clock.elapsedMs > 3_000 && clock.elapsedMs < 30_000;
-  const { commitment } = losing(world, isLosing, true);
-  const on = wrapped({ commitment }, (inner) => ({
-    run: (...all) =>
-      clock.elapsedMs > 3_000 && clock.elapsedMs < 19_000
-        ? clock.sleep(all[2]?.timeoutMs ?? 10_000).then(() => Promise.reject(lostReply()))
-        : inner.run(...all),
-  }));
-  const signals: AbortSignal[] = [];
-  await world.q.queue("q").addMany([{ payload: 60_000 }, { payload: 3_000 }]);
-  queue<number>(on, "q").work(
-    ({ payload, signal }) => (signals.push(signal), clock.sleep(payload)),
-    { concurrency: 2 },
-  );
-  await clock.advance(45_000);
-  assert.equal(signals[0]?.aborted, false);
+  const { keyspace } = connectAt(world, conflicting("1", Infinity)).commitment;
+  await world.q.commitment.keyspace.call({ kind: "put", key: utf8("b"), value: utf8("5") });
+  const shared = { ...increment, contention: () => "one queue" };
+  leaveWaiting(keyspace.run(shared, "a"));
+  await world.clock.advance(100);
+  await world.clock.runUntil(keyspace.run(shared, "b", { priority: "renew", timeoutMs: 200 }));
 });
 
-test("[OPT-28] heartbeats do not keep a cancelled job running", async () => {
-  await using world = await virtual();
-  const far = queue(
-    losing(world, () => true, true),
-    "q",
-  );
-  const near = world.q.queue("q");
-  await near.add(1, { id: "a" });
-  const claiming = queue(connectAt(world, NEAR), "q").claim({ claimMs: 2_000 });
-  const [job] = (await world.clock.runUntil(claiming)).jobs;
-  await near.cancel("a");
-  leaveWaiting(far.release(job?.claimId ?? ""));
-  await world.clock.advance(4_000);
-  assert.doesNotMatch(JSON.stringify([await near.get("a")]), /"running"/);
-});
-
-test("[OPT-28] an extension does not wait for a turn that keeps conflicting", async () => {
+test("[OPT-27] an extension does not wait for a turn that keeps conflicting", async () => {
   await using world = await virtual();
   const send = (request: Request): Request =>
     request.kind === "txn" && request.compare.some(({ key }) => key.includes("q/r/"))
@@ -476,41 +304,7 @@ test("[QUE-111] an extension that keeps conflicting delays an outcome only brief
   assert.ok(clock.elapsedMs - beganAt < 1_500, `${clock.elapsedMs - beganAt} ms`);
 });
 
-test("[OPT-28] the heartbeat of an earlier claim does not extend the next claim of its job", async () => {
-  await using world = await virtual();
-  const [{ clock }, near] = [world, world.q.queue("q", { claimMs: 1_000 })];
-  await near.add(1, { id: "a" });
-  const [first] = (await near.claim()).jobs;
-  await near.release(first?.claimId ?? "");
-  assert.equal((await near.claim()).jobs.length, 1);
-  let heartbeats = 0;
-  const gateway = wrapped(world.q, (inner) => ({
-    guarantee: { ...inner.guarantee, time: "clients" },
-    run: (procedure, ...rest) =>
-      procedure.name.includes("heartbeats")
-        ? (heartbeats++, inner.run(procedure, ...rest))
-        : new Promise<never>(() => {}),
-  }));
-  leaveWaiting(queue(gateway, "q").complete(first?.claimId ?? ""));
-  await clock.advance(3_000);
-  assert.deepEqual([heartbeats, (await near.claim()).jobs.length], [1, 1]);
-});
-
-test("[OPT-27] a call sends no heartbeat after a single conflict", async () => {
-  await using world = await virtual();
-  const { keyspace } = connectAt(world, NEAR).commitment;
-  let count = 0;
-  const options = {
-    isUrgent: true,
-    [HEARTBEAT]: { send: () => Promise.resolve(++count > 0), mayPause: true },
-  };
-  await world.clock.runUntil(keyspace.run(increment, "a", options));
-  await world.q.commitment.keyspace.call({ kind: "put", key: utf8("a"), value: utf8("7") });
-  await world.clock.runUntil(keyspace.run(increment, "a", options));
-  assert.equal(count, 0);
-});
-
-test("[OPT-24] calls of claim pause, although calls of complete pass them", async () => {
+test("[OPT-24] calls of claim and complete pause for a distant worker", async () => {
   const count = await workBeside(undefined, { roundTripMs: 100 }, (near, onJob) => {
     const loop = async (): Promise<void> => {
       for (;;)

@@ -6,7 +6,6 @@ import { connect, define, type Quorate } from "../../src/sdk/index.ts";
 import { Shell } from "../cli/shell.ts";
 import { type Link, TcpProxy } from "../support/tcp-proxy.ts";
 import { until } from "../support/until.ts";
-import { etcdMissing, startEtcd } from "./etcd/etcd-process.ts";
 import { connectWith } from "./postgres/executor-mode.ts";
 import { onPostgres } from "./postgres/fixture.ts";
 import { onRedis } from "./redis/store.ts";
@@ -148,15 +147,6 @@ describe("traffic to a server", () => {
       t.after(() => shell.close());
       await shell.serve("--data-dir ./served");
       await run(check, shell.environment["QUORATE_URL"] ?? "", connect);
-    });
-});
-
-describe("[ETCD-17] traffic to etcd", { skip: etcdMissing }, () => {
-  for (const [title, check] of Object.entries(QUEUE_CHECKS))
-    plainTest(title, async (t) => {
-      const etcd = await startEtcd();
-      t.after(() => etcd.stop());
-      await run(check, `etcd://${etcd.endpoint}`, connect);
     });
 });
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { optimistic } from "../../src/backends/optimistic/pump.ts";
+import { optimistic } from "../support/optimistic-keyspace.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { define } from "../../src/sdk/index.ts";

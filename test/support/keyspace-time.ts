@@ -5,7 +5,7 @@
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import type { StatusResponse } from "../../src/contract/requests.ts";
 import type { Clock } from "../../src/base/ports/clock.ts";
-import type { PumpOptions } from "../../src/backends/optimistic/pump.ts";
+import type { OptimisticOptions } from "../../src/backends/optimistic/optimistic.ts";
 
 const REFRESH_MS = 10_000;
 
@@ -16,7 +16,7 @@ const REFRESH_MS = 10_000;
 export function keyspaceTime(
   keyspace: Keyspace,
   clock: Clock,
-): Pick<PumpOptions, "now" | "tokenBase"> {
+): Pick<OptimisticOptions, "now" | "tokenBase"> {
   let sample: { readonly at: number; readonly status: StatusResponse } | undefined;
   return {
     now: async () => {

@@ -8,10 +8,26 @@
 import { fail } from "../../src/base/errors.ts";
 import type { CallOptions, Keyspace } from "../../src/contract/keyspace.ts";
 import type { Request, ResponseOf } from "../../src/contract/requests.ts";
-import { optimistic, type Evaluate } from "../../src/backends/optimistic/pump.ts";
+import {
+  OptimisticClient,
+  type OptimisticOptions,
+} from "../../src/backends/optimistic/optimistic.ts";
+import { SendQueue } from "../../src/backends/send-queue/send-queue.ts";
 import { keyspaceTime } from "./keyspace-time.ts";
 import { sleep, type Clock } from "../../src/base/ports/clock.ts";
 import type { Entropy } from "../../src/base/ports/entropy.ts";
+
+/** Returns a `run` that uses only the plain requests of `backend`, as the etcd backend does. */
+export function optimistic(
+  backend: Pick<Keyspace, "label" | "call">,
+  options: OptimisticOptions,
+): Keyspace["run"] {
+  const { pump } = new OptimisticClient(backend, options);
+  const { label } = backend;
+  const queue = new SendQueue({ clock: options.clock, label, merges: false });
+  return (procedure, args, given) =>
+    queue.run(procedure, args, given, (call) => pump.submit(procedure.contention(args), call));
+}
 
 export interface OptimisticKeyspaceOptions {
   readonly clock: Clock;
@@ -66,7 +82,7 @@ export function optimisticKeyspace(
       return Promise.resolve();
     },
   };
-  const evaluate: Evaluate = optimistic(wrapper, {
+  const evaluate: Keyspace["run"] = optimistic(wrapper, {
     clock,
     entropy,
     ...keyspaceTime(keyspace, clock),

@@ -60,6 +60,9 @@ const FROM_SERVER = /^(etcdserver|auth|quorate): /;
 /** The reply was too large for a proxy, so the request has run. */
 const REPLY_TOO_LARGE = /trying to send message larger than max/;
 
+/** The gRPC status of a member that cannot be reached, or cannot serve. */
+export const UNAVAILABLE = 14;
+
 const REMEDY: Partial<Record<ErrorCode, string>> = {
   UNAVAILABLE: "Check that etcd is running at this address and has a leader.",
   CONFIG: "Check the etcd user name, password and permissions.",

@@ -3,7 +3,6 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { utf8 } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
@@ -31,29 +30,13 @@ function openFakeEtcd(parts: Partial<GrpcClient>): Promise<Keyspace> {
     close: () => end(),
     ...parts,
   };
-  const spareClient = (): Promise<GrpcClient> => ended;
   return openEtcd({
     client,
-    spareClient,
     clock: hostClock,
     entropy: hostEntropy,
     label: "etcd://test",
   });
 }
-
-test("[PROC-SPARE] medium uploads that are late together block the connection", async () => {
-  const isBlockedBy = async (count: number): Promise<boolean> => {
-    const keyspace = await openFakeEtcd({});
-    const put = { kind: "put", key: utf8("a"), value: utf8("v".repeat(40_000)) } as const;
-    for (let n = 0; n < count; n++) keyspace.call(put, { timeoutMs: 60_000 }).catch(() => {});
-    // The second timer begins after the uploads, even on a busy machine.
-    for (const ms of [100, 1_100]) await sleep(ms);
-    const isBlocked = keyspace.spare?.() !== undefined;
-    await keyspace.close();
-    return isBlocked;
-  };
-  assert.deepEqual(await Promise.all([1, 2].map(isBlockedBy)), [false, true]);
-});
 
 test("[ETCD-6] a put fails as indefinite if its stream is reset, and as definite if etcd rejects it", async () => {
   const outcome = async (code: number, message: string): Promise<string> => {

@@ -39,7 +39,8 @@ export class Gate {
   #isReadable = true;
 
   constructor(send: Send, label: string) {
-    [this.#send, this.#label] = [send, label];
+    this.#send = send;
+    this.#label = label;
   }
 
   /** Sends the request once. Throws MOVED if the store is closed. */

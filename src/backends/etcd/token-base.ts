@@ -12,10 +12,74 @@
  */
 import { utf8, type Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
+import type { Clock } from "../../base/ports/clock.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
 import type { KeyValue, Request } from "../../contract/requests.ts";
 
 export const TOKEN_BASE_KEY: Bytes = utf8("quorate/token-base");
+
+/** How long a client relies on the base that it has read. An operator may raise it at any time. */
+const FRESH_MS = 5_000;
+
+/** The token base as one connection knows it. */
+export class TokenBase {
+  /** 0 until it has been read. */
+  value = 0;
+  /** Counts the changes of `value`. */
+  epoch = 0;
+  /** True from a broken connection until the next read. etcd may have been restored meanwhile. */
+  isInDoubt = false;
+  /** The read in flight. */
+  loading: Promise<void> | undefined;
+  readonly #etcd: Pick<Keyspace, "call">;
+  readonly #clock: Clock;
+  readonly #onChange: () => void;
+  /** The monotonic time at which the last read began. */
+  #askedAt = Infinity;
+
+  constructor(etcd: Pick<Keyspace, "call">, clock: Clock, onChange: () => void) {
+    this.#etcd = etcd;
+    this.#clock = clock;
+    this.#onChange = onChange;
+  }
+
+  get isFresh(): boolean {
+    return this.value !== 0 && this.#ageMs <= FRESH_MS;
+  }
+
+  /** Reads the base, and creates it if it is missing. Concurrent calls share one attempt. */
+  load(): Promise<void> {
+    if (this.loading !== undefined) return this.loading;
+    this.#askedAt = this.#clock.monotonicMs();
+    this.loading = readTokenBase(this.#etcd, this.#clock.wallMs())
+      .then((base) => this.#adopt(base))
+      .finally(() => (this.loading = undefined));
+    return this.loading;
+  }
+
+  /** A busy client calls this with each request, so that no procedure has to wait for `load`. */
+  refreshEarly(): void {
+    if (this.value !== 0 && this.#ageMs > FRESH_MS / 2) this.load().catch(() => {});
+  }
+
+  doubt(): void {
+    this.isInDoubt = this.value !== 0;
+  }
+
+  get #ageMs(): number {
+    return this.#clock.monotonicMs() - this.#askedAt;
+  }
+
+  #adopt(base: number): void {
+    const before = this.value;
+    // A user who may no longer read the key keeps the base that it knows.
+    this.value = base || before;
+    this.isInDoubt = false;
+    if (before === 0 || before === this.value) return;
+    this.epoch++;
+    this.#onChange();
+  }
+}
 
 /**
  * Returns the token base, the offset that is added to a revision to form a fencing token. The first
@@ -24,7 +88,10 @@ export const TOKEN_BASE_KEY: Bytes = utf8("quorate/token-base");
  *
  * Cost: 1 round trip, or 2 for the first client.
  */
-export async function readTokenBase(keyspace: Keyspace, wallMs: number): Promise<number> {
+export async function readTokenBase(
+  keyspace: Pick<Keyspace, "call">,
+  wallMs: number,
+): Promise<number> {
   const range = { kind: "range", key: TOKEN_BASE_KEY } as const;
   try {
     const stored = (await keyspace.call(range)).kvs[0];

@@ -60,6 +60,10 @@ export type Outcome =
     }
   | { readonly kind: "thrown"; readonly failure: Failure };
 
+export function wrote(outcome: Outcome | undefined): boolean {
+  return outcome?.kind === "returned" && outcome.wrote;
+}
+
 /** The result of evaluating a batch of calls against the cache. */
 export interface Evaluation {
   /** Reads that missed the cache. If there are any, the outcomes and writes must be discarded. */
@@ -76,8 +80,6 @@ export interface EvaluationContext {
   /** Keyspace time, in ms since 1970. */
   readonly now: number;
   readonly tokenBase: number;
-  /** Once the batch touches this many keys, it ends before the next call that touches another. */
-  readonly keysMax?: number | undefined;
 }
 
 /** Evaluates `calls` in order. */
@@ -91,11 +93,9 @@ export function evaluate(
   const allReads = new Map<string, Read>();
   const outcomes: Outcome[] = [];
   const attempts: Attempt[] = [];
-  const keys = new Set<Bytes>();
   for (const call of calls) {
     const attempt = new Attempt(batch, cache, context.tokenBase);
     const outcome = attempt.run(call, context.now);
-    if (context.keysMax !== undefined && !addKeys(keys, attempt, context.keysMax)) break;
     for (const { read } of attempt.used.values()) addRead(allReads, read);
     // This call needs a separate commit, so end the batch before it. The batch then does not have
     // to fetch this call's uncached reads.
@@ -128,14 +128,6 @@ export function evaluate(
     writes: batch.writes,
     used: batch.used,
   };
-}
-
-/** Adds the keys that `attempt` touches. Returns false if `keys` was full and has grown. */
-function addKeys(keys: Set<Bytes>, { used, missing, writes }: Attempt, most: number): boolean {
-  const before = keys.size;
-  for (const { read } of used.values()) keys.add(read.key);
-  for (const { key } of [...missing, ...writes.values()]) keys.add(key);
-  return before < most || keys.size === before;
 }
 
 function addRead(reads: Map<string, Read>, read: Read): void {
@@ -275,13 +267,8 @@ class Attempt implements ReadSource {
   get(key: Bytes): KeyValue | undefined {
     return this.#read({ order: "key", key })[0];
   }
-  range(
-    key: Bytes,
-    end: Bytes,
-    { limit, reverse, hasLargeValues }: TxRangeOptions,
-  ): readonly KeyValue[] {
-    const order = reverse === true ? "reverse" : "key";
-    return this.#read({ order, key, end, limit, hasLargeValues });
+  range(key: Bytes, end: Bytes, { limit, reverse }: TxRangeOptions): readonly KeyValue[] {
+    return this.#read({ order: reverse === true ? "reverse" : "key", key, end, limit });
   }
   byAge(key: Bytes, end: Bytes, limit: number | undefined): readonly KeyValue[] {
     return this.#read({ order: "age", key, end, limit });
@@ -326,10 +313,9 @@ class Attempt implements ReadSource {
     const limit = wanted.limit === undefined ? undefined : wanted.limit + gone;
     const read = limit === wanted.limit ? wanted : { ...wanted, limit };
     const readResult = { read, kvs: cached?.kvs.slice(0, limit) ?? [] };
-    const growth = cached?.read.hasLargeValues ? 1 : GROWTH;
     if (cached === undefined) this.missing.push(read);
     else if (isTruncated(cached) && isLonger(read, cached.read))
-      this.missing.push({ ...read, limit: limit === undefined ? undefined : growth * limit });
+      this.missing.push({ ...read, limit: limit === undefined ? undefined : GROWTH * limit });
     else addResult(this.used, name, readResult);
     return readResult;
   }

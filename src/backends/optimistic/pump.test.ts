@@ -19,7 +19,7 @@ import { openDriver } from "../../store/driver/driver.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
 import { embeddedKeyspace, MEMORY_GUARANTEE } from "../embedded/embedded.ts";
-import { optimistic, type Evaluate } from "./pump.ts";
+import { optimistic } from "../../../test/support/optimistic-keyspace.ts";
 
 type Step = (request: Request) => Promise<void> | void;
 
@@ -42,7 +42,7 @@ function spyOn(keyspace: Keyspace): Keyspace & { readonly sent: Request[]; befor
 describe("commit pump", () => {
   let keyspace: Keyspace;
   let spy: ReturnType<typeof spyOn>;
-  let run: Evaluate;
+  let run: Keyspace["run"];
   let named = 0;
   before(async () => {
     const driver = await openDriver({

@@ -21,7 +21,6 @@ export interface Read {
   /** Omitted for a single-key read. */
   readonly end?: Bytes | undefined;
   readonly limit?: number | undefined;
-  readonly hasLargeValues?: boolean | undefined;
 }
 
 export interface ReadResult {
@@ -158,9 +157,7 @@ export function sortAndLimit(read: Read, kvs: KeyValue[]): readonly KeyValue[] {
 const READ_AHEAD = 4;
 
 export function withReadAhead(read: Read): Read {
-  return read.limit === undefined || read.hasLargeValues
-    ? read
-    : { ...read, limit: read.limit + READ_AHEAD };
+  return read.limit === undefined ? read : { ...read, limit: read.limit + READ_AHEAD };
 }
 
 export function operation(write: Write): TxnOperation {

@@ -50,7 +50,8 @@ import {
   type ClientMessage,
   type RequestTiming,
 } from "../../wire/native/messages.ts";
-import { overloadedError, type Send } from "../send-queue/call.ts";
+import { overloadedError } from "../../contract/overload.ts";
+import type { Send } from "../send-queue/call.ts";
 import { SendQueue } from "../send-queue/send-queue.ts";
 import { CallerWindow, toWireStamp, type Stamp } from "./caller-window.ts";
 import { FollowerReads } from "./follower-reads.ts";

@@ -86,9 +86,3 @@ export function timeoutError(
   const remedy = "It may have happened. Read the state before repeating it, or raise timeoutMs.";
   return fail("TIMEOUT", { object, what, remedy, outcome: "indefinite" }, cause);
 }
-
-export function overloadedError(object: string): QuorateError {
-  const what = "too many calls of this client wait for the backend, so this one was not sent";
-  const remedy = "Make fewer calls at once, and try again later.";
-  return fail("OVERLOADED", { object, what, remedy, details: { shed: true } });
-}

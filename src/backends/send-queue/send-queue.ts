@@ -26,6 +26,7 @@ import {
   type SendOptions,
   TIMEOUT_MS,
 } from "../../contract/keyspace.ts";
+import { isOverloaded, overloadedError } from "../../contract/overload.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
 import { requestBytes } from "../../contract/validate.ts";
@@ -33,7 +34,6 @@ import {
   abortedError,
   type Call,
   type Flight,
-  overloadedError,
   type Progress,
   type Send,
   timeoutError,
@@ -47,8 +47,6 @@ const WINDOW_BYTES = 1 << 20;
 const CALLS_MAX = 256;
 /** While both wait, new work gets one turn in this many. Otherwise busy workers could starve it. */
 const NEW_WORK_EVERY = 4;
-/** So few waiting calls are no overload, however slow the backend is. */
-const BACKLOG_MIN = 32;
 /** The size of a read is unknown until its reply, so only this many start before the first reply. */
 const FIRST_READS_MAX = 16;
 
@@ -200,17 +198,9 @@ export class SendQueue {
     return lane;
   }
 
-  /**
-   * Under lasting overload, each call would use up its time in the queue, and none would succeed. So
-   * once the oldest call has waited for half of its timeout, each further call displaces it. Refusing
-   * the newcomer would not do: the calls that wait already would all be sent too late.
-   * A silent backend is not overloaded. Its calls wait, because it may return in time.
-   */
-  #shedOldest(lane: Lane, now: number): void {
-    const oldest = lane.priority === "new" && lane.size >= BACKLOG_MIN ? lane.oldest : undefined;
-    if (oldest === undefined) return;
-    const halfTimeoutAgo = now - oldest.timeoutMs / 2;
-    if (oldest.calledAt < halfTimeoutAgo && lane.repliedAt > halfTimeoutAgo)
+  #shedOldest({ priority, oldest, size, repliedAt }: Lane, now: number): void {
+    if (priority !== "new" || oldest === undefined) return;
+    if (isOverloaded({ size, oldest, repliedAt }, now))
       oldest.reject(overloadedError(this.#options.label));
   }
 

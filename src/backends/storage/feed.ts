@@ -11,7 +11,6 @@ import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
 import type { WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import { checkRevision } from "../../contract/range.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
-import type { Pace } from "./pace.ts";
 import { covers, type Rows } from "./rows.ts";
 
 const PAUSE_MS_MIN = 5;
@@ -30,18 +29,12 @@ interface Watcher {
 export class Feed {
   readonly #clock: Clock;
   readonly #transact: <T>(work: (rows: Rows) => Promise<T>) => Promise<T>;
-  readonly #pace: Pace;
   readonly #watchers = new Set<Watcher>();
   #wake = new AbortController();
   #isPolling = false;
 
-  constructor(
-    clock: Clock,
-    pace: Pace,
-    transact: <T>(work: (rows: Rows) => Promise<T>) => Promise<T>,
-  ) {
+  constructor(clock: Clock, transact: <T>(work: (rows: Rows) => Promise<T>) => Promise<T>) {
     this.#clock = idle(clock);
-    this.#pace = pace;
     this.#transact = transact;
   }
 
@@ -80,7 +73,7 @@ export class Feed {
         (hasNews) => (hasNews ? PAUSE_MS_MIN : Math.min(2 * pauseMs, PAUSE_MS_MAX)),
         () => PAUSE_MS_AFTER_ERROR,
       );
-      await sleep(this.#clock, Math.max(pauseMs, this.#pace.pollPauseMs), this.#wake.signal);
+      await sleep(this.#clock, pauseMs, this.#wake.signal);
     }
     this.#isPolling = false;
   }

@@ -32,15 +32,11 @@ export interface GrpcStream {
 }
 
 export interface GrpcCallKind {
-  readonly isBulk?: boolean;
   /** A read is safe to repeat, so it fails early if its member has no leader. */
   readonly isRead?: boolean;
 }
 
-/**
- * A client for one service. Each call goes to one of the service's endpoints. Calls with `isBulk`
- * share a second connection, so that other replies do not wait behind theirs.
- */
+/** A client for one service. Each call goes to one of the service's endpoints. */
 export interface GrpcClient {
   /** Sends one request and resolves with the reply. Rejects with `GrpcStatus` if the call fails. `signal` cancels the call at the server. */
   unary(
@@ -49,12 +45,7 @@ export interface GrpcClient {
     signal?: AbortSignal,
     kind?: GrpcCallKind,
   ): Promise<Uint8Array>;
-  duplex(path: string, handler: GrpcStreamHandler, isBulk?: boolean): GrpcStream;
-  /**
-   * True if a call has waited for `ms`, and either `bytes` of incomplete messages have arrived
-   * meanwhile, or the client has left the call's connection.
-   */
-  isBlocked?(ms: number, bytes: number): boolean;
+  duplex(path: string, handler: GrpcStreamHandler): GrpcStream;
   /** Resolves when the client is connected. Rejects with `GrpcStatus` on timeout. */
   ready(timeoutMs: number): Promise<void>;
   close(): void;

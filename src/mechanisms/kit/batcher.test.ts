@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import { setImmediate as settle } from "node:timers/promises";
-import { must } from "../../base/assert.ts";
 import { fail, type QuorateError } from "../../base/errors.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
-import { type Batch, Batcher } from "./batcher.ts";
+import { Batcher, type Call } from "./batcher.ts";
+import type { BatchDelivery } from "./batch-delivery.ts";
 
 class ManualClock {
   readonly timers = new Map<() => void, number>();
@@ -22,32 +22,42 @@ class ManualClock {
     return () => this.timers.delete(fire);
   }
 
-  advance(ms: number): void {
+  soon(fire: () => void): void {
+    setImmediate(fire);
+  }
+
+  async advance(ms: number): Promise<void> {
+    await settle();
     this.#nowMs += ms;
     for (const [fire, at] of this.timers) if (at <= this.#nowMs && this.timers.delete(fire)) fire();
+    await settle();
   }
 }
 
-type Reply = "applied" | "put back" | Error;
-const REFUSED = fail("INVALID", { object: "x", what: "is refused", remedy: "" });
+const REPEAT_MS = 5_000;
+const DETAILS = { object: "x", what: "has failed", remedy: "" };
+const REFUSED = fail("INVALID", DETAILS);
+const UNREACHABLE = fail("UNAVAILABLE", { ...DETAILS, outcome: "definite" });
+const REPLY_LOST = fail("UNAVAILABLE", { ...DETAILS, outcome: "indefinite" });
+
+type Reply = "applied" | "partly applied" | Error;
 
 /** Sends two calls at a time, and waits for the test to reply. */
 class Pairs extends Batcher<string, string> {
   readonly clock: ManualClock;
-  readonly #batches: Batch<string, string>[] = [];
+  /** The items of each attempt. A repeat ends with "!". */
+  readonly attempts: string[] = [];
+  /** An attempt during an outage is unsent, unless `isSent` says otherwise. */
+  readonly connection: { error?: QuorateError | undefined; isSent?: boolean };
   #reply: (reply: Reply) => void = () => {};
 
-  constructor(clock = new ManualClock()) {
-    super({ clock, keyspace: {} } as unknown as CommitmentLayer, "x");
+  constructor(connection: Pairs["connection"] = {}) {
+    const clock = new ManualClock();
+    const keyspace = { connectionError: () => connection.error };
+    const layer = { clock, keyspace, entropy: { u32: () => 0 }, keepProcessAlive: () => () => {} };
+    super(layer as unknown as CommitmentLayer, "x");
     this.clock = clock;
-  }
-
-  get sent(): string[] {
-    return this.#batches.map(({ calls }) => calls.map(({ item }) => item).join(""));
-  }
-
-  get last(): Batch<string, string> {
-    return must(this.#batches.at(-1), "a batch");
+    this.connection = connection;
   }
 
   /** Resolves with the item, or with the code and outcome of its error. */
@@ -64,17 +74,29 @@ class Pairs extends Batcher<string, string> {
     await settle();
   }
 
-  protected override onBusy(): () => void {
-    return () => {};
+  protected override async sendNext(
+    waiting: ReadonlySet<Call<string, string>>,
+    delivery: BatchDelivery,
+  ): Promise<void> {
+    const calls = [...waiting].slice(0, 2);
+    for (const call of calls) this.take(call);
+    const reply = await delivery.send(REPEAT_MS, ({ signal }, isRepeat) => {
+      this.attempts.push(calls.map(({ item }) => item).join("") + (isRepeat ? "!" : ""));
+      return this.#awaitReply(signal);
+    });
+    for (const call of calls) {
+      if (reply === "applied") call.resolve(call.item);
+      else call.isPartlyApplied = true;
+    }
   }
 
-  protected override async sendNext(): Promise<void> {
-    const batch = this.take(2);
-    this.#batches.push(batch);
-    const reply = await new Promise<Reply>((resolve) => (this.#reply = resolve));
-    if (reply instanceof Error) throw reply;
-    if (reply === "put back") this.putBack(batch);
-    else for (const call of batch.calls) call.resolve(call.item);
+  #awaitReply(signal: AbortSignal | undefined): Promise<Reply> {
+    const { error, isSent = error === undefined } = this.connection;
+    const outcome = isSent ? "indefinite" : "definite";
+    return new Promise((resolve, reject) => {
+      signal?.addEventListener("abort", () => reject(fail("ABORTED", { ...DETAILS, outcome })));
+      this.#reply = (reply) => (reply instanceof Error ? reject(reply) : resolve(reply));
+    });
   }
 }
 
@@ -82,17 +104,16 @@ test("calls go in order, one batch at a time, and an error fails only its batch"
   const pairs = new Pairs();
   const calls = ["a", "b", "c"].map((item) => pairs.call(item));
   await settle();
-  assert.deepEqual(pairs.sent, ["ab"]);
-  await pairs.reply("put back", REFUSED, "applied");
-  assert.deepEqual(pairs.sent, ["ab", "ab", "c"]);
+  assert.deepEqual(pairs.attempts, ["ab"]);
+  await pairs.reply(REFUSED, "applied");
+  assert.deepEqual(pairs.attempts, ["ab", "c"]);
   assert.deepEqual(await Promise.all(calls), ["INVALID definite", "INVALID definite", "c"]);
 });
 
-test("calls share one timer, and an idle batcher has no timer and no listener", async () => {
+test("an idle batcher has no timer and no listener", async () => {
   const pairs = new Pairs();
   const { signal } = new AbortController();
   for (const timeoutMs of [20, 10]) void pairs.call("a", { signal, timeoutMs });
-  assert.deepEqual([...pairs.clock.timers.values()], [10]);
   await pairs.reply("applied");
   assert.deepEqual([pairs.isBusy, pairs.clock.timers.size], [false, 0]);
   assert.deepEqual(getEventListeners(signal, "abort"), []);
@@ -103,7 +124,7 @@ test("a call that gives up before its batch is definite, and is never sent", asy
   void pairs.call("a");
   await settle();
   const late = pairs.call("b", { timeoutMs: 5 });
-  pairs.clock.advance(5);
+  await pairs.clock.advance(5);
   assert.equal(await late, "TIMEOUT definite");
   const stop = new AbortController();
   const aborted = pairs.call("c", { signal: stop.signal });
@@ -111,49 +132,85 @@ test("a call that gives up before its batch is definite, and is never sent", asy
   assert.equal(await aborted, "ABORTED definite");
   assert.equal(await pairs.call("d", { signal: stop.signal }), "ABORTED definite");
   await pairs.reply("applied");
-  assert.deepEqual(pairs.sent, ["a"]);
+  assert.deepEqual(pairs.attempts, ["a"]);
 });
 
-test("a call that gives up in flight is indefinite, and the last one aborts the batch", async () => {
+test("a call that gives up in flight is indefinite, and the others keep their request", async () => {
   const pairs = new Pairs();
-  const calls = [5, 10].map((timeoutMs) => pairs.call("a", { timeoutMs }));
-  await settle();
-  for (const call of calls) {
-    assert.equal(pairs.last.aborting.signal.aborted, false);
-    pairs.clock.advance(5);
-    assert.equal(await call, "TIMEOUT indefinite");
-  }
-  assert.equal(pairs.last.aborting.signal.aborted, true);
+  const calls = [pairs.call("a", { timeoutMs: 5 }), pairs.call("b")];
+  await pairs.clock.advance(5);
+  await pairs.reply("applied");
+  assert.deepEqual(await Promise.all(calls), ["TIMEOUT indefinite", "b"]);
+  assert.deepEqual(pairs.attempts, ["ab"]);
 });
 
-test("a call is definite while its batch has had no effect, and is not put back", async () => {
+for (const isSent of [false, true])
+  test(`if all calls give up, their request (sent: ${isSent}) decides the outcome`, async () => {
+    const pairs = new Pairs({ isSent });
+    const calls = ["a", "b"].map((item) => pairs.call(item, { timeoutMs: 5 }));
+    await pairs.clock.advance(5);
+    const expected = isSent ? "TIMEOUT indefinite" : "TIMEOUT definite";
+    assert.deepEqual(await Promise.all(calls), [expected, expected]);
+    assert.equal(pairs.isBusy, false);
+  });
+
+for (const [isSent, error, next] of [
+  [false, "TIMEOUT definite", "b"],
+  [true, "TIMEOUT indefinite", "ab!"],
+] as const)
+  test(`during an outage, a call gives up with ${error}, and the next attempt is ${next}`, async () => {
+    const pairs = new Pairs({ error: UNREACHABLE, isSent });
+    const calls = [pairs.call("a", { timeoutMs: 5 }), pairs.call("b")];
+    await pairs.clock.advance(5);
+    await pairs.clock.advance(100);
+    await pairs.reply("applied");
+    assert.deepEqual(await Promise.all(calls), [error, "b"]);
+    assert.deepEqual(pairs.attempts, ["ab", next]);
+  });
+
+test("a call that gives up between two attempts without an effect is definite", async () => {
   const pairs = new Pairs();
-  const late = pairs.call("a", { timeoutMs: 5 });
-  void pairs.call("b");
-  await settle();
-  pairs.last.mayBeApplied = false;
-  pairs.clock.advance(5);
-  assert.equal(await late, "TIMEOUT definite");
-  await pairs.reply("put back");
-  assert.deepEqual(pairs.sent, ["ab", "b"]);
+  const calls = [pairs.call("a", { timeoutMs: 5 }), pairs.call("b")];
+  await pairs.reply(UNREACHABLE);
+  await pairs.clock.advance(5);
+  await pairs.reply("applied");
+  assert.deepEqual(await Promise.all(calls), ["TIMEOUT definite", "b"]);
+  assert.deepEqual(pairs.attempts, ["ab", "b"]);
 });
 
-test("while the connection works, only the last call of an unsent batch recalls it", async () => {
+test("after a lost reply, every error is indefinite", async () => {
   const pairs = new Pairs();
-  const calls = [5, 10].map((timeoutMs) => pairs.call("a", { timeoutMs }));
-  await settle();
-  pairs.last.recall = () => true;
-  pairs.clock.advance(5);
-  assert.deepEqual([await calls[0], pairs.last.isRecalled], ["TIMEOUT indefinite", false]);
-  pairs.clock.advance(5);
-  assert.deepEqual([await calls[1], pairs.last.isRecalled], ["TIMEOUT definite", true]);
+  const call = pairs.call("a");
+  await pairs.reply(REPLY_LOST);
+  await pairs.clock.advance(100);
+  await pairs.reply(REFUSED);
+  assert.equal(await call, "INVALID indefinite");
+});
+
+test("a request is not repeated after the backend may have forgotten it", async () => {
+  const pairs = new Pairs();
+  const call = pairs.call("a", { timeoutMs: Infinity });
+  await pairs.reply(REPLY_LOST);
+  await pairs.clock.advance(REPEAT_MS);
+  assert.equal(await call, "UNAVAILABLE indefinite");
+  assert.deepEqual(pairs.attempts, ["a"]);
 });
 
 test("every error of a call that is partly applied is indefinite", async () => {
   const pairs = new Pairs();
   const call = pairs.call("a");
-  await settle();
-  for (const each of pairs.last.calls) each.isPartlyApplied = true;
-  await pairs.reply("put back", REFUSED);
+  await pairs.reply("partly applied", REFUSED);
   assert.equal(await call, "INVALID indefinite");
+});
+
+test("[SEND-OVERLOAD] a new call displaces one that has waited for half of its timeout, unless the backend is silent", async () => {
+  const pairs = new Pairs();
+  const calls = Array.from({ length: 100 }, (_, at) => pairs.call(`${at}`));
+  await pairs.clock.advance(5_001);
+  void pairs.call("before any reply");
+  await pairs.reply("applied");
+  void pairs.call("after a reply");
+  await pairs.reply("applied", "applied");
+  const first = await Promise.all(calls.slice(0, 7));
+  assert.deepEqual(first, ["0", "1", "2", "3", "OVERLOADED definite", "5", "6"]);
 });

@@ -274,7 +274,7 @@ export async function waitForStaged(
 }
 
 export function asUrgent({ signal, timeoutMs }: CallOptions = {}): RunOptions {
-  return { signal, timeoutMs, priority: "finish", isUrgent: true };
+  return { signal, timeoutMs, priority: "finish" };
 }
 
 /** Leaves out the other options of a user's call, so that none of them can set the priority. */
@@ -288,8 +288,6 @@ function runOptions(
     timeoutMs: call?.timeoutMs,
     priority,
     prefix: on.layer.prefix,
-    isUrgent: priority !== undefined,
-    renewal: priority === "renew" ? "automatic" : undefined,
   };
 }
 

@@ -102,7 +102,7 @@ export function rangeByBytes(
   const most = Math.min(limit, READS_PER_PAGE * perRead);
   for (let [from, bytes] = [key, 0]; kvs.length < most && bytes < PAGE_BYTES;) {
     const wanted = Math.min(perRead, most - kvs.length);
-    const some = tx.range(from, end, { limit: wanted, hasLargeValues: true });
+    const some = tx.range(from, end, { limit: wanted });
     for (const kv of some) [from, bytes] = [after(kv.key), bytes + kv.value.length];
     kvs.push(...some);
     if (some.length < wanted) return { kvs, more: false };

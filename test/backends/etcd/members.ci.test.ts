@@ -179,11 +179,11 @@ for (const [count, order] of [
     resolveNamesTo(t, () => (order === "a fixed" ? hosts : (listed = listed.toReversed())));
     const client = await grpcClient([`members.test:${port}`], undefined);
     t.after(() => client.close());
-    for (serving of hosts) await untilBothConnectionsServe(client);
+    for (serving of hosts) await untilServed(client);
     // The client still follows the name when the address that it has chosen goes away.
     members.at(-1)?.server.forceShutdown();
     serving = "127.0.0.2";
-    await untilBothConnectionsServe(client);
+    await untilServed(client);
   });
 
 async function startPair(t: TestContext): Promise<{ healthy: Member; partitioned: Member }> {
@@ -208,12 +208,12 @@ test("[ETCD-15] a client leaves a nearby member without a leader for a distant o
   resolveNamesTo(t, () => ["127.0.0.1", "127.0.0.2"]);
   const client = await grpcClient([`members.test:${portOf(partitioned)}`], undefined);
   t.after(() => client.close());
-  await untilBothConnectionsServe(client);
+  await untilServed(client);
 });
 
 for (const count of [1, 2])
   for (const first of ["healthy", "partitioned"] as const)
-    test(`[ETCD-15] both connections find a leader through ${count} round-robin balancers that start at a ${first} member`, async (t) => {
+    test(`[ETCD-15] a client finds a leader through ${count} round-robin balancers that start at a ${first} member`, async (t) => {
       const pair = await startPair(t);
       const second = first === "healthy" ? pair.partitioned : pair.healthy;
       const endpoints: string[] = [];
@@ -227,7 +227,7 @@ for (const count of [1, 2])
       }
       const client = await grpcClient(endpoints, undefined);
       t.after(() => client.close());
-      await untilBothConnectionsServe(client);
+      await untilServed(client);
     });
 
 test("[ETCD-16] a client stays with a member that is only slow", async (t) => {
@@ -242,13 +242,12 @@ test("[ETCD-16] a client stays with a member that is only slow", async (t) => {
   assert.equal(proxy.attempts, 1);
 });
 
-async function untilBothConnectionsServe(client: GrpcClient): Promise<void> {
-  for (const isBulk of [false, true])
-    await until(
-      () => client.unary(METHODS.txn.path, Buffer.of(), undefined, { isBulk }).catch(() => false),
-      () => `the ${isBulk ? "second" : "first"} connection stays on a member without a leader`,
-      30_000,
-    );
+async function untilServed(client: GrpcClient): Promise<void> {
+  await until(
+    () => client.unary(METHODS.txn.path, Buffer.of()).catch(() => false),
+    () => "the client stays on a member without a leader",
+    30_000,
+  );
 }
 
 test(

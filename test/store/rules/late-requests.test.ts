@@ -10,7 +10,7 @@ import { prng } from "../../../src/base/prng.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../../src/contract/layer.ts";
 import type { Request } from "../../../src/contract/requests.ts";
-import { optimistic } from "../../../src/backends/optimistic/pump.ts";
+import { optimistic } from "../../support/optimistic-keyspace.ts";
 import { wrapped } from "../../support/wrapped.ts";
 import { undoLateRequest } from "../../../src/mechanisms/kit/retry-release.ts";
 import { barrier } from "../../../src/mechanisms/selection/barrier/barrier.ts";

@@ -10,7 +10,6 @@ import { type Bytes, fromArray, text, toArray } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { RECALL } from "../../../contract/recall.ts";
 import type { KeyValue, TxnOperation } from "../../../contract/requests.ts";
 import { isByteArray } from "../../../structures/arguments.ts";
 import { followRange } from "../../kit/follow.ts";
@@ -23,6 +22,8 @@ import { batched } from "./batches.ts";
 const VALUE_BYTES_MAX = 16_384;
 const ID_LENGTH_MAX = 200;
 const IDS_PER_BATCH = 64;
+/** The batch ends earlier if its callers give up. */
+const REPEAT_MS_MAX = 60_000;
 
 type Item = readonly [id: string, value: Bytes | undefined];
 
@@ -31,9 +32,9 @@ const sendInBatch = batched<Item, void>({
     const ids = new Set([first]);
     return ([id]) => ids.add(id).size <= IDS_PER_BATCH;
   },
-  send: async (on, items, signal, batch) => {
+  send: async (on, items, delivery) => {
     for (let isFirst = true; ; isFirst = false) {
-      const session = await withObjectName(on, on.layer.session(signal));
+      const session = await withObjectName(on, on.layer.session(delivery.signal));
       const { lease } = session;
       // Of several values for one id, only the last is sent.
       const success = [...new Map(items)].map(([id, value]): TxnOperation => {
@@ -43,8 +44,8 @@ const sendInBatch = batched<Item, void>({
           : { kind: "put", key, value, lease };
       });
       try {
-        batch.recall = undefined;
-        await commit(on, { success }, { signal, [RECALL]: batch });
+        // The request only sets and deletes keys of this session, so it is safe to repeat.
+        await delivery.send(REPEAT_MS_MAX, (options) => commit(on, { success }, options));
         return [];
       } catch (error) {
         if (!isFirst || !QuorateError.is(error, "LEASE_NOT_FOUND")) throw error;

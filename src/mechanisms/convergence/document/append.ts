@@ -9,17 +9,13 @@
  */
 import { toBase64 } from "../../../base/base64.ts";
 import { type Bytes, fromArray } from "../../../base/bytes.ts";
-import { QuorateError } from "../../../base/errors.ts";
-import { retry } from "../../../base/ports/backoff.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import { epochOf, latestSkip } from "../../../contract/epoch.ts";
-import { type Keyspace, TIMEOUT_MS } from "../../../contract/keyspace.ts";
-import { RECALL, type Recallable, tooLate } from "../../../contract/recall.ts";
+import { TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import { isByteArray } from "../../../structures/arguments.ts";
+import type { BatchDelivery } from "../../kit/batch-delivery.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { asIndefinite } from "../../kit/retry-waiting.ts";
-import { isTransient } from "../../kit/transient.ts";
 import { requireSize, withBlob } from "./blobs.ts";
 import type { Appended, AppendOptions } from "./handle.ts";
 import * as layout from "./layout.ts";
@@ -74,17 +70,12 @@ const sendInBatch = batched<Item, Appended>({
       generation === first.generation &&
       (bytes += packed.length) <= layout.ENTRY_BYTES_MAX;
   },
-  send: async (on, items, signal, batch) => {
+  send: async (on, items, delivery) => {
+    const { signal } = delivery;
     const [{ packed, generation, ifPosition, epoch }] = items;
     const count = items.reduce((sum, item) => sum + item.count, 0);
     const send = (entry: AppendStep["entry"]): Promise<AppendOutcome> =>
-      sendInEpoch(
-        on,
-        epoch,
-        { prefix: on.prefix, generation, ifPosition, count, entry },
-        signal,
-        batch,
-      );
+      sendInEpoch(on, epoch, { prefix: on.prefix, generation, ifPosition, count, entry }, delivery);
     const inline = (): Bytes => items.map((item) => fromArray(item.packed)).join("") as Bytes;
     const storing =
       packed.length <= layout.ENTRY_BYTES_MAX
@@ -115,55 +106,38 @@ async function sendInEpoch(
   on: PrimitiveObject,
   epoch: number,
   entry: Omit<AppendStep, "writer" | "sequence">,
-  signal: AbortSignal,
-  batch: Recallable,
+  delivery: BatchDelivery,
 ): Promise<AppendOutcome> {
-  if (!entry.ifPosition) return await sendOnce(on, entry, signal, batch);
+  if (!entry.ifPosition) return await sendOnce(on, entry, delivery);
   for (;;) {
     const skips = on.layer.keyspace.lineage?.()?.skips;
     const isLost = epoch !== epochOf(on.layer);
     const ifSkip = isLost ? NO_SUCH_SKIP : skips && latestSkip(skips);
-    const outcome = await sendOnce(on, { ...entry, ifSkip }, signal, batch);
+    const outcome = await sendOnce(on, { ...entry, ifSkip }, delivery);
     if (isLost || outcome.refused !== "conflict" || outcome.position !== entry.ifPosition)
       return outcome;
     // A read shows whether the new skip has lost anything that this client has seen.
-    await on.read(on.key(layout.HEAD), { signal });
+    await on.read(on.key(layout.HEAD), { signal: delivery.signal });
   }
 }
 
-const WRITERS = new WeakMap<Keyspace, { readonly id: string; sequence: number }>();
+/** The identity under which a connection appends. */
+class Writer {
+  id: string | undefined;
+  sequence = 0;
+}
 
-async function sendOnce(
+function sendOnce(
   on: PrimitiveObject,
   entry: Omit<AppendStep, "writer" | "sequence">,
-  signal: AbortSignal,
-  batch: Recallable,
+  delivery: BatchDelivery,
 ): Promise<AppendOutcome> {
-  const { keyspace, clock, entropy } = on.layer;
-  const writer = WRITERS.get(keyspace) ?? { id: randomId(entropy), sequence: 0 };
+  const { keyspace, state, entropy } = on.layer;
   // In an edge runtime, batches overlap. Each is then a writer of its own.
-  if (keyspace.spansRequests !== true) WRITERS.set(keyspace, writer);
+  const writer = keyspace.spansRequests === true ? new Writer() : state.of(Writer);
+  writer.id ??= randomId(entropy);
   const step = { ...entry, writer: writer.id, sequence: ++writer.sequence };
-  const endsAt = clock.monotonicMs() + REPEAT_MS_MAX;
-  let isInDoubt = false;
-  let lastError: unknown;
-  const isLate = (): boolean => clock.monotonicMs() >= endsAt;
-  const options = { signal, [RECALL]: batch };
-  const attempt = (): Promise<AppendOutcome> => {
-    // The process may have been paused since the last attempt.
-    if (isLate()) return Promise.reject(lastError);
-    batch.recall = isInDoubt ? tooLate : undefined;
-    return on.step(append, isInDoubt ? { ...step, isRepeat: true } : step, options);
-  };
-  const canRetry = (error: unknown): boolean => {
-    lastError = error;
-    isInDoubt ||= !QuorateError.is(error) || error.outcome === "indefinite";
-    batch.recall = () => !isInDoubt;
-    return isTransient(error) && !isLate();
-  };
-  try {
-    return await retry(on.layer, attempt, { canRetry, signal });
-  } catch (error) {
-    throw isInDoubt ? asIndefinite(error) : error;
-  }
+  return delivery.send(REPEAT_MS_MAX, (options, isRepeat) =>
+    on.step(append, isRepeat ? { ...step, isRepeat } : step, options),
+  );
 }

@@ -1,8 +1,7 @@
 /** Builds the plain requests of a document. Each `part` is a key below the document's prefix. */
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import type { Bytes } from "../../../base/bytes.ts";
-import type { RunOptions } from "../../../contract/keyspace.ts";
-import { RECALL } from "../../../contract/recall.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Compare, TxnRequest, TxnResponse } from "../../../contract/requests.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
@@ -25,11 +24,10 @@ export function equals(on: PrimitiveObject, part: string, target: Compare["targe
 export function commit(
   on: PrimitiveObject,
   { compare = [], success = [], failure = [] }: Partial<TxnRequest>,
-  { signal, timeoutMs, [RECALL]: recallable }: RunOptions,
+  { signal, timeoutMs }: CallOptions,
 ): Promise<TxnResponse> {
-  const options = { signal, timeoutMs, [RECALL]: recallable };
   const request = { kind: "txn", compare, success, failure } as const;
-  return withObjectName(on, on.layer.keyspace.call(request, options));
+  return withObjectName(on, on.layer.keyspace.call(request, { signal, timeoutMs }));
 }
 
 export function damaged(on: PrimitiveObject, what: string): QuorateError {

@@ -12,16 +12,11 @@
  * Cost: one round trip and one flush per request.
  */
 import { must } from "../../../base/assert.ts";
-import { QuorateError } from "../../../base/errors.ts";
-import { Backoff } from "../../../base/ports/backoff.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { RECALL, tooLate } from "../../../contract/recall.ts";
 import { shouldSplit } from "../../kit/batch.ts";
-import { type Batch, Batcher, type Call } from "../../kit/batcher.ts";
-import { attemptMs } from "../../kit/call-time.ts";
+import { Batcher, type Call } from "../../kit/batcher.ts";
+import type { BatchDelivery } from "../../kit/batch-delivery.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { asIndefinite } from "../../kit/retry-waiting.ts";
-import { isTransient } from "../../kit/transient.ts";
 import { joinEvents } from "./events.ts";
 import type { TopicRef } from "./layout.ts";
 import type { Appended, EventLines } from "./log.ts";
@@ -51,7 +46,6 @@ interface Item {
 type PublishCall = Call<Item, Published[]>;
 
 interface Request {
-  readonly batch: Batch<Item, Published[]>;
   readonly events: readonly EventLines[];
   /** The call of each event. */
   readonly owners: readonly PublishCall[];
@@ -83,13 +77,9 @@ export class Publisher extends Batcher<Item, Published[]> {
     if (events instanceof Promise)
       events.then(
         (checked) => (call.item.events = checked),
-        (error: unknown) => this.withdraw(call, error),
+        (error: unknown) => call.reject(error),
       );
     return call.result;
-  }
-
-  protected override onBusy(): () => void {
-    return this.layer.keepProcessAlive();
   }
 
   /** Lets the callers of this turn of the event loop, and those that just got a result, join. */
@@ -97,82 +87,55 @@ export class Publisher extends Batcher<Item, Published[]> {
     return new Promise((resolve) => this.layer.clock.soon(resolve));
   }
 
-  protected override sendNext(waiting: readonly PublishCall[]): Promise<void> {
-    const first = must(waiting[0], "a call");
-    const { topic, events } = first.item;
-    return events instanceof Promise
-      ? untilChecked(first)
-      : this.#deliver(topic, this.#nextRequest(topic, waiting));
-  }
-
-  #nextRequest(topic: TopicRef, waiting: readonly PublishCall[]): Request {
-    const [owners, events] = [[] as PublishCall[], [] as EventLines[]];
-    let [calls, characters, room] = [0, 0, this.limit.bytes];
-    for (const call of waiting) {
-      const { item } = call;
-      if (item.events instanceof Promise || !isSameTopic(item.topic, topic)) break;
-      call.bulk = 0;
-      for (let at = item.results.length; at < item.events.length; at++) {
-        const event = must(item.events[at], "an event");
-        characters += event.lines.length;
-        const isFull =
-          room <= 0 || characters > REQUEST_CHARACTERS || events.length >= this.#eventsMax;
-        if (isFull && events.length > 0) return { batch: this.take(calls), events, owners };
-        if (owners.at(-1) !== call) calls++;
-        // A request has thousands of events, so small ones count too.
-        call.bulk += event.lines.length;
-        room -= event.lines.length;
-        owners.push(call);
-        events.push(event);
-      }
-    }
-    return { batch: this.take(calls), events, owners };
-  }
-
-  async #deliver(topic: TopicRef, request: Request): Promise<void> {
-    const { clock } = this.layer;
-    const { batch } = request;
-    const { calls, aborting } = batch;
+  protected override async sendNext(
+    waiting: ReadonlySet<PublishCall>,
+    delivery: BatchDelivery,
+  ): Promise<void> {
+    const first = must(waiting.values().next().value, "a call");
+    const { topic } = first.item;
+    if (first.item.events instanceof Promise) return await untilChecked(first);
+    const request = this.#nextRequest(topic, waiting);
     const args: PublishArgs = {
       topic,
       events: joinEvents(request.events),
       spread: this.#spread++,
       producer: { ...this.#producer, sequence: ++this.#sequence },
     };
-    const endsAt = Math.min(batch.deadline, clock.monotonicMs() + REPEAT_MS_MAX);
-    const limitMs = attemptMs(endsAt - clock.monotonicMs());
-    for (let backoff: Backoff | undefined, isInDoubt = false; ;) {
-      try {
-        batch.mayBeApplied = true;
-        batch.recall = isInDoubt ? tooLate : undefined;
-        const timeoutMs = Math.max(1, Math.min(limitMs, endsAt - clock.monotonicMs()));
-        const options = { signal: aborting.signal, timeoutMs, [RECALL]: batch };
-        const appended = await this.#on.run(publish, args, options);
-        if (appended.retention) warnOfRetention(this.#on, topic, appended.retention);
-        return this.#complete(request, appended, args.spread);
-      } catch (error) {
-        if (batch.isRecalled) throw error;
-        isInDoubt ||= !QuorateError.is(error) || error.outcome === "indefinite";
-        batch.mayBeApplied = isInDoubt;
-        if (!isInDoubt && request.events.length > 1 && shouldSplit(error)) {
-          this.#eventsMax = Math.ceil(request.events.length / 2);
-          return this.putBack(batch);
-        }
-        if (isTransient(error)) {
-          this.lastError = error as QuorateError;
-          await (backoff ??= new Backoff(this.layer)).pause(aborting.signal);
-          // A request that was not applied is made anew, without the calls that have given up.
-          const hasTime = clock.monotonicMs() < endsAt;
-          if (!isInDoubt && (!hasTime || calls.some((call) => call.isSettled)))
-            return this.putBack(batch);
-          if (hasTime && !aborting.signal.aborted) continue;
-        }
-        throw isInDoubt ? asIndefinite(error) : error;
-      }
+    let appended: Appended;
+    try {
+      appended = await delivery.send(REPEAT_MS_MAX, (call) => this.#on.run(publish, args, call));
+    } catch (error) {
+      if (delivery.mayBeApplied || request.events.length === 1 || !shouldSplit(error)) throw error;
+      // Halve the request until it fits, or until the event that causes the refusal is alone.
+      this.#eventsMax = Math.ceil(request.events.length / 2);
+      return;
     }
+    if (appended.retention) warnOfRetention(this.#on, topic, appended.retention);
+    this.#complete(request, appended, args.spread);
   }
 
-  #complete({ events, owners, batch }: Request, appended: Appended, spread: number): void {
+  /** Takes as many events as fit. The last call may have more, which then go into the next request. */
+  #nextRequest(topic: TopicRef, waiting: ReadonlySet<PublishCall>): Request {
+    const owners: PublishCall[] = [];
+    const events: EventLines[] = [];
+    let characters = 0;
+    for (const call of waiting) {
+      const { item } = call;
+      if (item.events instanceof Promise || !isSameTopic(item.topic, topic)) break;
+      for (let at = item.results.length; at < item.events.length; at++) {
+        const event = must(item.events[at], "an event");
+        characters += event.lines.length;
+        const isFull = characters > REQUEST_CHARACTERS || events.length >= this.#eventsMax;
+        if (isFull && events.length > 0) return { events, owners };
+        if (owners.at(-1) !== call) this.take(call);
+        owners.push(call);
+        events.push(event);
+      }
+    }
+    return { events, owners };
+  }
+
+  #complete({ events, owners }: Request, appended: Appended, spread: number): void {
     const { partitions } = appended;
     const positions = new Map(appended.firsts);
     events.forEach(({ lines, partition: given }, at) => {
@@ -187,13 +150,11 @@ export class Publisher extends Batcher<Item, Published[]> {
         position,
       });
     });
-    for (const call of batch.calls) {
+    for (const call of new Set(owners)) {
       const { item } = call;
       if (item.results.length === (item.events as EventLines[]).length) call.resolve(item.results);
       else call.isPartlyApplied = true;
     }
-    this.putBack(batch);
-    this.lastError = undefined;
     this.#eventsMax = Math.min(Math.ceil(1.25 * this.#eventsMax), REQUEST_EVENTS);
   }
 }

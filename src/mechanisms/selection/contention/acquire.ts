@@ -42,7 +42,6 @@ import {
   type LockRunResult,
   type LockWaitOptions,
 } from "./api.ts";
-import { undoAroundBatches } from "./batches.ts";
 import type { QueuePosition } from "./contenders.ts";
 import { contenderKey } from "./layout.ts";
 import type { Queues } from "./lock-object.ts";
@@ -338,9 +337,7 @@ function join({ ticket, session, claim, mayWait, time, signal }: Attempt): Promi
   const call = (): CallOptions => ({ signal, timeoutMs: time.requestTimeoutMs });
   return ticket.join(claim, how, call, time.waitMs).catch((error: unknown) => {
     if (QuorateError.is(error) && error.outcome === "indefinite")
-      undoLateJoin(ticket.on.layer, session, () =>
-        undoAroundBatches(ticket.on, () => ticket.leave(0, { timeoutMs: session.ttlMs })),
-      );
+      undoLateJoin(ticket.on.layer, session, () => ticket.leave(0, { timeoutMs: session.ttlMs }));
     throw attachObjectName(ticket.on, toSessionError(session, error));
   });
 }

@@ -15,7 +15,6 @@ import type { Keyspace, WatchEvent } from "../../../contract/keyspace.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { isTemporary } from "../../kit/retry-waiting.ts";
 import type { Stored } from "./contenders.ts";
-import { DelayedJoins } from "./delayed-joins.ts";
 import { QueueCopy, type QueueName } from "./queue-copy.ts";
 import { isTooHeavy } from "./rules.ts";
 import { FINISHED, waitForEvents } from "./wake-up.ts";
@@ -51,7 +50,6 @@ function idOf({ layer, prefix, rule }: QueueName): string {
 export class Line {
   /** Undefined while the queue has to be read. */
   copy: QueueCopy | undefined;
-  readonly joins: DelayedJoins;
   readonly #name: QueueName;
   readonly #seats = new Map<string, Seat>();
   /** Ends the current read or watch. */
@@ -63,7 +61,6 @@ export class Line {
 
   private constructor(name: QueueName) {
     this.#name = name;
-    this.joins = new DelayedJoins(name.layer.clock, this.#seats);
   }
 
   /** Returns the line of a queue, if the connection has waiters in it. */
@@ -101,9 +98,8 @@ export class Line {
   }
 
   /** Removes a waiter. Idempotent. The line ends with its last waiter. */
-  leave(key: string, hasLock = false): void {
+  leave(key: string): void {
     if (!this.#seats.delete(key)) return;
-    this.joins.onLeft(hasLock);
     if (this.#seats.size > 0) return this.#reconsider();
     LINES.get(this.#name.layer.keyspace)?.delete(idOf(this.#name));
     this.#step.abort(FINISHED);
@@ -191,7 +187,7 @@ export class Line {
     const own = copy.get(seat.key);
     if (own?.created !== seat.created) return seat.notify("check");
     if (copy.holders.has(seat.key)) {
-      this.leave(seat.key, true);
+      this.leave(seat.key);
       return seat.notify(copy.owesTurn(own) ? "defers" : "owns");
     }
     const isInDoubt = isTooHeavy(copy.rule, own) || (mayBeDeadlocked && seat.isNested);

@@ -6,7 +6,6 @@
  * - I1 A call joins all of its queues or none.
  * - I2 All keys of a call have the same create revision. A call waits only for older calls, so
  *   its waits cannot form a cycle.
- * - I3 A batch has one revision, so it joins each lock at most once.
  *
  * Cost: for each queue, `enter` and `check` read one range and one key, and `enter` writes one key.
  * `leave` reads and deletes one key.
@@ -15,7 +14,6 @@ import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { attemptStep, type StepResult } from "../../kit/batch.ts";
 import { tokenBase } from "../../kit/token.ts";
 import {
   type Blocked,
@@ -44,7 +42,7 @@ import { type Contender, countHolders, isTooHeavy, resizeRule, type Rule } from 
 import { type Place, writeWaits } from "./wait-records.ts";
 import * as is from "../../kit/schema.ts";
 import { keysSchema, newContender, ruleSchema } from "./schemas.ts";
-import { byPrefix, deadlineProcedure, lockProcedure, procedure } from "../../kit/procedure.ts";
+import { byPrefix, deadlineProcedure, lockProcedure } from "../../kit/procedure.ts";
 
 /** For `q.locks`: the caller's keys in the queues of the further names. */
 const others = is.optional(is.list(is.key, NAMES_MAX - 1));
@@ -321,53 +319,6 @@ export const leave = lockProcedure(
   },
   (args) => args.key,
 );
-
-/** The maximum number of locks in a batch. */
-export const LOCKS_MAX = 64;
-
-/** The arguments of `enter` or `leave`, as far as a batch looks at them. */
-export interface Step extends Named {
-  readonly lease?: string | undefined;
-}
-
-/** Runs `single` for each step. A step whose result is null has not run, and must be sent alone. */
-export interface ManyLocks<A, R> extends Procedure<
-  is.Read<typeof manyArgs>,
-  readonly StepResult<R | null>[]
-> {
-  readonly single: Procedure<A, R>;
-}
-
-const manyArgs = is.shape({ lease: is.optional(is.leaseId), steps: is.list(is.json, LOCKS_MAX) });
-const stepArgs = is.shape({ key: is.key, others, lease: is.optional(is.text) });
-
-function forManyLocks<A, R>(name: string, single: Procedure<A, R>): ManyLocks<A, R> {
-  const run: ManyLocks<A, R>["run"] = (tx, { lease, steps }) => {
-    const locks = new Set<string>();
-    const fits = (step: Step | undefined): boolean => {
-      // The HTTP handler checks only the batch's lease, so each step must use that lease.
-      if (step === undefined || step.others !== undefined || step.lease !== lease) return false;
-      const [key, lock] = [step.key as Bytes, prefixOfKey(step.key)];
-      if (locks.has(lock)) return false;
-      locks.add(lock);
-      // A denied access would fail the whole batch.
-      return tx.may("read", key) && tx.may("write", key);
-    };
-    return steps.map((step) =>
-      attemptStep(name, tx, () => (fits(stepArgs.read(step)) ? single.run(tx, step as A) : null)),
-    );
-  };
-  return {
-    ...procedure(name, manyArgs, run, () => name),
-    isBatch: true,
-    callsIn: ({ steps }) => steps.length,
-    single,
-  };
-}
-
-// A new version of `enter` or `leave` requires a new version here.
-export const enterMany = forManyLocks("selection/contention/enter-many@1", enter);
-export const leaveMany = forManyLocks("selection/contention/leave-many@1", leave);
 
 /** Deletes a lease whose deadline has passed. */
 export const expire = deadlineProcedure(

@@ -6,13 +6,12 @@
  * it has read about 120 keys. On a longer queue, `#enterIfFree` and `#resize` use several requests.
  */
 import { QuorateError } from "../../../base/errors.ts";
-import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { CallOptions, SendOptions } from "../../../contract/keyspace.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
-import { asUrgent, runProcedure, withObjectName } from "../../kit/object.ts";
+import { asUrgent, attachObjectName, runProcedure, withObjectName } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import type { HoldInit } from "../../kit/session-hold.ts";
 import { whyBlocked } from "./api.ts";
-import { runInOrder, runBatched } from "./batches.ts";
 import type { QueuePosition } from "./contenders.ts";
 import type { ContenderRecord } from "./layout.ts";
 import { Line } from "./line.ts";
@@ -22,13 +21,10 @@ import {
   detach,
   enter,
   type EnterArgs,
-  enterMany,
   extend,
-  leaveMany,
-  type ManyLocks,
+  leave,
   resize,
   stamp,
-  type Step,
 } from "./procedures.ts";
 import { QueueCopy } from "./queue-copy.ts";
 import { waitsKey } from "./wait-records.ts";
@@ -58,9 +54,6 @@ interface Deadline {
 }
 
 type How = Pick<EnterArgs, "lease" | "queue" | "ttlMs">;
-
-/** A join is not delayed if the call has less than this left to wait. */
-const DELAYABLE_WAIT_MS_MIN = 1_000;
 
 export class Ticket {
   readonly on: Queues;
@@ -96,35 +89,21 @@ export class Ticket {
   /** Splits a ticket for several locks into one for the lock `at`, and one for the others. */
   split(at: number): readonly [Ticket, Ticket] {
     const part = (has: (name: string, index: number) => boolean): Queues => {
-      const [names, prefixes] = [this.on.names?.filter(has) ?? [], this.prefixes.filter(has)];
+      const names = this.on.names?.filter(has) ?? [];
+      const prefixes = this.prefixes.filter(has);
       return { ...this.on, names, prefixes, prefix: prefixes[0] as Queues["prefix"] };
     };
-    const [one, others] = [part((_, each) => each === at), part((_, each) => each !== at)];
+    const one = part((_, each) => each === at);
+    const others = part((_, each) => each !== at);
     return [new Ticket(one, this.id, this.#held), new Ticket(others, this.id)];
   }
 
-  /**
-   * `call` returns the options of each request. `waitMs` is the time for which the caller may still
-   * wait. If that is long, the join may be held back (see `delayed-joins.ts`).
-   */
-  join(claim: Claim, how: How, call: () => CallOptions, waitMs = 0): Promise<QueuePosition> {
-    const lines = this.#lines;
-    const isPlain = lines.length === 1 && this.#held === undefined && !claim.arrived;
-    if (isPlain && waitMs >= DELAYABLE_WAIT_MS_MIN && lines[0]?.joins.hasRoom === true) {
-      const { signal } = call();
-      if (signal?.aborted !== true)
-        return lines[0].joins.add(() => this.#join(claim, how, call, waitMs), signal);
-    }
-    // A call that joins again is older than those that are held back.
-    if (!claim.arrived) for (const line of lines) line?.joins.sendAll();
-    return this.#join(claim, how, call, waitMs);
-  }
-
-  #join(
+  /** `call` returns the options of each request. The caller may still wait for `waitMs`. */
+  join(
     { raw, label, slowMs, mode, weight, value, revocable, turnAt, arrived, since }: Claim,
     { lease, queue, ttlMs }: How,
     call: () => CallOptions,
-    waitMs: number,
+    waitMs = 0,
   ): Promise<QueuePosition> {
     const { layer, prefix, prefixes, rule, etcdName } = this.on;
     const { service, host, pid } = layer.identity;
@@ -143,12 +122,12 @@ export class Ticket {
       turnAt,
       arrived,
     };
-    const [{ key, others }, held] = [this.#named, this.#held];
+    const { key, others } = this.#named;
+    const held = this.#held;
     const hasCopies = this.#lines.every((line) => line !== undefined) || undefined;
     // Skip reading the queues if possible, because the read conflicts with other commits. A call
     // that can time out needs it to name the holder. A semaphore needs it to know if it is in use.
     const skipsQueues = hasCopies && waitMs === Infinity && rule.kind !== "permits";
-    // On Node 20, an object that begins with a spread takes microseconds to extend.
     const args = {
       key,
       others,
@@ -190,12 +169,12 @@ export class Ticket {
   }
 
   #enter(args: EnterArgs, call: () => CallOptions): Promise<QueuePosition> {
-    return args.queue ? this.#batch(enterMany, args, call()) : this.#enterIfFree(args, call);
+    return args.queue ? this.#run(enter, args, call()) : this.#enterIfFree(args, call);
   }
 
   async #enterIfFree(args: EnterArgs, call: () => CallOptions): Promise<QueuePosition> {
     try {
-      return await this.#batch(enterMany, args, call());
+      return await this.#run(enter, args, call());
     } catch (error) {
       if (!QuorateError.is(error, "TOO_MANY_OPERATIONS")) throw error;
     }
@@ -252,10 +231,12 @@ export class Ticket {
     const which = created === "lease" ? { created: 0, onlyLease: true } : { created };
     const waits = this.#held?.map((each) => waitsKey(each, this.id));
     const semaphore = rule.kind === "permits" ? prefix : undefined;
-    const [{ key, others }, isLong] = [this.#named, this.#isLong];
-    // Without a revision, this request may undo a join in flight. If urgent, it could overtake it.
+    const { key, others } = this.#named;
+    const isLong = this.#isLong;
+    // Without a revision, this request may undo a join in flight, and must stay behind that join in
+    // the send queue. A release has a revision, and passes the joins.
     const options = which.created === 0 ? call : asUrgent(call);
-    return this.#batch(leaveMany, { key, others, ...which, waits, semaphore, isLong }, options);
+    return this.#run(leave, { key, others, ...which, waits, semaphore, isLong }, options);
   }
 
   detach(created: number, ttlMs: number, call: CallOptions): Promise<Deadline> {
@@ -275,21 +256,13 @@ export class Ticket {
     return (name === undefined ? "" : `${name}: `) + whyBlocked(position);
   }
 
-  #run<A, R>(procedure: Procedure<A, R>, args: A, call: CallOptions = {}): Promise<R> {
-    return runInOrder(this.on, procedure, args, call);
-  }
-
-  /**
-   * Sends a plain lock's request in a batch, whose requests share one revision. Nested calls and
-   * `q.locks` go alone, because deadlock detection orders them by revision. Locks with `etcdName`
-   * go alone, because their prefixes can overlap. A lock with local waiters would gain nothing from
-   * a batch, because each of its joins needs its own revision.
-   */
-  #batch<A extends Step, R>(many: ManyLocks<A, R>, args: A, call: CallOptions = {}): Promise<R> {
-    const { on } = this;
-    const isPlain = this.keys.length === 1 && this.#held === undefined && on.etcdName !== true;
-    if (!isPlain || on.rule.kind === "permits" || args.lease === "0" || Line.of(on) !== undefined)
-      return this.#run(many.single, args, call);
-    return runBatched(on, many, args, call);
+  async #run<A, R>(procedure: Procedure<A, R>, args: A, call: SendOptions = {}): Promise<R> {
+    const { keyspace, prefix } = this.on.layer;
+    const { signal, timeoutMs, priority } = call;
+    try {
+      return (await keyspace.run(procedure, args, { signal, timeoutMs, priority, prefix })).result;
+    } catch (error) {
+      throw attachObjectName(this.on, error);
+    }
   }
 }

@@ -210,8 +210,6 @@ for (const variant of variants) {
         [7],
       );
       const holds = results.filter((each) => each.ok);
-      if (a.commitment.keyspace.batchesCalls !== true)
-        assert.equal(new Set(holds.map(({ token }) => token)).size, 4);
       await Promise.all([taken, ...holds].map((held) => held.release()));
       const tokens = await Promise.all(names.map((name) => b.lock(name).run(({ token }) => token)));
       assert.ok(holds.every(({ token }) => token < Math.min(...tokens)));

@@ -6,8 +6,6 @@ import type { ObjectName } from "./swarm-program.ts";
 import { type Call, holds } from "./swarm-promises.ts";
 
 export const SLOW_MS = 100;
-/** SEL-43: a connection holds back a join "for at most 20 ms". */
-const HELD_BACK_MS = 20;
 /** SEL-45: a holder writes its start once the hold "has lasted for 100 ms". */
 const STAMP_MS = 100;
 
@@ -53,7 +51,7 @@ export function checkWait(
     const isPrompt = world.isExact && call.process.pausedUntil === 0;
     const isTrue =
       sinceMs <= world.now() - call.askedAt + errorMs &&
-      (!isPrompt || sinceMs >= beganAt - call.askedAt - HELD_BACK_MS - errorMs);
+      (!isPrompt || sinceMs >= beganAt - call.askedAt - errorMs);
     world.check("wait-is-true", isTrue, () => `${label} has waited ${sinceMs} ms`);
   }
 }
