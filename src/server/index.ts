@@ -97,7 +97,7 @@ const LAST_WRITE_MS = 1_000;
 const EARLY_CONNECTIONS_MAX = 1_024;
 const JOIN_POLL_MS = 50;
 const TOKENS_WITHOUT_USERS =
-  "the token file protects only /v1, and the rest of this port is open. Enable users, or let tenants reach only /v1";
+  "the token file protects the data, but anybody who reaches this port can add the first user or a member. Enable users";
 
 export type { ServerEvent } from "./operator-log.ts";
 export type { ServerOptions } from "./options.ts";
@@ -279,7 +279,10 @@ class Running implements RunningServer {
     this.#cluster = cluster;
     this.#log = parts.log;
     this.#log?.follow(driver, cluster);
-    const forClients = requireUsers(limitWatches(driver, hostHeapBytes() / 8), parts.isExposed);
+    const forClients = requireUsers(limitWatches(driver, hostHeapBytes() / 8), {
+      isExposed: parts.isExposed,
+      hasTokenFile: parts.byToken !== undefined,
+    });
     this.#forwarding = withForwarding(forClients, forwarder);
     const [scheme, own] = tls === undefined ? ["http", "quorate"] : ["https", "quorates"];
     this.url = `${own}://${bound[0]?.authority ?? ""}`;

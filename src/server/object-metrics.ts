@@ -43,9 +43,9 @@ export function objectMetrics(
   let page: ReturnType<typeof coalescedPage> | undefined;
 
   const mayReadAll = async ({ authorization, client }: Caller): Promise<boolean> => {
-    if (!driver.users.state.enabled) return driver.authorize({ kind: "attend" }) === undefined;
-    const identify = await identifier(authenticator, authorization, client);
     const request = { kind: "range", key: OPEN_END, end: OPEN_END } as const;
+    if (!driver.users.state.enabled) return driver.authorize(request) === undefined;
+    const identify = await identifier(authenticator, authorization, client);
     return driver.authorize(request, identify()) === undefined;
   };
   return async (caller) => {

@@ -50,8 +50,8 @@ export interface ServerOptions extends TlsOptions, MemberOptions {
   /** Also serves the HTTP protocol and the console under this path, for a proxy that keeps it. */
   readonly basePath?: string | undefined;
   /**
-   * A JSON file of bearer tokens for the HTTP protocol, which then needs a token or a user. Only
-   * users protect the native protocol and the etcd API.
+   * A JSON file of bearer tokens for the HTTP protocol, which then needs a token or a user. The native
+   * protocol and the etcd API then serve the data only to users.
    */
   readonly tokenFile?: string | undefined;
   /**

@@ -120,7 +120,7 @@ test("[PRO-8] [PRO-15] [PRO-25] our server takes the tokens of a file, with and 
     warn: (line) => warnings.push(line),
   });
   t.after(() => open.close());
-  assert.match(warnings.join(), /protects only \/v1/);
+  assert.match(warnings.join(), /can add the first user/);
   for (const url of [secured.writer.url, open.clientUrls[0] ?? ""]) {
     const add = { name: "sales", by: 1 };
     for (const token of [undefined, "wrong"])

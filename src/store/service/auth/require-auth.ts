@@ -5,8 +5,9 @@
  * - I1 Authentication cannot be disabled while an address depends on it.
  * - I2 A member serves no client from a state in which the users are missing. That is the state of a
  *   member that joins, or of one whose leader did not know about its address.
+ * - I3 With a token file and no users, only a token reaches the data.
  */
-import { type Failure, failure } from "../../../base/errors.ts";
+import { type Failure, failure, QuorateError } from "../../../base/errors.ts";
 import type { Identity } from "../../../contract/auth.ts";
 import { wrapDriver } from "../../driver/wrap.ts";
 import type { Driver } from "../../driver/api.ts";
@@ -34,29 +35,66 @@ export function isJoining(driver: Driver): boolean {
   return !driver.members().some((each) => each.id === id);
 }
 
-/** Returns the driver for clients. `isExposed` is true if only users protect the server's address. */
-export function requireUsers(driver: Driver, isExposed: boolean): Driver {
+interface Protection {
+  /** True if only users protect the server's address. */
+  readonly isExposed: boolean;
+  /** The requests of its tokens run as the system, confined by their grants. */
+  readonly hasTokenFile: boolean;
+}
+
+/** Returns the driver for clients. */
+export function requireUsers(driver: Driver, { isExposed, hasTokenFile }: Protection): Driver {
   let hasJoined = false;
-  const refusal = (kind: Operation["kind"], identity?: Identity): Failure | undefined => {
+  const refusal = (operation: Operation, identity?: Identity): Failure | undefined => {
     if (driver.users.state.enabled || identity?.kind === "system") return undefined;
     if (isExposed) return USERS_DISABLED;
+    // A member that joins passes requests on to the leader, so this check comes first.
+    if (hasTokenFile && !needsNoToken(operation)) return TOKEN_REQUIRED;
     hasJoined ||= !isJoining(driver);
-    return hasJoined || kind === "status" ? undefined : JOINING;
+    return hasJoined || operation.kind === "status" ? undefined : JOINING;
   };
   return wrapDriver(driver, {
     submit: (request, caller, done, identity) => {
-      const refused = refusal(request.kind, identity);
+      const refused = refusal(request, identity);
       if (refused === undefined) driver.submit(request, caller, done, identity);
       else done({ ok: false, failure: refused });
     },
     watch: (request, sink, identity) => {
-      const refused = refusal("watch", identity);
+      const refused = refusal({ kind: "watch", key: request.key, end: request.end }, identity);
       return refused ? endedWatch(sink, refused) : driver.watch(request, sink, identity);
     },
     authorize: (operation, identity) =>
-      refusal(operation.kind, identity) ?? driver.authorize(operation, identity),
+      refusal(operation, identity) ?? driver.authorize(operation, identity),
+    snapshot: async (each) => {
+      if (hasTokenFile && !driver.users.state.enabled) throw new QuorateError(TOKEN_REQUIRED);
+      await driver.snapshot(each);
+    },
   });
 }
+
+/** Health checks, changes of members and the creation of users need these. */
+const WITHOUT_TOKEN: ReadonlySet<Operation["kind"]> = new Set([
+  "status",
+  "attend",
+  "maintain",
+  "auth",
+  "authShow",
+  "callerOpen",
+  "callerClose",
+]);
+
+function needsNoToken(operation: Operation): boolean {
+  if (operation.kind === "alarm") return operation.action === "get";
+  return WITHOUT_TOKEN.has(operation.kind);
+}
+
+/** `etcdctl endpoint health` reads a key, and accepts this code as a healthy reply. */
+const TOKEN_REQUIRED = failure("PERMISSION_DENIED", {
+  object: "server",
+  what: "has a token file and no users, so it serves its data only over HTTP, for a token",
+  remedy:
+    "Add a user, run quorate auth enable, and connect as that user. Or connect over HTTP with a token that has keyspace: true.",
+});
 
 /** With this code, a request goes to the leader instead. */
 const JOINING = failure("NOT_LEADER", {
