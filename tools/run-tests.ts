@@ -18,7 +18,7 @@ const FILE_MS_MAX = 360_000;
 const CLOCK_JUMP_MS = 1_000;
 
 /** These take minutes, and get twice that time. They start first, so that no run ends with idle cores. */
-const SLOW = /\.long\.test|examples\.ci|browser\.ci/;
+const SLOW = /\.long\.test|examples\.ci|browser\.ci|git-url\.ci/;
 
 const USAGE = `npm test -- [options]
 

@@ -9,7 +9,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { buildSync } from "esbuild";
-import { install, LIBRARIES, npm, USES_LIBRARIES } from "./installed.ts";
+import { assertFirstStepsWork, install, LIBRARIES, npm, USES_LIBRARIES } from "./installed.ts";
 
 const HOLD = `
   const q = await connect("memory:");
@@ -63,6 +63,9 @@ describe("the installed package", { timeout: 480_000 }, () => {
     const common = `const { connect } = require("quorate");(async () => {${HOLD}})();`;
     assert.equal(run("commonjs", common), "held\n");
   });
+
+  test("[PKG-13] the README's first program and the command run", () =>
+    assertFirstStepsWork(folder));
 
   test("[PKG-3] npm ls shows the libraries, so a user's audit and overrides reach them", () => {
     const tree = npm(folder, "ls", "--depth=1");

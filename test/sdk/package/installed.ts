@@ -1,8 +1,10 @@
-/** Packs the package and installs it, as a user would get it from the registry. */
+/** Packs the package and installs it, as a user would get it from the registry or from git. */
+import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readdirSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { pathToFileURL } from "node:url";
 
 export const root: string = join(import.meta.dirname, "../../../..");
 
@@ -51,6 +53,38 @@ export function install(...others: readonly string[]): string {
   writeFileSync(join(folder, "package.json"), "{}");
   npm(folder, "install", "--prefer-offline", "--no-audit", archive, ...others);
   return folder;
+}
+
+/** Returns a new temporary project that has installed the working tree from a git URL. */
+export function installFromGit(): string {
+  const folder = mkdtempSync(join(tmpdir(), "quorate-installed-"));
+  const repository = join(folder, "quorate.git");
+  execFileSync("git", ["init", "--quiet", "--bare", repository]);
+  const settings = ["user.name=test", "user.email=test@example.com", "commit.gpgSign=false"];
+  const options = [
+    ...settings.flatMap((each) => ["-c", each]),
+    `--git-dir=${repository}`,
+    `--work-tree=${root}`,
+  ];
+  execFileSync("git", [...options, "add", "--all"], { cwd: root });
+  execFileSync("git", [...options, "commit", "--quiet", "--message=test"], { cwd: root });
+  writeFileSync(join(folder, "package.json"), "{}");
+  npm(folder, "install", "--prefer-offline", "--no-audit", `git+${pathToFileURL(repository).href}`);
+  return folder;
+}
+
+/** Checks that the README's first program and the command run in the project at `folder`. */
+export function assertFirstStepsWork(folder: string): void {
+  const readme = readFileSync(join(root, "README.md"), "utf8");
+  const [, program = "", output] = /```ts\n(.*?)```\s+```text\n(.*?)```/s.exec(readme) ?? [];
+  writeFileSync(join(folder, "main.mts"), program);
+  const options = { cwd: folder, encoding: "utf8" } as const;
+  assert.equal(execFileSync(process.execPath, ["main.mts"], options), output);
+  // With --no, npx never looks for a missing command in the registry.
+  assert.match(
+    execFileSync("npx", ["--no", "--", "quorate", "--help"], options),
+    /^Usage: quorate/,
+  );
 }
 
 /** Returns the subpaths that users can import, such as `.` and `./redis`. */
