@@ -154,8 +154,6 @@ export interface Keyspace {
   expectDelay?(ms: number): void;
   /** Lets a result of `spare` wait until it is open, or has failed to open. It never rejects. */
   awaitOpen?(signal?: AbortSignal): Promise<unknown>;
-  /** How many keys a commit should touch. Defined while a larger commit would delay renewals. */
-  keysMax?(): number | undefined;
   /** How long a closing connection waits to end its session, in ms. Default: 1,000. */
   closeTimeoutMs?(): number | undefined;
   /** True if a session that holds nothing should end, so that an idle client sends nothing. */
@@ -196,24 +194,12 @@ export interface Keyspace {
 }
 
 /** These are symbols, so that the options of a public method cannot set them. */
-export const HEARTBEAT: unique symbol = Symbol("heartbeat");
 export const SPARE: unique symbol = Symbol("spare");
 export interface RunOptions extends SendOptions {
   /** A prefix for every key that the procedure uses. */
   readonly prefix?: Bytes | undefined;
-  /** The etcd backend sends it while the call conflicts or pauses, and then evaluates the call again. */
-  readonly [HEARTBEAT]?: CallHeartbeat | undefined;
   /** Makes a primitive send the call on this result of `Keyspace.spare`. */
   readonly [SPARE]?: Keyspace | undefined;
-}
-interface CallHeartbeat {
-  /**
-   * Renews the caller's claims if that is due, and returns whether it has tried. Never rejects.
-   * `mayHaveCommitted` is false between two commits of the call.
-   */
-  readonly send: (mayHaveCommitted: boolean) => Promise<boolean>;
-  /** True if the call may pause for other writers, although it is urgent. */
-  readonly mayPause: boolean;
 }
 export interface ProcedureResult<R> {
   readonly result: R;

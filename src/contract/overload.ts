@@ -29,3 +29,8 @@ export function overloadedError(object: string): QuorateError {
   const remedy = "Make fewer calls at once, and try again later.";
   return fail("OVERLOADED", { object, what, remedy, details: { shed: true } });
 }
+
+/** Reports whether this client has shed the call. Such an error says nothing about the backend's health. */
+export function wasShed(error: QuorateError): boolean {
+  return error.details["shed"] === true;
+}

@@ -156,8 +156,6 @@ export interface Procedure<A, R> {
   readonly hasSteps?: true | undefined;
   /** Shortens a list of steps, by stating once what neighbours have in common. */
   readonly fold?: ((steps: never) => unknown) | undefined;
-  /** Counts the calls in a batch. Set it if a client can have many such batches in flight. */
-  callsIn?(args: A): number;
   /**
    * True if the procedure does not depend on the revisions or ages of keys. It can then read keys
    * that another call creates in the same commit.

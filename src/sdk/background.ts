@@ -79,7 +79,6 @@ export async function withBackgroundWork(
     lineage: () => keyspace.lineage?.(),
     connectionError: () => keyspace.connectionError?.(),
     closeTimeoutMs: () => keyspace.closeTimeoutMs?.(),
-    keysMax: () => keyspace.keysMax?.(),
     hasSlowQueue: () => keyspace.hasSlowQueue?.() ?? false,
     spare: () => keyspace.spare?.(),
     isReadOnly: () => keyspace.isReadOnly?.() ?? false,

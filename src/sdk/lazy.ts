@@ -114,7 +114,6 @@ function statusOf(opened: () => Keyspace | undefined): Partial<Keyspace> {
     lineage: () => opened()?.lineage?.(),
     connectionError: () => opened()?.connectionError?.(),
     closeTimeoutMs: () => opened()?.closeTimeoutMs?.(),
-    keysMax: () => opened()?.keysMax?.(),
     hasSlowQueue: () => opened()?.hasSlowQueue?.() ?? false,
     spare: () => opened()?.spare?.(),
     isReadOnly: () => opened()?.isReadOnly?.() ?? false,

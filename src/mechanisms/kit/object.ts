@@ -20,7 +20,7 @@ import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "../../contract/requests.ts";
 import { type Item, type JoinOptions, scopeOf, type SqlSupport } from "../../contract/sql.ts";
-import { wasShed } from "../../contract/shedding.ts";
+import { wasShed } from "../../contract/overload.ts";
 import { type BatchProcedure, unwrapStep } from "./batch.ts";
 import { nameText, prefixEnd, prefixOf, type Name } from "./name.ts";
 

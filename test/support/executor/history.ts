@@ -11,7 +11,7 @@ import { QuorateError } from "../../../src/base/errors.ts";
 import { withKeyPrefix } from "../../../src/contract/deadline.ts";
 import type { ProcedureResult, RunOptions } from "../../../src/contract/keyspace.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
-import { wasShed } from "../../../src/contract/shedding.ts";
+import { wasShed } from "../../../src/contract/overload.ts";
 import { ProcedureStore } from "../procedure-store.ts";
 import type { Client } from "./client.ts";
 import {

@@ -26,7 +26,7 @@ import { idle, type Clock } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { isStoreGone } from "../../../contract/gone.ts";
 import type { Keyspace, ProcedureResult } from "../../../contract/keyspace.ts";
-import { wasShed } from "../../../contract/shedding.ts";
+import { wasShed } from "../../../contract/overload.ts";
 import { type StepResult, unwrapStep } from "../../kit/batch.ts";
 import { attachObjectName, type PrimitiveObject } from "../../kit/object.ts";
 import { type PackedReply, type Reply, unpackReply } from "./admission.ts";
