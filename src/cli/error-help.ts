@@ -245,10 +245,10 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
     remedy: "Watch again from resumeRevision, and read faster.",
   },
   LAYOUT: {
-    cause: "A newer version or another program wrote a record that this version cannot read.",
+    cause: "The store has the format of another release, or a record is unreadable.",
     effect: NO_EFFECT,
     remedy:
-      "Upgrade this program, or find out which program writes under this prefix. See docs/guide/upgrade.md#unreadable-records.",
+      "Upgrade this program or the store, or find out which program writes under this prefix. See docs/guide/upgrade.md.",
   },
   PROTOCOL: {
     cause: "The other side does not speak the protocol of Quorate.",

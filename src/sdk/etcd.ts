@@ -52,16 +52,18 @@ export function etcd(options: EtcdOptions = {}): Backend {
     id: fingerprint([endpoints, JSON.stringify(options.tls) ?? ""], hostSha256),
     foreign: true,
     open: async (signal, logger) => {
-      const [{ grpcClient }, { openEtcd }, { warnIfNeverCompacted }] = await Promise.all([
-        import("../host/grpc-client.ts"),
-        import("../backends/etcd/etcd.ts"),
-        import("../backends/etcd/compaction-check.ts"),
-      ]);
+      const [{ grpcClient }, { checkFormat, openEtcd }, { warnIfNeverCompacted }] =
+        await Promise.all([
+          import("../host/grpc-client.ts"),
+          import("../backends/etcd/etcd.ts"),
+          import("../backends/etcd/compaction-check.ts"),
+        ]);
       const client = await grpcClient(endpoints, options.tls);
       const opened = await openEtcd(
         { client, clock: hostClock, entropy: hostEntropy, label },
         signal,
       );
+      await checkFormat(opened, signal);
       if (logger !== undefined)
         void warnIfNeverCompacted(opened, idleClock, (line) => logger.warn(line));
       return opened;

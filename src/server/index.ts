@@ -15,7 +15,6 @@ import type { Server, Socket } from "node:net";
 import type { Failure } from "../base/errors.ts";
 import { OPEN_END } from "../contract/requests.ts";
 import { SYSTEM, type AuthCommand } from "../contract/auth.ts";
-import { FORMATS } from "../contract/formats.ts";
 import { openDriver } from "../store/driver/driver.ts";
 import type { Driver } from "../store/driver/api.ts";
 import { hostClock } from "../host/clock.ts";
@@ -217,7 +216,6 @@ function memberContext(
     meter,
     scheduler,
     warn: options.warn ?? ((): void => {}),
-    formats: options.formats ?? FORMATS,
   };
 }
 

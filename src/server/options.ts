@@ -1,6 +1,5 @@
 /** The server's options, and their conversion to driver options. */
 import { procedureSet } from "../contract/procedure.ts";
-import type { Formats } from "../contract/formats.ts";
 import type { DriverOptions } from "../store/driver/driver.ts";
 import type { ClusterOptions } from "../store/driver/peers.ts";
 import { hostClock } from "../host/clock.ts";
@@ -85,11 +84,10 @@ export interface ServerOptions extends TlsOptions, MemberOptions {
   readonly authTokenTtlS?: number | undefined;
 }
 
-/** Lets tests run a server with the previous release's formats. Not part of the public API. */
+/** The options of the `quorate` command. Not part of the public API. */
 export interface VersionedOptions extends ServerOptions {
   /** Lets TLS alone protect a client address, as in etcd. The peer addresses keep their rules. */
   readonly allowsAnonymousTls?: boolean | undefined;
-  readonly formats?: Formats | undefined;
 }
 
 /** Converts server options to driver options. */
@@ -122,6 +120,5 @@ export function driverOptions(
     onSnapshotDamaged: options.warn,
     pauseDeadlines: options.pauseDeadlines,
     cluster,
-    formats: options.formats,
   };
 }

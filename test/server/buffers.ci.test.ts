@@ -7,7 +7,6 @@ import { type Bytes, utf8 } from "../../src/base/bytes.ts";
 import { failure } from "../../src/base/errors.ts";
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
-import { FORMATS } from "../../src/contract/formats.ts";
 import { peerDialler } from "../../src/server/cluster/peer-sockets.ts";
 import { coalesce } from "../../src/server/coalesce.ts";
 import { type ClientConnection, Clients } from "../../src/server/net/clients.ts";
@@ -101,7 +100,6 @@ test("[FWD-7] a user's requests that wait for a leader leave room for those of o
       name: "",
       peerUrls: [],
       clientUrls: [],
-      formats: FORMATS,
     },
     leader: () => undefined,
     runLocally: () => {},

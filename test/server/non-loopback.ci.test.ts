@@ -15,7 +15,6 @@ import { utf8 } from "../../src/base/bytes.ts";
 import { QuorateError } from "../../src/base/errors.ts";
 import { SYSTEM, type AuthCommand, type Identity } from "../../src/contract/auth.ts";
 import type { Reply } from "../../src/contract/requests.ts";
-import { FORMATS } from "../../src/contract/formats.ts";
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
 import { hostPasswords } from "../../src/host/passwords.ts";
@@ -213,7 +212,7 @@ describe("non-loopback addresses", { skip: noOpenssl(), timeout: 240_000 }, () =
     const urls = { peerUrls: [], clientUrls: [] };
     const forwarder = new Forwarder({
       ...{ dial: peerDialler({}), clock: hostClock, entropy: hostEntropy, runLocally: () => {} },
-      self: { ...urls, cluster, id: 77, identity: "7", name: "", formats: FORMATS },
+      self: { ...urls, cluster, id: 77, identity: "7", name: "" },
       leader: () => driver.members()[0],
     });
     await new Promise((done) => forwarder.submitCommand({ kind: "list" }, done));

@@ -26,6 +26,7 @@ import { OptimisticClient } from "../optimistic/optimistic.ts";
 import type { Outgoing } from "../send-queue/call.ts";
 import { SendQueue } from "../send-queue/send-queue.ts";
 import { failureOf, UNAVAILABLE } from "./errors.ts";
+import { CLOSED_KEY } from "./gate.ts";
 import { type EtcdOptions, Transport } from "./transport.ts";
 import { Watches } from "./watches.ts";
 
@@ -57,6 +58,18 @@ export async function openEtcd(options: EtcdOptions, signal?: AbortSignal): Prom
     throw new QuorateError(failureOf(status, options.label), error);
   }
   return new Etcd(options);
+}
+
+/** Upgrades the keys of an earlier release, or begins to. Throws LAYOUT if this release cannot use etcd. */
+export async function checkFormat(keyspace: Keyspace, signal?: AbortSignal): Promise<void> {
+  try {
+    await keyspace.call({ kind: "range", key: CLOSED_KEY }, { signal, timeoutMs: CONNECT_MS });
+  } catch (error) {
+    // Later calls report any other error.
+    if (!QuorateError.is(error, "LAYOUT")) return;
+    await keyspace.close();
+    throw error;
+  }
 }
 
 class Etcd implements Keyspace {

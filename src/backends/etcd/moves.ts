@@ -8,15 +8,16 @@
  * - I1 A step is stored only if the phase is still the one from which it was decided.
  * - I2 `finish` is refused if a key was put after the close, by a client that `gate.ts` cannot stop.
  */
-import { after, type Bytes, utf8 } from "../../base/bytes.ts";
+import { after, type Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { MovedLease, MovePage, MoveResponse, MoveStep } from "../../contract/move.ts";
 import * as move from "../../contract/move.ts";
 import type * as contract from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
 import { validateRequest } from "../../contract/validate.ts";
+import { CURRENT } from "../../upgrade/etcd.ts";
 import { PAUSE_PREFIX } from "../optimistic/fairness.ts";
-import { CLOSED_KEY, MOVE_KEY, parseState } from "./gate.ts";
+import { CLOSED_KEY, encodeState, MOVE_KEY, parseState } from "./gate.ts";
 import { parseBase, TOKEN_BASE_KEY } from "./token-base.ts";
 
 /** etcd cannot limit a read by its size, and a value may have 1.5 MiB. */
@@ -52,16 +53,18 @@ export async function performMove(send: Send, step: MoveStep): Promise<MoveRespo
 }
 
 function changeTo(state: move.MoveState, changedAt: number): contract.TxnRequest {
-  const value = utf8(JSON.stringify(state));
+  const value = encodeState(state);
   const compare: contract.Compare[] = [
     { key: MOVE_KEY, result: "equal", target: { kind: "mod", value: changedAt } },
   ];
   const target = { kind: "mod", value: changedAt + 1 } as const;
   if (state.phase === "moved")
     compare.push({ key: OPEN_END, end: OPEN_END, result: "less", target });
-  const gate: contract.TxnOperation = move.isServing(state)
-    ? { kind: "deleteRange", key: CLOSED_KEY }
-    : { kind: "put", key: CLOSED_KEY, value };
+  const gate = {
+    kind: "put",
+    key: CLOSED_KEY,
+    value: move.isServing(state) ? CURRENT : value,
+  } as const;
   const success = [{ kind: "put", key: MOVE_KEY, value } as const, gate];
   return { kind: "txn", compare, success, failure: [{ kind: "range", key: MOVE_KEY }] };
 }
@@ -105,6 +108,6 @@ function writtenAfterClose(): QuorateError {
   return fail("CONFIG", {
     object: "etcd",
     what: "was written to after it was closed, so its copy is incomplete",
-    remedy: `Cancel the move. Stop other programs and older releases, and let every user read the key ${CLOSED_KEY}. Then move again. For a Quorate server, use quorate://.`,
+    remedy: `Cancel the move. Stop other programs, and let every user read the key ${CLOSED_KEY}. Then move again. For a Quorate server, use quorate://.`,
   });
 }

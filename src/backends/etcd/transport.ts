@@ -61,7 +61,11 @@ export class Transport {
     this.label = options.label;
     this.#options = options;
     this.#api = new EtcdApi(options.client, options.label);
-    this.#gate = new Gate((request, signal) => this.#sendOnce(request, signal), this.label);
+    this.#gate = new Gate(
+      (request, signal) => this.#sendOnce(request, signal),
+      this.label,
+      options.clock,
+    );
     this.tokenBase = new TokenBase(this, options.clock, () => {
       onRestore();
       this.#notify();

@@ -58,7 +58,8 @@ export class Watches {
       try {
         await this.#transport.call({ kind: "range", key: CLOSED_KEY }, { timeoutMs: GATE_POLL_MS });
       } catch (error) {
-        if (QuorateError.is(error, "MOVED")) this.endAll(error.failure);
+        if (QuorateError.is(error, "MOVED") || QuorateError.is(error, "LAYOUT"))
+          this.endAll(error.failure);
       }
     }
     this.#isPollingGate = false;

@@ -22,6 +22,7 @@ import { SKIPS_MAX } from "../../contract/epoch.ts";
 import { RETENTION_MS } from "../commands/dialect.ts";
 import { NOTICE_BYTES_MAX } from "../commands/notices.ts";
 import { CLOCK_STEP_MS } from "../commands/store-time.ts";
+import { requireLayoutSql } from "./layout.ts";
 import { RESULT_SQL, settingsSql, valueSql } from "./read-sql.ts";
 
 /**
@@ -401,6 +402,7 @@ declare
   since bigint; head bigint; now_ms bigint; expiry bigint;
   applied record; done json[] := '{}'; reply json; notice json;
 begin
+  ${requireLayoutSql("message")}
   select * into since, head, now_ms, expiry from begin_commit((message->>'earliest')::bigint);
   -- Skip duplicates. Also skip this message if the caller has moved on to a later one.
   select results into reply from replies where caller = sender and sequence >= number order by sequence limit 1;

@@ -15,6 +15,7 @@ import { movedFailure, type MovePhase } from "../../contract/move.ts";
 import { hasNotRun, type Faults } from "../commands/dialect.ts";
 import { reasonOf } from "../commands/dialer.ts";
 import { REPLACED } from "./commit-sql.ts";
+import { OTHER_LAYOUT } from "./layout.ts";
 import { NOT_SERVING, NOT_SERVING_MESSAGE } from "./move-sql.ts";
 
 export const FAULTS: Faults = { isTransient, isCancelled, isTooSlow, failureOf };
@@ -111,6 +112,10 @@ export function notServing(error: unknown, object: string): Failure {
 export function failureOf(error: unknown, object: string, outcome: Outcome): Failure {
   const state = sqlState(error);
   if (state === NOT_SERVING && outcome === "definite") return notServing(error, object);
+  if (state === OTHER_LAYOUT) {
+    const remedy = "Upgrade Quorate in this program.";
+    return failure("LAYOUT", { object, what: reasonOf(error), remedy, outcome });
+  }
   if (state === REPLACED)
     return { ...replacedFailure(object, "its schema was dropped and created again"), outcome };
   const reason = reasonOf(error);

@@ -138,7 +138,7 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
 
   async post(post: port.Post): Promise<port.Term | undefined> {
     const args = [post.sequence, post.until, this.now(), `${DATA}::json::text`];
-    const term = await this.#select<port.Term>("post", args, post.calls);
+    const term = await this.#select<port.Term>("post_calls", args, post.calls);
     this.#options.lane.noteWritten();
     return term ?? undefined;
   }

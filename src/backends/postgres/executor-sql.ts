@@ -14,6 +14,7 @@ import { FOLLOWED_BYTES_MAX, RETENTION_MS } from "../commands/dialect.ts";
 import { NOTICE_BYTES_MAX } from "../commands/notices.ts";
 import { TERM_MS } from "../executor/port.ts";
 import { AWAITS_STANDBY, CONFIRM_REPLY_SQL, FLUSH_SQL } from "./commit-sql.ts";
+import { requireLayoutSql } from "./layout.ts";
 import { PAGE_BYTES, ROW_BYTES, settingsSql, valueSql } from "./read-sql.ts";
 
 /** A snapshot lists no changes if there are more than these. The client then reads its keys again. */
@@ -306,6 +307,7 @@ declare
   begun record; seen record; head bigint; now_ms bigint;
   base bigint; is_valid boolean; missing json; notice json; term json;
 begin
+  ${requireLayoutSql("request")}
   select * into begun from begin_commit((request->'earliest')::bigint);
   head := begun.head; now_ms := begun.now_ms;
   if head > begun.since then perform announce(begun.since, head); end if;
@@ -353,7 +355,7 @@ const postsSql = (schema: string): string => `
 -- Stores a post, and returns the term. The executor is notified only if no other post waits,
 -- because a transaction that notifies queues behind the flush of every other one that does.
 -- "now_ms" is the sender's estimate. That saves a query, and a wrong time can only delay the post.
-create or replace function ${schema}.post(sender bigint, number bigint, expires bigint, now_ms bigint, body text)
+create or replace function ${schema}.post_calls(sender bigint, number bigint, expires bigint, now_ms bigint, body text)
 returns text
 language plpgsql set search_path = ${schema}, pg_temp set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
 declare

@@ -6,16 +6,12 @@
  * leaves no lock and no partial schema.
  */
 import { fail } from "../../base/errors.ts";
+import { NOT_UPGRADABLE } from "../../upgrade/postgres.ts";
 import { lockSql } from "./commit-sql.ts";
 import type { Connection } from "./connection.ts";
-import {
-  canCheckRowsSql,
-  existsSql,
-  LAYOUT,
-  type Migration,
-  MIGRATIONS,
-  schemaSql,
-} from "./schema.ts";
+import { sqlState } from "./errors.ts";
+import { LAYOUT } from "./layout.ts";
+import { canCheckRowsSql, existsSql, schemaSql } from "./schema.ts";
 
 const INSTALL_MS = 60_000;
 /** While a migration waits for a table, commits and users' transactions queue behind it. */
@@ -25,7 +21,7 @@ const BEGIN = "set transaction isolation level read committed;";
 interface Meta {
   readonly id: string;
   readonly layout: number;
-  readonly oldest_client: number;
+  readonly data_format: number;
   readonly token_base: number;
 }
 
@@ -34,8 +30,8 @@ export interface Store {
   readonly database: string;
   readonly tokenBase: number;
   readonly layout: number;
-  /** The layout of the oldest client that can use this store. */
-  readonly oldestClient: number;
+  /** The data format of the keys, or 0 until they have been upgraded. */
+  readonly dataFormat: number;
 }
 
 /**
@@ -71,32 +67,25 @@ export async function findStore(
   );
   const text = (row?.["meta"] ?? "{}") as string;
   const meta = JSON.parse(text) as Partial<Meta>;
-  const { id, layout, oldest_client: oldestClient, token_base: tokenBase } = meta;
-  if (
-    id === undefined ||
-    layout === undefined ||
-    oldestClient === undefined ||
-    tokenBase === undefined
-  ) {
+  const { id, layout, data_format: dataFormat = 0, token_base: tokenBase } = meta;
+  if (id === undefined || layout === undefined || tokenBase === undefined) {
     const what = "has a table meta that does not describe a Quorate store";
     throw fail("LAYOUT", { object: nameOf(schema, label), what, remedy: "Name another schema." });
   }
-  return { id, database: server["database"] as string, tokenBase, layout, oldestClient };
+  return { id, database: server["database"] as string, tokenBase, layout, dataFormat };
 }
 
 /**
- * Returns the store in `schema`. Throws CONFIG if there is none, and LAYOUT if a client that needs
- * `layout` cannot use it.
+ * Returns the store in `schema`. Throws CONFIG if there is none, and LAYOUT if it has another layout.
  */
 export async function requireStore(
   connection: Connection,
   schema: string,
   label: string,
-  layout: number = LAYOUT,
 ): Promise<Store> {
   const store = await findStore(connection, schema, label);
   const object = nameOf(schema, label);
-  if (store !== undefined) return requireLayout(store, object, layout);
+  if (store !== undefined) return requireLayout(store, object);
   const remedy = "Check the name of the database. To create the schema, run quorate postgres init.";
   throw fail("CONFIG", { object, what: "does not exist, or its tables are empty", remedy });
 }
@@ -108,7 +97,7 @@ export async function ensureStore(
   label: string,
 ): Promise<Store> {
   const store = await findStore(connection, schema, label);
-  if (store !== undefined) return requireLayout(store, nameOf(schema, label), LAYOUT);
+  if (store !== undefined) return requireLayout(store, nameOf(schema, label));
   const script = `${BEGIN} select ${lockSql(schema)};
 do $install$ begin
   if not ${existsSql(schema)} then execute $script$${schemaSql(schema)}$script$;
@@ -118,15 +107,21 @@ end $install$`;
   return await requireStore(connection, schema, label);
 }
 
-/** Creates the store, or applies the migrations that it lacks. */
+/** Creates the store, or upgrades its tables and functions. Throws LAYOUT if that is impossible. */
 export async function migrate(
   connection: Connection,
   schema: string,
-  migrations: readonly Migration[] = MIGRATIONS,
+  label: string,
 ): Promise<void> {
   const script = `${BEGIN} select ${lockSql(schema)}; set local lock_timeout = ${MIGRATION_LOCK_MS};
-${schemaSql(schema, migrations)}`;
-  await connection.query(script, undefined, INSTALL_MS);
+${schemaSql(schema)}`;
+  try {
+    await connection.query(script, undefined, INSTALL_MS);
+  } catch (error) {
+    if (sqlState(error) !== NOT_UPGRADABLE) throw error;
+    const { message: what, hint: remedy = "" } = error as Error & { readonly hint?: string };
+    throw fail("LAYOUT", { object: nameOf(schema, label), what, remedy }, error);
+  }
 }
 
 /**
@@ -135,19 +130,19 @@ ${schemaSql(schema, migrations)}`;
  */
 export async function raiseTokens(connection: Connection, schema: string): Promise<void> {
   const script = `${BEGIN} set local search_path = ${schema}, pg_temp; select take_lock(); update ${schema}.meta set lineage = 'restored';
-select ${schema}.commit('{"caller": 0, "sequence": 0, "commands": []}')`;
+select ${schema}.commit('{"layout": ${LAYOUT}, "caller": 0, "sequence": 0, "commands": []}')`;
   await connection.query(script, undefined, INSTALL_MS);
 }
 
-function requireLayout(store: Store, object: string, layout: number): Store {
-  if (store.layout < layout) {
-    const what = `has layout ${store.layout}, but this release needs layout ${layout}`;
+function requireLayout(store: Store, object: string): Store {
+  if (store.layout < LAYOUT) {
+    const what = `has layout ${store.layout}, but this release needs layout ${LAYOUT}`;
     const remedy =
-      "Run quorate postgres init from this release, or the script that it prints with --print. The previous release keeps working.";
+      "Stop the programs of the earlier release. Run quorate postgres init from this release, or the script that it prints with --print.";
     throw fail("LAYOUT", { object, what, remedy });
   }
-  if (store.oldestClient <= layout) return store;
-  const what = `has layout ${store.layout}, which is too new for this release with layout ${layout}`;
+  if (store.layout === LAYOUT) return store;
+  const what = `has layout ${store.layout}, which is too new for this release with layout ${LAYOUT}`;
   throw fail("LAYOUT", { object, what, remedy: "Upgrade Quorate in this program." });
 }
 

@@ -10,6 +10,7 @@ import type { Epoch } from "../commands/epoch.ts";
 import type { Entry, Results, Send } from "../commands/lane.ts";
 import type { StoreTime } from "../commands/store-time.ts";
 import { type Connection, DATA } from "./connection.ts";
+import { LAYOUT } from "./layout.ts";
 
 /**
  * The minimum interval between a client's requests to delete old history. The deletion runs as part
@@ -70,12 +71,12 @@ export class Messages {
     };
   }
 
-  /** Returns the fields with which every commit keeps the time running and deletes old rows. */
-  upkeep(): { readonly earliest: number; readonly tidy: boolean } {
+  /** Returns the fields with which every commit names its layout, keeps the time running and deletes old rows. */
+  upkeep(): { readonly layout: number; readonly earliest: number; readonly tidy: boolean } {
     const at = this.#clock.monotonicMs();
     const tidy = at - this.#tidiedAt >= TIDY_MS;
     if (tidy) this.#tidiedAt = at;
-    return { earliest: this.time.earliest(), tidy };
+    return { layout: LAYOUT, earliest: this.time.earliest(), tidy };
   }
 
   /** Returns the statement that calls the SQL function `name` with the data of `send`. */

@@ -23,6 +23,10 @@ import { retry } from "../../base/ports/backoff.ts";
 import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
 import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import type { SqlConnect, SqlRow } from "../../base/ports/sql.ts";
+import { DATA_FORMAT } from "../../contract/formats.ts";
+import { mayNotUpgrade } from "../../upgrade/errors.ts";
+import { upgradeKeys } from "../../upgrade/keys.ts";
+import { storeBehind } from "../../upgrade/stores.ts";
 import { CommandClient, POLL_MS } from "../commands/client.ts";
 import { Command, type Executed } from "../commands/commands.ts";
 import { Dialer } from "../commands/dialer.ts";
@@ -37,6 +41,7 @@ import { ExecutorLink } from "./executor-link.ts";
 import { channelOf } from "./executor-sql.ts";
 import { isHealthy } from "./health.ts";
 import { ensureStore, requireStore, type Store } from "./install.ts";
+import { LAYOUT } from "./layout.ts";
 import { Listener } from "./listener.ts";
 import { Messages } from "./messages.ts";
 import { moveLink } from "./move-link.ts";
@@ -126,6 +131,7 @@ async function openOnce(options: PostgresOptions, signal?: AbortSignal): Promise
     const store = await connectStep(label, signal, () => find(reading, schema, label));
     const client = (opened = new Postgres({ ...options, connect: redial }, store, reading, dialer));
     await connectStep(label, signal, () => client.start());
+    if (store.dataFormat !== DATA_FORMAT) await connectStep(label, signal, () => client.upgrade());
     dial = dialing(connect, dialer);
     return opened;
   } catch (error) {
@@ -239,6 +245,15 @@ class Postgres extends CommandClient {
       // The command that moves the store must be able to connect.
       if (sqlState(error) !== NOT_SERVING) throw error;
     });
+  }
+
+  /** Upgrades the keys of an earlier release. Other clients may do the same meanwhile. */
+  async upgrade(): Promise<void> {
+    if (this.isReadOnly()) throw mayNotUpgrade(this.label, "Run quorate postgres init.");
+    await upgradeKeys(storeBehind((request) => this.call(request), this.time.now()));
+    await this.query(
+      `update ${this.schema}.meta set data_format = ${DATA_FORMAT} where layout = ${LAYOUT}`,
+    );
   }
 
   lineage(): Lineage {

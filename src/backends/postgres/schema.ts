@@ -6,34 +6,19 @@
  *   hold the commit lock until their transaction ends.
  * - I2 The newest history row holds the current revision. That row is never deleted.
  * - I3 The history contains every change from revision `meta.compacted` onward.
- * - I4 A released migration never changes. Any change to a table or function adds a migration.
+ * - I4 Any change to a table or function raises `LAYOUT`, and adds a step to `upgrade/postgres.ts`.
  * - I5 Only the function `create_store` inserts the initial rows, and its body contains the layout
  *   number. A copy of the schema without rows can therefore become a new store.
  */
+import { DATA_FORMAT } from "../../contract/formats.ts";
+import { fromLayout1Sql } from "../../upgrade/postgres.ts";
 import { commitSql, lockSql } from "./commit-sql.ts";
 import { executorSql, executorTablesSql } from "./executor-sql.ts";
+import { LAYOUT } from "./layout.ts";
 import { moveSql } from "./move-sql.ts";
 import { readSql } from "./read-sql.ts";
 import { addJobSql } from "./transactions/add-job-sql.ts";
-import { transactionsSql, transactionTablesSql } from "./transactions/sql.ts";
-
-/** One step in the history of the schema. Its position in the list is its layout, from 1. */
-export interface Migration {
-  /** Changes the tables. The functions and views are replaced after the last migration. */
-  readonly sql: (schema: string) => string;
-  /** The layout of the oldest client that still works. It must admit the previous release. */
-  readonly oldestClient: number;
-}
-
-export const MIGRATIONS: readonly Migration[] = [
-  {
-    sql: (schema) => tablesSql(schema) + executorTablesSql(schema) + transactionTablesSql(schema),
-    oldestClient: 1,
-  },
-];
-
-/** The version of the tables and functions that this release needs. */
-export const LAYOUT: number = MIGRATIONS.length;
+import { stagedIndexesSql, transactionsSql, transactionTablesSql } from "./transactions/sql.ts";
 
 /** Returns an SQL condition that is true if `schema` has the tables of a store. */
 export function existsSql(schema: string): string {
@@ -46,21 +31,12 @@ export function canCheckRowsSql(schema: string): string {
 }
 
 /**
- * Returns the script that creates `schema`, or applies the migrations that it lacks. The name must
+ * Returns the script that creates `schema`, or upgrades its tables and functions. The name must
  * be a valid SQL identifier without quotes. The script is one statement. It changes nothing in a
  * newer schema, and a second run changes no data. If all tables are empty, it makes them a new store.
  */
-export function schemaSql(schema: string, migrations: readonly Migration[] = MIGRATIONS): string {
-  const steps = migrations.map(
-    ({ sql, oldestClient }, at) => `
--- Migration ${at + 1}.
-if installed < ${at + 1} then
-${sql(schema)}
-update ${schema}.meta set layout = ${at + 1}, oldest_client = ${oldestClient};
-end if;
-`,
-  );
-  return `-- Creates the tables and functions of Quorate, or upgrades them to layout ${migrations.length}.
+export function schemaSql(schema: string): string {
+  return `-- Creates the tables and functions of Quorate, or upgrades them to layout ${LAYOUT}.
 do $quorate$
 declare
   installed integer := 0;
@@ -72,15 +48,24 @@ if ${existsSql(schema)} then
   if ${canCheckRowsSql(schema)} then perform ${schema}.create_store(); end if;
   select layout into strict installed from ${schema}.meta;
 end if;
-if installed > ${migrations.length} then return; end if;
-${steps.join("")}${transactionsSql(schema)}${readSql(schema)}${commitSql(schema)}${executorSql(schema)}${moveSql(schema)}${addJobSql(schema)}
-${firstRowsSql(schema, migrations)}
+if installed > ${LAYOUT} then return; end if;
+if installed = 0 then
+${tablesSql(schema)}${transactionTablesSql(schema)}
+elsif installed = 1 then
+${fromLayout1Sql(schema)}
+end if;
+if installed < ${LAYOUT} then
+${executorTablesSql(schema)}${stagedIndexesSql(schema)}
+update ${schema}.meta set layout = ${LAYOUT}, oldest_client = ${LAYOUT};
+end if;
+${transactionsSql(schema)}${readSql(schema)}${commitSql(schema)}${executorSql(schema)}${moveSql(schema)}${addJobSql(schema)}
+${firstRowsSql(schema)}
 perform ${schema}.create_store();
 end $quorate$;
 `;
 }
 
-function firstRowsSql(schema: string, migrations: readonly Migration[]): string {
+function firstRowsSql(schema: string): string {
   const hasRows = ["meta", "keys", "history", "leases", "staged", "once", "guards"]
     .map((table) => `exists (select from ${schema}.${table})`)
     .join("\n    or ");
@@ -112,7 +97,7 @@ end $$;
 create or replace function ${schema}.create_store() returns void language plpgsql as $$
 begin
   if ${schema}.has_store() then return; end if;
-  insert into ${schema}.meta (layout, oldest_client) values (${migrations.length}, ${migrations.at(-1)?.oldestClient});
+  insert into ${schema}.meta (layout, oldest_client, data_format) values (${LAYOUT}, ${LAYOUT}, ${DATA_FORMAT});
   -- The empty key is a marker that clients cannot use. A copy of the table without it is incomplete.
   insert into ${schema}.keys values ('', '', 1, 1, 1, 0);
   insert into ${schema}.history values (1, 0, 0, '');
@@ -124,7 +109,12 @@ function tablesSql(schema: string): string {
 -- This table has one row. In all tables, integer times are milliseconds since 1970.
 create table ${schema}.meta (
   layout integer not null default 0,
+  -- Clients of layout 1 compare their layout with this column.
   oldest_client integer not null default 0,
+  -- The format of the keys. It is 0 from an upgrade of the tables until a client has upgraded the keys.
+  data_format integer not null default 0,
+  -- Until this time, rows of "once" can stand for keys of data format 1.
+  hashed_keys_until bigint not null default 0,
   id uuid primary key default gen_random_uuid(),
   token_base bigint not null default extract(epoch from clock_timestamp()) * 1000000,
   compacted bigint not null default 0,

@@ -89,6 +89,7 @@ type Hello = [
   hasInfo: 1 | null,
   hasLost: 1 | null,
   skips: Uint8Array,
+  dataFormat: number,
 ];
 
 /** Rejects with the reason why a new client could not use the store. Changes nothing. */
@@ -99,6 +100,8 @@ export async function checkStore(socket: RedisConnection, prefix: string): Promi
 }
 
 export class Connection {
+  /** The data format of the rows at the last `hello`, or 0 until they have been upgraded. */
+  dataFormat = 0;
   /** The id under which this client holds the commit lock, posts, and gets notifications. */
   readonly client: string;
   /** The store that this client is connected to. It is set once `open` has resolved. */
@@ -190,7 +193,8 @@ export class Connection {
   }
 
   /** Returns true if the script has found that it lacks a revision which this client has seen. */
-  #meet([id, tokenBase, hasInfo, hasLost, stored]: Hello): boolean {
+  #meet([id, tokenBase, hasInfo, hasLost, stored, dataFormat]: Hello): boolean {
+    this.dataFormat = dataFormat;
     const skipsText = bytesOf(stored);
     const skips = JSON.parse(`[${skipsText}]`) as Skips;
     this.store = { id: bytesOf(id), tokenBase, hasInfo: hasInfo === 1, skips, skipsText };

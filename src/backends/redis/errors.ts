@@ -117,7 +117,10 @@ function knownFailure(error: unknown, object: string): Failure | undefined {
     return failure("LAYOUT", {
       object,
       what: `has layout ${detail}, and this release uses layout ${LAYOUT}`,
-      remedy: "Use the release that wrote this store.",
+      remedy:
+        Number(detail) > LAYOUT
+          ? "Upgrade Quorate in this program."
+          : "Stop the earlier release, and finish any move with it. A program of this release then upgrades the store.",
     });
   const [name, remedy] = KNOWN[code] ?? [];
   if (name === undefined || remedy === undefined || / script: /.test(detail)) return undefined;

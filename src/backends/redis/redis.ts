@@ -33,6 +33,11 @@ import { selectRange } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
 import { take } from "../../mechanisms/aggregation/limit/procedures.ts";
+import { DATA_FORMAT } from "../../contract/formats.ts";
+import { isEntryKey } from "../../mechanisms/aggregation/limit/entry.ts";
+import type { Change } from "../../upgrade/change.ts";
+import { upgradeKeys } from "../../upgrade/keys.ts";
+import { storeBehind } from "../../upgrade/stores.ts";
 import { CommandClient } from "../commands/client.ts";
 import type { Executed } from "../commands/commands.ts";
 import { SILENCE_MS } from "../commands/dialect.ts";
@@ -91,7 +96,7 @@ export interface RedisOptions {
  *
  * Throws UNAVAILABLE if Redis cannot be reached, and ABORTED if the caller aborts. Throws
  * UNAUTHENTICATED or PERMISSION_DENIED if Redis refuses access, and CONFIG for a replica. Throws
- * DAMAGED if some keys of the store are missing, and LAYOUT if another release has written it.
+ * DAMAGED if some keys of the store are missing, and LAYOUT if a later release has written it.
  */
 export async function openRedis(options: RedisOptions, signal?: AbortSignal): Promise<Keyspace> {
   const { clock, label } = options;
@@ -196,6 +201,23 @@ class Redis extends CommandClient {
 
   async start(): Promise<void> {
     await this.#connection.open();
+    if (this.#connection.dataFormat !== DATA_FORMAT) await this.#upgrade();
+  }
+
+  /** Upgrades the rows of an earlier release. Other clients may do the same meanwhile. */
+  async #upgrade(): Promise<void> {
+    const store = storeBehind((request) => this.call(request), this.time.now());
+    const commit = async (change: Change): Promise<boolean> => {
+      if (![...change.writes.keys()].some(isEntryKey)) return await store.commit(change);
+      const changes = [...change.writes].map(([key, value]) => [
+        key,
+        change.reads.get(key)?.value ?? false,
+        value ?? false,
+      ]);
+      return (await this.#connection.send({ op: "upgradeEntries", changes })) === 1;
+    };
+    await upgradeKeys({ ...store, commit });
+    await this.#connection.send({ op: "upgraded" });
   }
 
   override async call<R extends contract.Request>(

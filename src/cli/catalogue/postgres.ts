@@ -12,7 +12,7 @@ export const POSTGRES: readonly CommandSpec[] = [
     path: "postgres init",
     operands: "",
     summary: "Create or upgrade the schema in PostgreSQL, or print its SQL",
-    details: `It applies the migrations that the schema lacks. The previous release keeps working. connect() also creates the schema
+    details: `It upgrades the tables and the data of an earlier release, whose programs then stop working. connect() also creates the schema
 if its database role is allowed to, but never upgrades it. The pg package is required, except with --print.`,
     flags: [
       SCHEMA,

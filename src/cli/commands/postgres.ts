@@ -1,11 +1,15 @@
 /** `quorate postgres init`, `doctor` and `raise-tokens`. */
+import { NEVER } from "../../backends/executor/role.ts";
 import { Connection } from "../../backends/postgres/connection.ts";
 import { awaitChange, failureOf } from "../../backends/postgres/errors.ts";
 import { findStore, migrate, raiseTokens, requireStore } from "../../backends/postgres/install.ts";
-import { LAYOUT, schemaSql } from "../../backends/postgres/schema.ts";
+import { LAYOUT } from "../../backends/postgres/layout.ts";
+import { schemaSql } from "../../backends/postgres/schema.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
+import { DATA_FORMAT } from "../../contract/formats.ts";
 import { hostClock } from "../../host/clock.ts";
 import { redactUrl } from "../../sdk/address.ts";
+import { postgresBackend } from "../../sdk/postgres-backend.ts";
 import { isPostgresUrl, postgresTarget, schemaName } from "../../sdk/postgres-options.ts";
 import type { Context, CommandHandler } from "../context.ts";
 import { printChecks } from "../doctor/check.ts";
@@ -23,8 +27,13 @@ export const init: CommandHandler = async (context, _operands, flags) => {
   }
   return await withDatabase(context, given, async ({ connection, schema, label }) => {
     const before = (await findStore(connection, schema, label))?.layout ?? 0;
-    if (before < LAYOUT) await awaitChange(migrate(connection, schema), label);
-    const { layout } = await requireStore(connection, schema, label);
+    if (before < LAYOUT) await awaitChange(migrate(connection, schema, label), label);
+    const { layout, dataFormat } = await requireStore(connection, schema, label);
+    // A client upgrades the keys when it connects.
+    if (dataFormat !== DATA_FORMAT) {
+      const backend = postgresBackend({ url: context.url, schema: given }, false, NEVER);
+      await (await backend.open()).close();
+    }
     const change =
       before === 0
         ? "created"

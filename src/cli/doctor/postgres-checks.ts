@@ -187,7 +187,8 @@ async function checkSchema({ connection, schema, label }: Database): Promise<Che
       from unnest('{select,insert,update,delete,truncate}'::text[]) needed) from pg_class where relnamespace = '${schema}'::regnamespace`,
   );
   const allowed = new Map(rows.map((row) => [row["name"], row["allowed"]]));
-  const created = /^create (?:or replace \w+|(?:unlogged )?table|index) (?:\w+\.)?(\w+)/gm;
+  const created =
+    /^create (?:or replace \w+|(?:unlogged )?table|index(?: if not exists)?) (?:\w+\.)?(\w+)/gm;
   const names = [...schemaSql(schema).matchAll(created)].map(([, name]) => name);
   const missing = names.filter((name) => !allowed.has(name)).join(", ");
   if (missing !== "")

@@ -7,13 +7,21 @@
  * - I2 Each read for an import verifies the whole file, and throws unless the last frame is `end`.
  */
 import { randomBytes } from "node:crypto";
-import { existsSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { type FileHandle, open, readdir, rename, rm } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { must } from "../../base/assert.ts";
 import { fail } from "../../base/errors.ts";
 import { type MoveChange, type MoveState, NO_MOVE, stateAfter } from "../../contract/move.ts";
-import { damaged, encodeFrame, type Frame, type Header, MAGIC, readFrames } from "./frames.ts";
+import {
+  damaged,
+  encodeFrame,
+  type Frame,
+  type Header,
+  MAGIC,
+  isOldExport,
+  readFrames,
+} from "./frames.ts";
 import {
   identityOf,
   sidesOf,
@@ -23,6 +31,7 @@ import {
   type Source,
   type Target,
 } from "./side.ts";
+import { upgraded } from "./upgraded.ts";
 
 const labelOf = (path: string): string => `the export file ${basename(path)}`;
 
@@ -161,14 +170,20 @@ export async function exportSource(path: string, target: Target): Promise<Source
     facts: () => Promise.resolve({ guarantee, usersAndRoles, quotaBytes: 0 }),
     change: async (step) => void (own = stateAfter(await state(), step)),
     async *read() {
-      let last: Frame["kind"] | undefined;
-      for await (const frame of readFrames(path)) {
-        const isExpected = frame.kind === "header" ? frame.id === id : last !== undefined;
-        if (!isExpected || last === "end") throw damaged(path, "has a part that does not belong");
-        last = frame.kind;
-        if (frame.kind === "keys" || frame.kind === "rows") yield frame;
-      }
-      if (last !== "end") throw damaged(path, "is cut short");
+      const batches = readBatches(path, id);
+      if (await isOldExport(path)) yield* upgraded(batches, revision, statSync(path).mtimeMs);
+      else yield* batches;
     },
   };
+}
+
+async function* readBatches(path: string, id: string): AsyncGenerator<Batch> {
+  let last: Frame["kind"] | undefined;
+  for await (const frame of readFrames(path)) {
+    const isExpected = frame.kind === "header" ? frame.id === id : last !== undefined;
+    if (!isExpected || last === "end") throw damaged(path, "has a part that does not belong");
+    last = frame.kind;
+    if (frame.kind === "keys" || frame.kind === "rows") yield frame;
+  }
+  if (last !== "end") throw damaged(path, "is cut short");
 }

@@ -16,7 +16,8 @@ import type { KeyValue } from "../../contract/requests.ts";
 import { type Batch, type Row, TABLES } from "./side.ts";
 
 /** The first bytes of an export file. They include the version of the format. */
-export const MAGIC: Buffer = Buffer.from("quorate export 1\n");
+export const MAGIC: Buffer = Buffer.from("quorate export 2\n");
+const OLD_MAGIC = Buffer.from("quorate export 1\n");
 const PREFIX_BYTES = 8;
 const FRAME_BYTES_MAX = 64 << 20;
 
@@ -81,8 +82,10 @@ export async function* readFrames(path: string): AsyncGenerator<Frame, void> {
       at += bytesRead;
       return buffer;
     };
-    if (!MAGIC.equals(await take(MAGIC.length))) {
-      const remedy = "Give a file that quorate export of this release has written.";
+    const magic = await take(MAGIC.length);
+    if (!MAGIC.equals(magic) && !OLD_MAGIC.equals(magic)) {
+      const remedy =
+        "Give a file that quorate export of this release or an earlier one has written.";
       throw fail("LAYOUT", { object: path, what: "is not an export file", remedy });
     }
     while (at < size) {
@@ -96,6 +99,13 @@ export async function* readFrames(path: string): AsyncGenerator<Frame, void> {
   } finally {
     await file.close();
   }
+}
+
+/** Reports whether an earlier release has written the export file at `path`. */
+export async function isOldExport(path: string): Promise<boolean> {
+  await using file = await open(path);
+  const { buffer } = await file.read(Buffer.alloc(MAGIC.length), 0, MAGIC.length, 0);
+  return OLD_MAGIC.equals(buffer);
 }
 
 function decodeFrame(content: Buffer): Frame | undefined {

@@ -17,6 +17,7 @@ import { NOW_MS } from "../../backends/postgres/transactions/sql.ts";
 import { PENDING, PENDING_END } from "../../backends/postgres/transactions/staged.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { MOVE_PAGE_BYTES, MOVE_PAGE_KEYS } from "../../contract/move.ts";
+import { noteHashedKeysSql } from "../../upgrade/postgres.ts";
 import { hostClock } from "../../host/clock.ts";
 import { postgresTarget } from "../../sdk/postgres-options.ts";
 import {
@@ -97,6 +98,7 @@ export class Tables {
       insert into ${name} overriding system value
         select * from json_populate_recordset(null::${name}, given->'rows') on conflict do nothing;
       ${table === "staged" ? nextId : ""}
+      ${table === "once" ? noteHashedKeysSql(schema) : ""}
     end $load$`;
     const json = JSON.stringify({ id, rows });
     await this.#use((connection) =>

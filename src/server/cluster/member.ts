@@ -3,7 +3,6 @@
  * forwarding to the leader. Call `prepare` before the driver opens, and `begin` afterwards.
  */
 import { fail, failure, type Failure } from "../../base/errors.ts";
-import type { Formats } from "../../contract/formats.ts";
 import type { Driver } from "../../store/driver/api.ts";
 import type { ClusterCommand } from "../../contract/cluster.ts";
 import type { ClusterOptions } from "../../store/driver/peers.ts";
@@ -35,8 +34,6 @@ export interface MemberContext {
   readonly meter: Meter;
   readonly scheduler: FairScheduler;
   readonly warn: (message: string) => void;
-  /** The data formats that this member supports. */
-  readonly formats: Formats;
 }
 
 export class Member {
@@ -108,8 +105,8 @@ export class Member {
   }
 
   #selfOf({ id, clusterId, peerUrls }: Membership): Omit<Self, "identity"> {
-    const { name, clientUrls, formats } = this.#context;
-    return { id, cluster: clusterId.toString(), name, peerUrls, clientUrls, formats };
+    const { name, clientUrls } = this.#context;
+    return { id, cluster: clusterId.toString(), name, peerUrls, clientUrls };
   }
 
   /** The driver's cluster options. Undefined for a standalone server. */

@@ -29,8 +29,6 @@ export interface MemberState {
   readonly isRepairing: boolean;
   /** Set while the member receives or loads a snapshot. It acknowledges no writes meanwhile. */
   readonly awaitsSnapshot: boolean;
-  /** The data format that the cluster writes, or 0 if it is not known yet. */
-  readonly format: number;
 }
 
 /** A running replica. */

@@ -12,7 +12,9 @@
  */
 import { Malformed } from "../../base/codec.ts";
 import { fail } from "../../base/errors.ts";
-import { FORMATS, type Formats } from "../../contract/formats.ts";
+import { STORE_FORMAT } from "../../contract/formats.ts";
+import { isServing } from "../../contract/move.ts";
+import { unfinishedMove } from "../../upgrade/errors.ts";
 import { Base } from "../keyspace/base.ts";
 import type { MemberRecord } from "../keyspace/members.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -58,8 +60,6 @@ export interface DirectoryOptions {
   readonly initial?: readonly MemberRecord[] | undefined;
   /** Bytes of applied entries to keep for lagging members. Default 0. */
   readonly tailBytes?: number | undefined;
-  /** The supported data formats. Defaults to those of this version. */
-  readonly formats?: Formats | undefined;
 }
 
 export interface OpenedDirectory extends Recovered {
@@ -102,7 +102,7 @@ export async function openDirectory(
 ): Promise<OpenedDirectory> {
   const lock = await lockDirectory(disk);
   try {
-    const { segmentBytes, belonging, formats } = options;
+    const { segmentBytes, belonging } = options;
     // A killed process may have left directory entries that are not yet on stable storage.
     await disk.syncDirectory();
     if ((await disk.list()).includes(RESTORING))
@@ -111,7 +111,7 @@ export async function openDirectory(
         what: "holds a restore that did not finish",
         remedy: "Run quorate snapshot restore again; nothing here was changed.",
       });
-    const identity = await readIdentity(disk, entropy, segmentBytes, belonging, formats);
+    const identity = await readIdentity(disk, entropy, segmentBytes, belonging);
     return { ...(await loadOrRepair(disk, clock, identity, options)), lock };
   } catch (error) {
     await lock.release();
@@ -149,9 +149,8 @@ async function load(
     readonly options: DirectoryOptions;
   },
 ): Promise<Omit<OpenedDirectory, "lock">> {
-  const { mark } = from;
-  const { initial, tailBytes = 0, formats = FORMATS } = from.options;
-  let { identity } = from;
+  const { mark, identity } = from;
+  const { initial, tailBytes = 0 } = from.options;
   const names = await disk.list();
   for (const name of names) if (name.endsWith(".new")) await disk.remove(name);
   const snapshot = snapshotNames(names)[0];
@@ -163,8 +162,7 @@ async function load(
     if (identity.made === "alone")
       bootstrapStandalone(base, self, identity.begun ?? identity.format);
     else if (initial !== undefined && base.appliedIndex === 0) {
-      identity = await raiseIdentityFormat(disk, identity, formats.newest);
-      bootstrapCluster(base, initial, formats.newest);
+      bootstrapCluster(base, initial);
       await writeSnapshot(disk, clock, base);
     }
   }
@@ -173,11 +171,15 @@ async function load(
   const logOptions = { disk, logId, segmentBytes, giveWay: () => yieldToEventLoop(clock), remedy };
   const log = await Log.open(logOptions, (bytes) => replay(disk, recovery, bytes, remedy));
   const { durable, install } = recovery.end();
+  if (base.members.needsUpgrade && !isServing(base.move)) {
+    await log.close();
+    throw unfinishedMove(`data directory ${disk.label}`);
+  }
   return {
     install,
     durable: mark === undefined ? durable : withRepairMark(durable, mark),
     repair: mark,
-    identity: await raiseIdentityFormat(disk, identity, base.members.format),
+    identity: await raiseIdentityFormat(disk, identity),
     base,
     log,
     snapshotIndex: snapshot === undefined ? 0 : snapshotIndex(snapshot),
@@ -199,8 +201,8 @@ export function bootstrapStandalone(base: Base, self: number, format: number): v
 }
 
 /** Initializes `base` for a new cluster. Every initial member computes the same state. */
-function bootstrapCluster(base: Base, initial: readonly MemberRecord[], format: number): void {
-  base.members.raiseFormat(format);
+function bootstrapCluster(base: Base, initial: readonly MemberRecord[]): void {
+  base.members.raiseFormat(STORE_FORMAT);
   const voters = initial.map(({ id }) => id).sort((a, b) => a - b);
   const meta = initial.map((member) => ({ kind: "memberSet" as const, member }));
   const transactions = [{ revision: 0, changes: [], meta }];

@@ -7,7 +7,7 @@
  */
 import { fail } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
-import { FORMATS, type Formats } from "../../contract/formats.ts";
+import { STORE_FORMAT } from "../../contract/formats.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { ProcedureSet } from "../../contract/procedure.ts";
 import { Base } from "../keyspace/base.ts";
@@ -102,8 +102,6 @@ export interface DriverOptions {
    * standalone.
    */
   readonly cluster?: ClusterOptions | undefined;
-  /** The supported data formats. Tests set this to imitate the previous version. */
-  readonly formats?: Formats | undefined;
   /**
    * Lets a standalone replica skip its maintenance for up to this long while nothing is due. Leases
    * and deadlines still end on time. Alarms and the trimming of old history can be this late.
@@ -134,7 +132,6 @@ export async function openDriverWith(
           belonging: cluster,
           initial: cluster?.initial?.map(recordOf),
           tailBytes: cluster?.tailBytes ?? TAIL_BYTES,
-          formats: options.formats,
         });
   try {
     return await start(factories, options, opened);
@@ -153,7 +150,7 @@ async function start(
   const { entropy, cluster } = options;
   const base = opened?.base ?? new Base();
   const id = opened === undefined ? freshMemberId(entropy) : Number(opened.identity.memberId);
-  if (opened === undefined) bootstrapStandalone(base, id, (options.formats ?? FORMATS).newest);
+  if (opened === undefined) bootstrapStandalone(base, id, STORE_FORMAT);
   const { membership } = base.members;
   const time = startTime(options, base);
   const timing = timingOf(cluster);
@@ -182,10 +179,7 @@ async function start(
 
 const DEADLINE_BYTES_MAX: number = 1 << 20;
 
-type Bounds = Pick<
-  ReplicaParts,
-  "head" | "retention" | "tailBytes" | "deadlineBytesMax" | "newest"
->;
+type Bounds = Pick<ReplicaParts, "head" | "retention" | "tailBytes" | "deadlineBytesMax">;
 
 /** Returns the replica's size limits and retention settings. */
 function boundsOf(options: DriverOptions, quotaBytes: number): Bounds {
@@ -215,7 +209,6 @@ function boundsOf(options: DriverOptions, quotaBytes: number): Bounds {
       options.pauseDeadlines === true
         ? 0
         : Math.min(DEADLINE_BYTES_MAX, (options.segmentBytes ?? SEGMENT_BYTES) / 4),
-    newest: (options.formats ?? FORMATS).newest,
   };
 }
 

@@ -1,6 +1,7 @@
 /** Errors of a driver that cannot start or continue. */
 import { AssertionFailure } from "../../base/assert.ts";
 import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
+import { OLDEST_STORE_FORMAT, STORE_FORMAT } from "../../contract/formats.ts";
 import type { Disk } from "../../base/ports/disk.ts";
 
 /** The remedy for a corrupt directory when no other member has a copy of the data. */
@@ -42,14 +43,13 @@ export function bug(label: string, error: unknown): Failure {
   });
 }
 
-/** Returns the error for a member that cannot read the cluster's format. */
-export function formatTooNew(label: string, format: number, newest: number): Failure {
+/** Returns the error for a data directory or a snapshot whose store format this release cannot read. */
+export function unsupportedFormat(object: string, format: number): Failure {
   return failure("LAYOUT", {
-    object: label,
-    what: `reads formats up to ${newest}, but its cluster now writes format ${format}`,
-    remedy: "Run the version that the other members run.",
-    outcome: "definite",
-    details: { found: format, newest },
+    object,
+    what: `has format ${format}, but this version reads formats ${OLDEST_STORE_FORMAT} to ${STORE_FORMAT}`,
+    remedy: `Run the version that wrote it${format > STORE_FORMAT ? ", or a newer one" : ""}; nothing here was changed.`,
+    details: { found: format, oldest: OLDEST_STORE_FORMAT, newest: STORE_FORMAT },
   });
 }
 

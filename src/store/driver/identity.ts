@@ -9,12 +9,12 @@
  * format and the supported ones.
  */
 import { fromArray, text, toArray, utf8 } from "../../base/bytes.ts";
-import { fail } from "../../base/errors.ts";
-import { FORMATS, type Formats } from "../../contract/formats.ts";
+import { fail, QuorateError } from "../../base/errors.ts";
+import { OLDEST_STORE_FORMAT, STORE_FORMAT } from "../../contract/formats.ts";
 import type { Disk } from "../../base/ports/disk.ts";
 import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import type { MemberId } from "../raft/messages.ts";
-import { directoryUnusable } from "./errors.ts";
+import { directoryUnusable, unsupportedFormat } from "./errors.ts";
 import { segmentNumbers } from "./log.ts";
 import { snapshotNames } from "./snapshot-files.ts";
 
@@ -23,8 +23,8 @@ const IDENTITY = "identity.json";
 /** The contents of the identity file. */
 export interface DirectoryIdentity {
   /**
-   * The directory's data format. Only a release that supports this format can open the directory.
-   * The value is raised together with the cluster's format.
+   * The directory's store format. It is raised before the keys are upgraded, so that an earlier
+   * release never opens a directory with keys of both formats.
    */
   readonly format: number;
   /** The log's initial format, if it differs from `format`. */
@@ -69,11 +69,10 @@ export async function readIdentity(
   entropy: Entropy,
   segmentBytes: number,
   belonging?: MemberIds,
-  formats: Formats = FORMATS,
 ): Promise<DirectoryIdentity> {
   const names = await disk.list();
   if (names.includes(IDENTITY)) {
-    const found = await readIdentityFile(disk, formats);
+    const found = await readIdentityFile(disk);
     return belonging === undefined ? found : checkMemberIds(disk, found, belonging);
   }
   if (segmentNumbers(names).length > 0 || snapshotNames(names).length > 0) {
@@ -85,8 +84,7 @@ export async function readIdentity(
     });
   }
   const fresh: DirectoryIdentity = {
-    // A member starts with the oldest format, until it learns the cluster's format.
-    format: belonging === undefined ? formats.newest : formats.oldest,
+    format: STORE_FORMAT,
     clusterId: String(belonging?.clusterId ?? id63(entropy)),
     memberId: String(belonging?.id ?? freshMemberId(entropy)),
     directoryId: id63(entropy).toString(),
@@ -109,15 +107,14 @@ function checkMemberIds(disk: Disk, found: DirectoryIdentity, as: MemberIds): Di
   });
 }
 
-/** Raises the format in the identity file to `format`, and returns the updated identity. */
+/** Raises the format in the identity file to that of this release, and returns the updated identity. */
 export async function raiseIdentityFormat(
   disk: Disk,
   identity: DirectoryIdentity,
-  format: number,
 ): Promise<DirectoryIdentity> {
-  if (format <= identity.format) return identity;
+  if (identity.format === STORE_FORMAT) return identity;
   const { begun = identity.format } = identity;
-  const raised = { ...identity, format, begun };
+  const raised = { ...identity, format: STORE_FORMAT, begun };
   await writeIdentity(disk, raised);
   return raised;
 }
@@ -132,17 +129,14 @@ async function writeIdentity(disk: Disk, identity: DirectoryIdentity): Promise<v
   await disk.syncDirectory();
 }
 
-async function readIdentityFile(
-  disk: Disk,
-  formats: Formats = FORMATS,
-): Promise<DirectoryIdentity> {
+async function readIdentityFile(disk: Disk): Promise<DirectoryIdentity> {
   const file = await disk.open(IDENTITY, { mode: "read" });
   const bytes = await file.read(0, await file.size());
   await file.close();
-  return parseIdentity(disk, text(fromArray(bytes)), formats);
+  return parseIdentity(disk, text(fromArray(bytes)));
 }
 
-function parseIdentity(disk: Disk, content: string, formats: Formats): DirectoryIdentity {
+function parseIdentity(disk: Disk, content: string): DirectoryIdentity {
   let read: Partial<DirectoryIdentity> = {};
   try {
     read = JSON.parse(content) as Partial<DirectoryIdentity>;
@@ -150,9 +144,9 @@ function parseIdentity(disk: Disk, content: string, formats: Formats): Directory
     // Reported below as DAMAGED, with the file name.
   }
   const format: unknown = read.format;
-  const isSupported = Number(format) >= formats.oldest && Number(format) <= formats.newest;
+  const isSupported = Number(format) >= OLDEST_STORE_FORMAT && Number(format) <= STORE_FORMAT;
   if (Number.isSafeInteger(format) && !isSupported)
-    throw unsupportedFormat(disk, Number(format), formats);
+    throw new QuorateError(unsupportedFormat(`${IDENTITY} of ${disk.label}`, Number(format)));
   const isValid =
     Number.isSafeInteger(format) &&
     typeof read.clusterId === "string" &&
@@ -166,17 +160,5 @@ function parseIdentity(disk: Disk, content: string, formats: Formats): Directory
     object: `${IDENTITY} of ${disk.label}`,
     what: "cannot be read",
     remedy: "Put the file back from a copy; nothing here was changed.",
-  });
-}
-
-function unsupportedFormat(disk: Disk, format: number, { oldest, newest }: Formats): Error {
-  return fail("LAYOUT", {
-    object: `${IDENTITY} of ${disk.label}`,
-    what: `has format ${format}, but this version reads formats ${oldest} to ${newest}`,
-    remedy:
-      format > newest
-        ? "Run the version that wrote it, or a newer one; nothing here was changed."
-        : "Save a snapshot with the version that wrote it, and restore that into an empty directory.",
-    details: { found: format, oldest, newest },
   });
 }

@@ -40,14 +40,10 @@ export interface PeerInfo {
   readonly identity: string;
   readonly name: string;
   readonly clientUrls: readonly string[];
-  /** The newest format that the member can read. */
-  readonly newest: number;
 }
 
 /** The replicated state that the peer network needs to accept or refuse a member. */
 export interface AdmissionState {
-  /** The format that the cluster writes. A member that cannot read it is refused. */
-  readonly format: number;
   readonly removed: readonly MemberId[];
 }
 

@@ -14,7 +14,6 @@ import { QuorateError, type Failure } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
 import { NOBODY, SYSTEM, type Identity } from "../../contract/auth.ts";
 import type { WatchRequest } from "../../contract/keyspace.ts";
-import { FORMATS, type Formats } from "../../contract/formats.ts";
 import { HistoryDropper } from "../../contract/object-history.ts";
 import type {
   CallerStamp,
@@ -46,14 +45,7 @@ import { Deadlines } from "./deadlines.ts";
 import { Deliveries } from "./deliveries.ts";
 import type { DriverOptions } from "./driver.ts";
 import type { Driver, MemberState } from "./api.ts";
-import {
-  backupInterrupted,
-  bug,
-  closingError,
-  directoryLost,
-  diskFailed,
-  formatTooNew,
-} from "./errors.ts";
+import { backupInterrupted, bug, closingError, directoryLost, diskFailed } from "./errors.ts";
 import { LongQueries } from "./long-queries.ts";
 import { addressesOf } from "./member-list.ts";
 import type { ClusterOptions, PeerAddress } from "./peers.ts";
@@ -61,6 +53,7 @@ import { snapshotFrames } from "./snapshot-files.ts";
 import { memberStateOf, statusOf } from "./status.ts";
 import { Storage } from "./storage.ts";
 import { Ticker } from "./ticker.ts";
+import { Upgrade } from "./upgrade.ts";
 import { Usage } from "./usage.ts";
 import { DirectoryMaintenance } from "./directory-maintenance.ts";
 
@@ -89,7 +82,7 @@ export class Pump implements Driver {
   readonly #cluster: ClusterOptions | undefined;
   readonly #clock: Clock;
   readonly #time: KeyspaceTime;
-  readonly #formats: Formats;
+  readonly #upgrade: Upgrade;
   readonly #ticker: Ticker;
   readonly #deadlines: Deadlines;
   readonly #long: LongQueries;
@@ -125,7 +118,11 @@ export class Pump implements Driver {
     this.#cluster = options.cluster;
     this.#clock = options.clock;
     this.#time = parts.time;
-    this.#formats = options.formats ?? FORMATS;
+    this.#upgrade = new Upgrade(replica, {
+      call: (request) => this.#callAsSystem(request),
+      finish: () => this.#step({ kind: "upgraded" }),
+      stop: (error) => this.#stop(QuorateError.is(error) ? error.failure : bug(this.label, error)),
+    });
     this.#quota = parts.quota;
     this.#usage = new Usage(options, parts.quota);
     this.#history = new HistoryDropper(
@@ -198,8 +195,7 @@ export class Pump implements Driver {
     });
     const identity = this.#opened?.identity.directoryId ?? "";
     const own = (cluster.initial ?? cluster.known)?.find((each) => each.id === id);
-    const { newest } = this.#formats;
-    const shown = { identity, name, clientUrls, peerUrls: own?.peerUrls, newest };
+    const shown = { identity, name, clientUrls, peerUrls: own?.peerUrls };
     this.#step({ kind: "shown", member: id, shown });
     this.#updatePeers();
   }
@@ -210,15 +206,10 @@ export class Pump implements Driver {
     else this.#cluster?.peers.members(members, this.#replica.base.members.metadata);
   }
 
-  /**
-   * Records the cluster's format in the directory. Stops the driver if this version cannot read
-   * that format.
-   */
-  #raiseFormat(): void {
-    const { format } = this.#replica.base.members;
-    const { newest } = this.#formats;
-    if (format > newest) this.#stop(formatTooNew(this.label, format, newest));
-    else this.#directoryMaintenance?.raiseFormat(format);
+  /** Resolves `start` once the leader serves. If the keys need an upgrade, begins that instead. */
+  #checkReady(): void {
+    if (this.#replica.base.members.needsUpgrade) this.#upgrade.resume();
+    else if (this.#replica.leading) this.#onReady();
   }
 
   #checkRepairDone(): void {
@@ -451,7 +442,7 @@ export class Pump implements Driver {
       case "replaced":
         return this.#replaced(output.base);
       case "ready":
-        return this.#onReady();
+        return this.#checkReady();
       case "standing":
         for (const listener of this.#stateListeners) listener(this.memberState());
         return;
@@ -462,7 +453,7 @@ export class Pump implements Driver {
       case "deadlineSlow":
         return this.#deadlines.log(output.warning);
       case "members":
-        this.#raiseFormat();
+        this.#checkReady();
         return this.#updatePeers();
       case "chunkRead":
         return this.#snapshotTransfer?.read(output);
@@ -553,6 +544,7 @@ export class Pump implements Driver {
     this.#deliveries.tick(nowMs);
     if (!this.#ticker.isMaintenanceDue(nowMs)) return this.#step({ kind: "tick", count: 0 });
     this.#step({ kind: "maintain" });
+    this.#upgrade.resume();
     this.#restIfIdle(nowMs);
     this.#deadlines.schedule();
     this.#deadlines.measure();

@@ -11,14 +11,15 @@
  */
 import { ByteReader, ByteWriter, Malformed } from "../../base/codec.ts";
 import { crc32cOf } from "../../base/crc32c.ts";
-import { fail } from "../../base/errors.ts";
+import { fail, QuorateError } from "../../base/errors.ts";
+import { UnknownFormat } from "../keyspace/snapshot/meta.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Disk, DiskFile } from "../../base/ports/disk.ts";
 import type { Base } from "../keyspace/base.ts";
 import type { Membership } from "../keyspace/members.ts";
 import { exportWork } from "../keyspace/snapshot/export.ts";
 import { Importer } from "../keyspace/snapshot/import.ts";
-import { RESTORE } from "./errors.ts";
+import { RESTORE, unsupportedFormat } from "./errors.ts";
 import { yieldToEventLoop, SLICE_MS } from "./slices.ts";
 
 const NAME = /^snapshot-(\d{16})\.snap$/;
@@ -173,6 +174,8 @@ export async function importFile(
   try {
     return await readFrames(file, importer);
   } catch (error) {
+    if (error instanceof UnknownFormat)
+      throw new QuorateError(unsupportedFormat(`snapshot ${name} of ${disk.label}`, error.format));
     if (!(error instanceof Malformed)) throw error;
     throw fail(
       "DAMAGED",

@@ -47,8 +47,7 @@ function alarmsOf({ base, raft }: Replica, quota: QuotaOptions): readonly AlarmK
 }
 
 /** Returns the member's state. `identity` identifies its data directory. */
-export function memberStateOf({ base, raft }: Replica, identity: string): MemberState {
+export function memberStateOf({ raft }: Replica, identity: string): MemberState {
   const { id, role, term, leader, isRepairing, awaitsSnapshot } = raft;
-  const { format } = base.members;
-  return { id, role, term, leader, identity, isRepairing, awaitsSnapshot, format };
+  return { id, role, term, leader, identity, isRepairing, awaitsSnapshot };
 }

@@ -57,7 +57,7 @@ export type MetaChange =
   | { readonly kind: "roleGone"; readonly name: string }
   /** Sets a member's name, addresses and directory identity. */
   | { readonly kind: "memberSet"; readonly member: MemberRecord }
-  /** Later writes use this format, which every member can read. */
+  /** The keys have been upgraded to this store format. */
   | { readonly kind: "formatRaised"; readonly format: number }
   /** Initializes a new store. Its fencing tokens are the revision plus `base`. */
   | { readonly kind: "tokensBegun"; readonly base: number }

@@ -43,12 +43,10 @@ const META: readonly MetaChange["kind"][] = [
   "roleSet",
   "roleGone",
   "memberSet",
-  // These kinds require format 3 or later.
   "formatRaised",
   "voteDue",
   "tokenGiven",
   "tokensBegun",
-  // These kinds require format 4 or later.
   "moveSet",
   "loadBegun",
   "keysLoaded",

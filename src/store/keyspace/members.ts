@@ -9,13 +9,13 @@
  * - I3 Once known, the identity of a member's data directory never changes.
  * - I4 A removed member never rejoins. The newest `REMOVED_MAX` removed ids are remembered.
  * - I5 Only learners can be marked for promotion.
- * - I6 The format never decreases, and the state contains only data that the format supports.
+ * - I6 The format never decreases.
  *
  * Raft tracks separately which configuration is in force. It uses a configuration as soon as it is
  * logged.
  */
 import { listOf, struct, textCodec, uintCodec, type Codec } from "../../base/codec.ts";
-import { FORMAT_WITH_MEMBER_STATE } from "../../contract/formats.ts";
+import { STORE_FORMAT } from "../../contract/formats.ts";
 
 /** The Raft configuration. */
 export interface Membership {
@@ -41,7 +41,7 @@ const REMOVED_MAX = 1_024;
 
 /** Replicated cluster state other than the configuration and member records. */
 export interface ClusterMetadata {
-  /** The data format that the cluster writes. */
+  /** The store format of the data, or 0 if it is not known yet. */
   readonly format: number;
   /** The ids of removed members, oldest first. */
   readonly removed: readonly number[];
@@ -84,6 +84,10 @@ export class Members {
   get format(): number {
     return this.#format;
   }
+  /** Whether the keys are those of an earlier release. Only their upgrade may then run. */
+  get needsUpgrade(): boolean {
+    return this.#format !== 0 && this.#format < STORE_FORMAT;
+  }
   get metadata(): ClusterMetadata {
     const toVote = [...this.#toVote].sort((a, b) => a - b);
     return { format: this.#format, removed: this.#removed, toVote };
@@ -92,7 +96,7 @@ export class Members {
     return this.#removed.includes(id);
   }
 
-  /** Raises the format used for later writes. */
+  /** Records the format of a new store, or the end of an upgrade. */
   raiseFormat(format: number): void {
     this.version++;
     this.#format = Math.max(this.#format, format);
@@ -104,7 +108,6 @@ export class Members {
     this.#membership = membership;
     for (const id of this.#records.keys()) if (!hasMember(membership, id)) this.#records.delete(id);
     for (const id of this.#toVote) if (!membership.learners.includes(id)) this.#toVote.delete(id);
-    if (this.#format < FORMAT_WITH_MEMBER_STATE) return;
     const before = [...voters, ...learners].sort((a, b) => a - b);
     const gone = before.filter((id) => !hasMember(membership, id));
     if (gone.length > 0) this.#removed = [...this.#removed, ...gone].slice(-REMOVED_MAX);

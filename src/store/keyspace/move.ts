@@ -7,8 +7,6 @@
  *   that, so they need no history.
  */
 import { after, EMPTY, type Bytes } from "../../base/bytes.ts";
-import { fail } from "../../base/errors.ts";
-import { FORMAT_WITH_MOVES } from "../../contract/formats.ts";
 import type { MoveChange, MovePage, MoveState, MoveStep } from "../../contract/move.ts";
 import * as move from "../../contract/move.ts";
 import type { KeyValue } from "../../contract/requests.ts";
@@ -31,7 +29,6 @@ export function evaluateMove(scope: Scope, step: MoveStep): Outcome {
   const shown = { ...before, revision, tokenBase, ...NO_PAGE };
   if (step.kind === "show") return { response: shown };
   if (step.kind === "read") return { response: { ...shown, ...readPage(overlay, step.after) } };
-  requireFormat(scope.base);
   let state = move.stateAfter(before, step);
   const meta = changesOf(scope, step, state);
   if (state.phase === "discarding" && meta.length + scratch.changes.length === 0)
@@ -104,13 +101,4 @@ function firstKeys(
     return kvs.push(kv) < move.MOVE_PAGE_KEYS && bytes < move.MOVE_PAGE_BYTES;
   });
   return kvs;
-}
-
-function requireFormat({ members: { format } }: Base): void {
-  if (format >= FORMAT_WITH_MOVES) return;
-  throw fail("LAYOUT", {
-    object: "cluster",
-    what: `writes format ${format}, and a move needs format ${FORMAT_WITH_MOVES}`,
-    remedy: "Upgrade and start every member, then try again.",
-  });
 }

@@ -129,6 +129,8 @@ export class Quota {
   }
 
   #fits(growth: number, purpose: Purpose): boolean {
+    // Nobody can delete data before the upgrade has ended, so a full store must allow it.
+    if (this.#base.members.needsUpgrade) return true;
     const limit = SHARES[purpose] * this.#options.quotaBytes;
     return this.#usedBytes + growth <= limit && !this.#overlay.alarm("NOSPACE");
   }

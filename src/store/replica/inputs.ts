@@ -60,6 +60,8 @@ export type ReplicaInput =
   | { readonly kind: "maintain" }
   /** Makes the leader run the next deadline that is due. */
   | { readonly kind: "fire" }
+  /** The keys of an earlier release have been converted. */
+  | { readonly kind: "upgraded" }
   /** Inputs that are passed to Raft unchanged. */
   | Extract<
       RaftInput,
@@ -139,9 +141,4 @@ export interface ReplicaParts {
    * pauses these calls. If this is unset, only the overall limit on uncommitted bytes applies.
    */
   readonly deadlineBytesMax?: number | undefined;
-  /**
-   * The newest data format that this member can read. If this is unset, the member never upgrades
-   * the cluster's format.
-   */
-  readonly newest?: number | undefined;
 }

@@ -8,7 +8,6 @@
  */
 import { unreachable } from "../../base/assert.ts";
 import { failure, type Failure } from "../../base/errors.ts";
-import { FORMAT_WITH_MEMBER_STATE } from "../../contract/formats.ts";
 import type { Reply } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
 import type { MetaChange } from "../keyspace/effects.ts";
@@ -101,7 +100,8 @@ export function executeMemberCommand(
     case "remove": {
       if (command.kind === "add" && base.members.wasRemoved(command.member.id))
         return refuse(idRemoved(command.member.id));
-      const context = command.kind === "add" ? contextOf(command, base) : undefined;
+      const context =
+        command.kind === "add" ? memberContext(command.member, command.toVote === true) : undefined;
       const admitted = raft.step({ kind: "change", change: changeOf(command), context });
       if (admitted?.ok === true) pending.change({ id, index: admitted.index, revision });
       else if (admitted !== undefined) refuse(admitted.failure);
@@ -123,17 +123,6 @@ export function executeMemberCommand(
     default:
       unreachable(command);
   }
-}
-
-/**
- * Returns the extra payload of the configuration entry that adds a member. The payload marks the
- * member for promotion only if the cluster's data format supports that.
- */
-function contextOf(
-  { member, toVote = false }: Extract<MemberCommand, { readonly kind: "add" }>,
-  { members }: Base,
-): Uint8Array {
-  return memberContext(member, toVote && members.format >= FORMAT_WITH_MEMBER_STATE);
 }
 
 function idRemoved(id: MemberId): Failure {

@@ -5,8 +5,6 @@
  * - I1 A new member and its addresses are added in the same entry.
  * - I2 When a member reports new details, the leader updates the member's record. A recorded
  *   directory identity is never overwritten.
- * - I3 The format is raised once every member in the configuration has reported that it can read
- *   the new format.
  */
 import type { Base } from "../keyspace/base.ts";
 import type { MetaChange } from "../keyspace/effects.ts";
@@ -39,8 +37,6 @@ export interface MemberInfo {
    * them, because no `add` command has recorded them.
    */
   readonly peerUrls?: readonly string[] | undefined;
-  /** The newest format that the member can read. */
-  readonly newest: number;
 }
 
 /** Converts a membership command to a Raft configuration change. */
@@ -55,21 +51,6 @@ export function changeOf(
     case "remove":
       return { kind: "remove", member: command.id };
   }
-}
-
-/**
- * Returns the newest format that all members can read, or 0 if a member has not reported yet. `own`
- * is this member's newest format.
- */
-export function commonFormat(
-  { members }: Base,
-  own: number,
-  self: MemberId,
-  reported: ReadonlyMap<MemberId, MemberInfo>,
-): number {
-  const { voters, learners } = members.membership;
-  const others = [...voters, ...learners].filter((id) => id !== self);
-  return Math.min(own, ...others.map((id) => reported.get(id)?.newest ?? 0));
 }
 
 /**

@@ -20,12 +20,12 @@
  */
 import { assert, must } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/codec.ts";
-import { NOBODY, type Identity } from "../../contract/auth.ts";
+import { NOBODY, SYSTEM, type Identity } from "../../contract/auth.ts";
 import { stepsTaken } from "../../contract/budget.ts";
-import { FORMAT_WITH_TOKEN_BASE, FORMAT_WITH_CLOCKS } from "../../contract/formats.ts";
+import { STORE_FORMAT } from "../../contract/formats.ts";
 import type { CallerStamp, Command, Query, Reply, Request } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
-import type { Entry, MetaChange } from "../keyspace/effects.ts";
+import type { Entry } from "../keyspace/effects.ts";
 import { encodeEntry, loggedTime } from "../keyspace/entry-codec.ts";
 import { Head } from "../keyspace/head.ts";
 import { DISAGREEMENT_MS } from "../keyspace/keyspace-time.ts";
@@ -45,9 +45,8 @@ import { leaderChanged, notLeader, type LeaderHint } from "./errors.ts";
 import type { Now, ReplicaInput, ReplicaOutput, ReplicaParts } from "./inputs.ts";
 import { LogTail } from "./log-tail.ts";
 import { maintain } from "./maintenance.ts";
-import { changeOf, commonFormat, memberRecordUpdates, type MemberInfo } from "./members.ts";
+import { changeOf, memberRecordUpdates, type MemberInfo } from "./members.ts";
 import { executeMemberCommand, MemberCommands } from "./member-commands.ts";
-import { LearnerPromotion } from "./learner-promotion.ts";
 import { isLocal, isQuery } from "./queries.ts";
 import { REPLICA_RULES, type ReplicaRules } from "./rules.ts";
 import { WaitingCommands } from "./waiting-commands.ts";
@@ -72,7 +71,6 @@ export class Replica {
   /** Commands that wait because the limit on uncommitted bytes is reached. */
   readonly #waiting = new WaitingCommands();
   readonly #memberCommands = new MemberCommands();
-  readonly #promotions = new LearnerPromotion();
   readonly #clocks = new Clocks();
   #deadlines: DeadlineRunner;
   /**
@@ -185,6 +183,7 @@ export class Replica {
   #mayFire(): boolean {
     const { deadlineBytesMax = Infinity } = this.#parts;
     if (this.#deadlines.uncommittedBytes >= deadlineBytesMax) return false;
+    if (this.#base.members.needsUpgrade) return false;
     return this.#acceptsCommands() && !this.#head.full && this.#head.isServing;
   }
 
@@ -221,6 +220,8 @@ export class Replica {
         return this.#maintain();
       case "fire":
         return this.#fire();
+      case "upgraded":
+        return this.#raiseFormat();
       case "message":
         if (input.message.kind === "appendReply" && this.leading)
           this.#mustLogTime ||= this.#raft.progress.get(input.message.from)?.state !== "replicate";
@@ -300,12 +301,8 @@ export class Replica {
     if (ready.reads.length > 0) this.#release();
   }
 
-  /**
-   * Adds this member's wall clock to vote replies and heartbeat replies, if the cluster's format
-   * supports it.
-   */
+  /** Adds this member's wall clock to vote replies and heartbeat replies. */
   #withWallClock(messages: readonly Message[]): readonly Message[] {
-    if (this.#base.members.format < FORMAT_WITH_CLOCKS) return messages;
     const { wallMs } = this.#now;
     return messages.map((each) =>
       each.kind === "voteReply" || each.kind === "heartbeatReply" ? { ...each, wallMs } : each,
@@ -328,7 +325,6 @@ export class Replica {
     this.#newest = this.#base.appliedIndex;
     this.#replies.abandon(leaderChanged(this.leader), notLeader(this.leader), this.#sink);
     this.#memberCommands.deposed(this.leader, this.#sink);
-    this.#promotions.clear();
     this.#parts.time.setWallOffset(0);
   }
 
@@ -338,7 +334,9 @@ export class Replica {
     caller: CallerStamp | undefined,
     identity: Identity,
   ): void {
-    const admits = this.#acceptsCommands();
+    // During an upgrade, clients wait as they do during an election.
+    const admits =
+      this.#acceptsCommands() && (identity === SYSTEM || !this.#base.members.needsUpgrade);
     if (isQuery(request) && isLocal(request, admits)) {
       this.#sink.query(id, request, identity);
       return;
@@ -439,8 +437,6 @@ export class Replica {
     // Propose the transactions collected so far, so that they precede the membership change in the
     // log.
     if (this.#rules.sealsFirst) this.#seal(false);
-    const { order } = input;
-    if (order.kind === "add" && order.toVote === true) this.#promotions.add(order.member.id);
     executeMemberCommand(input, {
       raft: this.#raft,
       base: this.#base,
@@ -533,7 +529,7 @@ export class Replica {
     this.#stepTime();
     // In a new store, choose the offset that turns revisions into fencing tokens. Do so before any
     // command is evaluated, so that the offset is in the store's first entry.
-    if (isNew && this.#base.members.format >= FORMAT_WITH_TOKEN_BASE)
+    if (isNew)
       this.#head.propose([{ kind: "tokensBegun", base: Math.floor(this.#advance() * 1_000) }]);
     this.#outputs.push({ kind: "ready" });
   }
@@ -602,25 +598,21 @@ export class Replica {
     );
     const parts = { base: this.#base, head: this.#head, time, retention };
     maintain(parts, this.#advance(), this.#now.monotonicMs, this.#outputs);
-    const updates = [
-      ...memberRecordUpdates(this.#base, this.#memberInfo),
-      ...this.#formatUpgrade(),
-    ];
+    const updates = memberRecordUpdates(this.#base, this.#memberInfo);
     if (updates.length > 0 && !this.#head.full) this.#head.propose(updates);
     this.#promote();
   }
 
-  /** Returns the change that raises the format, if every member can read a newer one. */
-  #formatUpgrade(): readonly MetaChange[] {
-    const { newest } = this.#parts;
-    if (newest === undefined) return [];
-    const format = commonFormat(this.#base, newest, this.#raft.id, this.#memberInfo);
-    return format > this.#base.members.format ? [{ kind: "formatRaised", format }] : [];
+  #raiseFormat(): void {
+    if (!this.#acceptsCommands() || this.#head.full) return;
+    this.#head.propose([{ kind: "formatRaised", format: STORE_FORMAT }]);
   }
 
   /** Promotes a learner that is marked for promotion and has caught up. */
   #promote(): void {
-    const id = this.#promotions.due(this.#base.members, this.#raft);
+    const id = this.#base.members.metadata.toVote.find(
+      (member) => !("code" in this.#raft.configAfter({ kind: "promote", member })),
+    );
     if (id === undefined) return;
     this.#seal(false);
     this.#raft.step({ kind: "change", change: changeOf({ kind: "promote", id }) });

@@ -1,7 +1,6 @@
 /** Tests the tracking of leaders by term. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FORMATS } from "../../contract/formats.ts";
 import type { MemberState } from "../../store/driver/api.ts";
 import { LeaderTerms } from "./leader-terms.ts";
 
@@ -15,7 +14,6 @@ function standing(role: MemberState["role"], term: number): MemberState {
     leader,
     isRepairing: false,
     awaitsSnapshot: false,
-    format: FORMATS.newest,
   };
 }
 

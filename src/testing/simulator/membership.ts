@@ -5,7 +5,6 @@
  * Invariant: a `SimMember` belongs to one incarnation of its machine and ends with it.
  */
 import { assert } from "../../base/assert.ts";
-import { FORMATS } from "../../contract/formats.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { Driver } from "../../store/driver/api.ts";
 import type { ClusterOptions, PeerAddress } from "../../store/driver/peers.ts";
@@ -122,7 +121,7 @@ export class SimMember {
   get #self() {
     const { id, name, peerUrls, clientUrls } = this.#own;
     const cluster = CLUSTER_ID.toString();
-    return { id, name, peerUrls, clientUrls, cluster, formats: FORMATS };
+    return { id, name, peerUrls, clientUrls, cluster };
   }
 
   /** The cluster options for the driver that runs this server's replica. */

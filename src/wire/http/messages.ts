@@ -3,7 +3,7 @@
  * use the codecs of the native protocol.
  *
  * Format:
- * - A request is a POST of `{"version": 1, "message": "<base64>"}`.
+ * - A request is a POST of `{"version": 2, "message": "<base64>"}`.
  * - A response is an event stream with one `data: <base64>` event for each message. Proxies do not
  *   buffer this type, and a reader can tell a whole event from a cut one.
  */
@@ -43,7 +43,7 @@ import type { GuardState, JoinOptions } from "../../contract/sql.ts";
 import { watchBatchCodec, watchRequestCodec } from "../native/messages.ts";
 
 /** Increment it whenever the encoding of a message changes. */
-const VERSION = 1;
+const VERSION = 2;
 /** The route's path below the handler's base path. */
 export const KEYSPACE_PATH = "/v1/keyspace";
 export const EVENT_STREAM = "text/event-stream";

@@ -45,7 +45,7 @@ import { clusterCommandCodec, clusterReplyCodec, type ClusterReply } from "./mem
  * peers report their versions instead of misreading bytes. The server replies to a mismatch with
  * `goAway`, so the format of that message must never change.
  */
-export const PROTOCOL = 5;
+export const PROTOCOL = 6;
 /** The offset of the version in `MAGIC`. */
 export const PROTOCOL_AT = 6;
 /** First bytes of a native connection. No HTTP request starts with a zero byte. */

@@ -7,6 +7,7 @@ import type { QuorateError } from "../../../src/base/errors.ts";
 import { sleep } from "../../../src/base/ports/clock.ts";
 import { type GrpcClient, GrpcStatus } from "../../../src/base/ports/grpc.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
+import { CURRENT } from "../../../src/upgrade/etcd.ts";
 import { VirtualServers } from "../../server/virtual-servers.ts";
 
 const LIMIT = 256;
@@ -21,7 +22,8 @@ async function setUp() {
   const sent = { puts: 0 };
   const client: GrpcClient = {
     unary: async (path, request) => {
-      if (path === METHODS.range.path) return METHODS.range.response.encode({});
+      if (path === METHODS.range.path)
+        return METHODS.range.response.encode({ kvs: [{ value: CURRENT }] });
       if (Buffer.from(request).includes(PUT.key)) sent.puts++;
       await sleep(clock, PUT_MS, closing.signal);
       if (closing.signal.aborted) throw new GrpcStatus(1, "the client was closed", false);

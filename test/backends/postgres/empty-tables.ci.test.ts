@@ -1,7 +1,8 @@
 /** Tests copies of the schema that lack all or some of its rows. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { LAYOUT, MIGRATIONS, schemaSql } from "../../../src/backends/postgres/schema.ts";
+import { LAYOUT } from "../../../src/backends/postgres/layout.ts";
+import { schemaSql } from "../../../src/backends/postgres/schema.ts";
 import { until } from "../../support/until.ts";
 import { type Fixture, onPostgres, quorate } from "./fixture.ts";
 import { programPath } from "./postgres-process.ts";
@@ -40,16 +41,12 @@ onPostgres("a schema without its rows", 3, (test) => {
     assert.ok((await use(fixture)) > token);
   });
 
-  test("[PG-31] the printed script makes empty tables a new store, and upgrades them", async (fixture) => {
+  test("[PG-31] the printed script makes empty tables a new store", async (fixture) => {
     const { pool, schema, count } = fixture;
     await use(fixture);
     await truncate(fixture);
-    const sql = (name: string): string => `alter table ${name}.staged add column note text;`;
-    await pool.query(schemaSql(schema, [...MIGRATIONS, { sql, oldestClient: LAYOUT }]));
-    assert.equal(await count(`select count(note) from ${schema}.staged`), 0);
-    await truncate(fixture);
     await pool.query(schemaSql(schema));
-    assert.equal(await count(`select layout from ${schema}.meta`), LAYOUT + 1);
+    assert.equal(await count(`select layout from ${schema}.meta`), LAYOUT);
     await use(fixture);
   });
 

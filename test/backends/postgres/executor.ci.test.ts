@@ -94,7 +94,7 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
       await untilPosted(proxy, [executor, caller]);
       await staller.query(`begin; select ${lockSql(schema)}`);
       proxy.onSent = (text) =>
-        void (text.includes(".post(") && text.includes(name) && stop.abort());
+        void (text.includes(".post_calls(") && text.includes(name) && stop.abort());
       const options =
         code === "ABORTED" ? { signal: stop.signal, timeoutMs: 2_000 } : { timeoutMs: 100 };
       const adding = caller.counter(name).add(1, options);

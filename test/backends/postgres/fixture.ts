@@ -100,7 +100,7 @@ export async function untilPosted(
   clients: readonly Quorate[],
 ): Promise<void> {
   let hasPosted = false;
-  proxy.onSent = (text) => void (hasPosted ||= text.includes(".post("));
+  proxy.onSent = (text) => void (hasPosted ||= text.includes(".post_calls("));
   await until(
     async () => {
       await Promise.all(clients.map((q) => q.counter("warm").add(1, { timeoutMs: 60_000 })));

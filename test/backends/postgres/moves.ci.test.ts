@@ -1,6 +1,7 @@
 /** Tests a move against users' SQL transactions and the executor. */
 import assert from "node:assert/strict";
 import type pg from "pg";
+import { LAYOUT } from "../../../src/backends/postgres/layout.ts";
 import { failsWith } from "../../../src/conformance/keyspace/fixture.ts";
 import { keysOf, move } from "../../conformance/keyspace/move-steps.ts";
 import { until } from "../../support/until.ts";
@@ -108,7 +109,9 @@ onPostgres("moving PostgreSQL", 1, (test) => {
     server,
   }) => {
     const commit = (): Promise<unknown> =>
-      pool.query(`select ${schema}.commit('{"caller": 1, "sequence": 1, "commands": []}')`);
+      pool.query(
+        `select ${schema}.commit('{"layout": ${LAYOUT}, "caller": 1, "sequence": 1, "commands": []}')`,
+      );
     const { keyspace } = (await client()).commitment;
     await commit();
     const closed = await move(keyspace, CLOSE);

@@ -1,29 +1,14 @@
 /** Tests what operators do to PostgreSQL: replication, dumps, migrations, restores and clocks. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import {
-  existsSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
+import { existsSync, mkdtempSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
-import { Connection } from "../../../src/backends/postgres/connection.ts";
-import { migrate, requireStore } from "../../../src/backends/postgres/install.ts";
 import { NEVER } from "../../../src/backends/executor/role.ts";
 import { openPostgres } from "../../../src/backends/postgres/postgres.ts";
-import {
-  LAYOUT,
-  type Migration,
-  MIGRATIONS,
-  schemaSql,
-} from "../../../src/backends/postgres/schema.ts";
+import { schemaSql } from "../../../src/backends/postgres/schema.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { procedure, procedureSet } from "../../../src/contract/procedure.ts";
 import { hostClock } from "../../../src/host/clock.ts";
@@ -37,8 +22,6 @@ import { withPooler } from "./pooler.ts";
 import { programPath } from "./postgres-process.ts";
 import { inTransaction } from "./transactions/libraries.ts";
 
-/** One dump for each layout. A released dump never changes. */
-const DUMPS = join(import.meta.dirname, "../../../../test/backends/postgres/dumps");
 const HOUR_MS = 3_600_000;
 const FOREVER_MS = 100 * 365 * 24 * HOUR_MS;
 
@@ -56,25 +39,6 @@ const psql = (url: string, input: string): string =>
 
 const payments = (q: Quorate, name = "payments", keepMs = FOREVER_MS) =>
   q.once(name, { keepMs, onUnknown: "rerun" });
-
-async function recordDump(fixture: Fixture): Promise<void> {
-  const url = await createDatabase(fixture, "recorded");
-  const [q, pool] = [await fixture.client(url), new pg.Pool({ connectionString: url })];
-  await q.kv.put("greeting", "hello");
-  await q.queue("emails").add("stored");
-  await inTransaction(pool, async (tx) => {
-    await payments(q).run("order-1", () => "receipt", { tx });
-    await q.guard("doc").admit({ token: 7, holder: "ann" }, { tx });
-    await q.queue("emails").add("staged", { tx });
-    await q.close();
-  });
-  await pool.end();
-  const dump = execFileSync(programPath("pg_dump"), ["--no-owner", url], { encoding: "utf8" });
-  writeFileSync(
-    join(DUMPS, `layout-${LAYOUT}.sql`),
-    dump.replaceAll(/^\\(un)?restrict .*\n/gm, ""),
-  );
-}
 
 onPostgres(
   "operating PostgreSQL",
@@ -114,79 +78,6 @@ onPostgres(
         await untilAtSubscriber("select count(*) = 1 from orders");
       } finally {
         psql(to, "drop subscription s");
-      }
-    });
-
-    test("[PG-16] the dump of each layout is restored and upgraded to the schema of a new store", async (fixture) => {
-      if (process.env["QUORATE_REWRITE"] === "1") await recordDump(fixture);
-      assert.equal(readdirSync(DUMPS).length, LAYOUT, "record the new layout with --rewrite");
-      const definitions = (url: string): string =>
-        psql(
-          url,
-          `select proname, prosrc, proconfig from pg_proc where pronamespace = 'quorate'::regnamespace order by 1, 2;
-          select table_name, column_name, udt_name from information_schema.columns where table_schema = 'quorate' order by 1, 2;
-          select indexdef from pg_indexes where schemaname = 'quorate' order by 1;`,
-        );
-      const fresh = await createDatabase(fixture, "fresh");
-      psql(fresh, schemaSql("quorate"));
-      for (let layout = 1; layout <= LAYOUT; layout++) {
-        const url = await createDatabase(fixture, `layout_${layout}`);
-        psql(url, readFileSync(join(DUMPS, `layout-${layout}.sql`), "utf8"));
-        assert.equal((await quorate("postgres", "init", "--url", url)).code, undefined);
-        assert.equal(definitions(url), definitions(fresh), "a change of the SQL needs a migration");
-        const [q, pool] = [await fixture.client(url), new pg.Pool({ connectionString: url })];
-        assert.equal((await q.kv.get("greeting"))?.value, "hello");
-        const payloads = [];
-        for await (const { payload } of q.queue("emails").list()) payloads.push(payload);
-        assert.deepEqual(payloads, ["stored", "staged"]);
-        assert.equal((await q.guard("doc").last())?.token, 7);
-        const replay = await inTransaction(pool, (tx) =>
-          payments(q).run("order-1", () => "again", { tx }),
-        );
-        assert.deepEqual(replay, { ok: true, value: "receipt", duplicate: true });
-        await pool.end();
-      }
-    });
-
-    test("[PG-16] a client works on the next layout, and a client of the next layout says what to run", async ({
-      client,
-      url,
-      pool,
-      schema,
-      count,
-    }) => {
-      const next: Migration = {
-        sql: (name) => `alter table ${name}.staged add column note text;`,
-        oldestClient: LAYOUT,
-      };
-      const running = await client();
-      await running.kv.put("k", "kept");
-      const connection = new Connection(await fromUrl(url), hostClock);
-      const openNext = (): Promise<unknown> => requireStore(connection, schema, "db", LAYOUT + 1);
-      try {
-        await assert.rejects(openNext(), /LAYOUT.*Run quorate postgres init/);
-        for (let runs = 0; runs < 2; runs++)
-          await migrate(connection, schema, [...MIGRATIONS, next]);
-        await openNext();
-        // The script of the older release must not replace the newer functions.
-        await pool.query(`alter function ${schema}.tidy cost 7; ${schemaSql(schema)}`);
-        assert.equal(
-          await count(`select procost from pg_proc where oid = '${schema}.tidy'::regproc`),
-          7,
-        );
-        for (const q of [running, await client()]) {
-          await inTransaction(pool, (tx) => q.queue("emails").add(1, { tx }));
-          assert.equal((await q.kv.get("k"))?.value, "kept");
-        }
-        assert.equal((await running.queue("emails").explain()).ready, 2);
-        await migrate(connection, schema, [
-          ...MIGRATIONS,
-          next,
-          { sql: () => "", oldestClient: LAYOUT + 1 },
-        ]);
-        await assert.rejects(client(), /LAYOUT.*Upgrade Quorate/);
-      } finally {
-        connection.close();
       }
     });
 

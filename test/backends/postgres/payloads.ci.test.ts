@@ -137,7 +137,7 @@ onPostgres(
         const [, caller] = await servedClient(fixture);
         let isPosted = false;
         fixture.proxy.onSent = (text) =>
-          void (isPosted ||= text.includes(".post(") && LEAK.test(text));
+          void (isPosted ||= text.includes(".post_calls(") && LEAK.test(text));
         await until(
           async () => (await caller.queue(MARKER).add(MARKER, PATIENT)) && isPosted,
           () => "no call is posted",

@@ -14,9 +14,7 @@ import { parsePasswordHash } from "../../../src/base/ports/passwords.ts";
 import { tokensFor } from "../../../src/server/auth-tokens.ts";
 import { SOME_HASH } from "../keyspace/auth-generators.ts";
 import type { AuthCommand } from "../../../src/contract/auth.ts";
-import { FORMAT_WITH_AUTH_TOKENS, FORMATS } from "../../../src/contract/formats.ts";
 import type { StatusResponse } from "../../../src/contract/requests.ts";
-import type { MemberState } from "../../../src/store/driver/api.ts";
 import { hostSha256 } from "../../../src/host/digest.ts";
 import { Users } from "../../../src/store/keyspace/auth/users.ts";
 import type { Tokens } from "../../../src/base/ports/tokens.ts";
@@ -57,13 +55,11 @@ test("[AUTH-14] a member accepts another member's recent token, and only the tok
   const wall = new ManualClock();
   const users = new Users();
   const commands: AuthCommand[] = [];
-  const standing = { format: FORMATS.newest } as MemberState;
   const one = (given: Users): Tokens =>
     sharedTokens({
       own: simpleTokens(wall.clock, entropy, 300_000),
       driver: {
         users: given,
-        memberState: () => standing,
         status: () => ({ time: wall.ms }) as StatusResponse,
       },
       submitCommand: (order, done) => {
@@ -91,12 +87,6 @@ test("[AUTH-14] a member accepts another member's recent token, and only the tok
   assert.equal(late.claim(token), undefined, "the token was issued too long ago");
   wall.ms += 300_000;
   assert.equal(verifier.claim(token), undefined);
-  users.forgetTokens();
-  const another = issuer.assign(ann) ?? "";
-  Object.assign(standing, { format: FORMAT_WITH_AUTH_TOKENS - 1 });
-  await issuer.share?.(another, ann);
-  assert.equal(verifier.claim(another), undefined, "the previous format does not share tokens");
-  assert.deepEqual(issuer.claim(another), ann);
 });
 
 test("[AUTH-14] the least recently used token is evicted when there are more than 100,000", () => {

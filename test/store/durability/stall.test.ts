@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "../../../src/base/prng.ts";
 import type { Failure } from "../../../src/base/errors.ts";
-import { FORMATS } from "../../../src/contract/formats.ts";
 import type { Reply } from "../../../src/contract/requests.ts";
 import type { Peers } from "../../../src/store/driver/peers.ts";
 import type { Clock } from "../../../src/base/ports/clock.ts";
@@ -46,7 +45,7 @@ test("[REP-27] a single-member cluster keeps its leader during a disk stall, and
   driver.onStopped((reason) => (stopped = reason));
   const forwarder: Forwarder = new Forwarder({
     ...{ dial: () => Promise.reject(new Error("nobody")), clock, entropy: prng(5) },
-    self: { id: 1, identity: "1", cluster: "9", formats: FORMATS, ...own },
+    self: { id: 1, identity: "1", cluster: "9", ...own },
     leader: () => cluster.leader(),
     runLocally: (forwarded, done) => {
       assert.ok(forwarded.kind === "request");

@@ -1,7 +1,6 @@
 /** Tests how the steps of a move affect snapshots, history and the quota. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FORMATS } from "../../../src/contract/formats.ts";
 import type { MoveRequest, MoveStep } from "../../../src/contract/move.ts";
 import { runToCompletion } from "../../../src/contract/range.ts";
 import type { Base } from "../../../src/store/keyspace/base.ts";
@@ -20,7 +19,6 @@ function load(key: string, value = "v"): MoveRequest {
 /** Returns an empty store whose history has the key `a`. */
 function usedStore(quotaBytes = 1 << 20): HeadFixture {
   const store = new HeadFixture({ quotaBytes });
-  store.base.members.raiseFormat(FORMATS.newest);
   store.ok(put("a", "before"));
   store.ok({ kind: "deleteRange", key: b("a") });
   store.commit();

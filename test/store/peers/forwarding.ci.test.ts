@@ -6,7 +6,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { failure } from "../../../src/base/errors.ts";
-import { FORMATS } from "../../../src/contract/formats.ts";
 import type { Identity } from "../../../src/contract/auth.ts";
 import type { Reply, Request } from "../../../src/contract/requests.ts";
 import type { PeerAddress } from "../../../src/store/driver/peers.ts";
@@ -70,7 +69,7 @@ class World {
         },
       },
       entropy: hostEntropy,
-      self: { ...OWN, cluster: CLUSTER, formats: FORMATS },
+      self: { ...OWN, cluster: CLUSTER },
       leader: () => {
         const address = this.addressOf(this.leader);
         return address && { ...address, peerUrls: this.leaderUrls ?? address.peerUrls };

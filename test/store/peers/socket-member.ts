@@ -1,7 +1,6 @@
 /** A Raft member that uses real sockets and simulated storage with instant writes. */
 import assert from "node:assert/strict";
 import type { PeerAddress } from "../../../src/store/driver/peers.ts";
-import { FORMATS } from "../../../src/contract/formats.ts";
 import { hostClock } from "../../../src/host/clock.ts";
 import { hostEntropy } from "../../../src/host/entropy.ts";
 import { registry } from "../../../src/host/meter.ts";
@@ -69,7 +68,7 @@ export class SocketMember {
     this.address = { ...shown, id, learner: false, identity: "" };
     const dial = peerDialler(options.tls ?? {});
     this.links = new PeerLinks({
-      self: { ...shown, id, cluster: options.cluster ?? CLUSTER, formats: FORMATS },
+      self: { ...shown, id, cluster: options.cluster ?? CLUSTER },
       dial: options.dial?.(dial) ?? dial,
       clock: hostClock,
       entropy: hostEntropy,

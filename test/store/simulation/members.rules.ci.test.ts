@@ -1,7 +1,6 @@
 /** Tests that membership state survives leader changes and restarts, in simulated time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FORMATS } from "../../../src/contract/formats.ts";
 import { FaultFreeCluster, must, put } from "../../support/cluster/fault-free.ts";
 import { recordOf, type Node } from "../../support/cluster/node.ts";
 
@@ -76,59 +75,4 @@ test("[REP-21] a learner added with toVote is promoted, even after the whole clu
     assert.deepEqual(learners(), [5], "member 5 was added without toVote");
     await run.checkSameState();
   }
-});
-
-test("[FMT-2] a cluster upgrades its format only when every member supports the new format", async () => {
-  const old = { oldest: FORMATS.newest - 1, newest: FORMATS.newest - 1 };
-  const run = new FaultFreeCluster({ formats: old });
-  for (const node of run.nodes) assert.equal(node.formats, old);
-  const leader = await run.waitForLeader();
-  await run.ok(leader, put("a"));
-  const formatOf = ({ disk }: Node): unknown =>
-    (
-      JSON.parse(
-        Buffer.from(disk.stable("identity.json")).toString().trim().replace(/\0/g, ""),
-      ) as { readonly format: number }
-    ).format;
-  for (const node of run.nodes) {
-    await run.pass(1_000);
-    assert.deepEqual(
-      run.nodes.map(formatOf),
-      run.nodes.map(() => old.newest),
-      "the format must not be upgraded yet",
-    );
-    node.crash();
-    node.formats = FORMATS;
-    node.start();
-    await run.ok(await run.waitForLeader(), put(`after-${node.id}`));
-  }
-  await run.until("the format is upgraded", () =>
-    run.nodes.every((node) => formatOf(node) === FORMATS.newest),
-  );
-  const [downgraded] = run.nodes as [Node];
-  downgraded.crash();
-  downgraded.formats = old;
-  downgraded.start();
-  await run.until("the old version fails to start", () => downgraded.failure !== undefined);
-  assert.match(
-    downgraded.failure ?? "",
-    /^LAYOUT .*has format 4, but this version reads formats 3 to 3/,
-  );
-  await run.ok(await run.waitForLeader(), put("goes-on"));
-  await run.checkSameState();
-});
-
-test("[REP-21] in the oldest storage format, a learner added with toVote is promoted by the leader that added it", async () => {
-  const old = { oldest: FORMATS.oldest, newest: FORMATS.oldest };
-  const run = new FaultFreeCluster({ formats: old });
-  const leader = await run.waitForLeader();
-  run.add(4).start();
-  await run.retryCommand({ kind: "add", member: recordOf(4), toVote: true });
-  await run.until("member 4 is promoted", () =>
-    must(leader.driver)
-      .members()
-      .some(({ id, learner }) => id === 4 && !learner),
-  );
-  await run.until("the members converge", () => run.hasConverged());
-  await run.checkSameState();
 });

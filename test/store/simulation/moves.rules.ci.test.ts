@@ -2,10 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
-import { FORMAT_WITH_MOVES } from "../../../src/contract/formats.ts";
 import type { MoveResponse, MoveStep } from "../../../src/contract/move.ts";
 import type { Reply, Request } from "../../../src/contract/requests.ts";
-import { FaultFreeCluster, must, put } from "../../support/cluster/fault-free.ts";
+import { FaultFreeCluster, must } from "../../support/cluster/fault-free.ts";
 import type { Node } from "../../support/cluster/node.ts";
 
 async function send(run: FaultFreeCluster, request: Request): Promise<Reply> {
@@ -60,12 +59,4 @@ test("[MOVE-8] each phase survives a new leader and a power cut, and leases do n
     await run.until("the members converge", () => run.hasConverged());
     await run.checkSameState();
   }
-});
-
-test("[MOVE-8] a cluster of the previous format refuses a move, and keeps serving", async () => {
-  const format = FORMAT_WITH_MOVES - 1;
-  const run = new FaultFreeCluster({ formats: { oldest: format, newest: format } });
-  const reply = await send(run, { kind: "move", step: { kind: "close", id: "m", other: "new:" } });
-  assert.equal(reply.ok || reply.failure.code, "LAYOUT");
-  await run.ok(await run.waitForLeader(), put("a"));
 });

@@ -2,7 +2,6 @@
 import { assert } from "../../../src/base/assert.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
-import type { Formats } from "../../../src/contract/formats.ts";
 import type { Reply, Request } from "../../../src/contract/requests.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
 import type { MemberCommand } from "../../../src/store/replica/members.ts";
@@ -23,13 +22,12 @@ export class FaultFreeCluster extends ClusterRun {
       readonly seed?: number;
       readonly members?: number;
       readonly shape?: Partial<Shape>;
-      readonly formats?: Formats;
     } = {},
   ) {
-    const { seed = 1, members = 3, shape, formats } = options;
+    const { seed = 1, members = 3, shape } = options;
     const shaped = { electionMs: ELECTION_MS, ...shape };
     const timing = { timeoutMs: 700, replyDelayMs: 1 };
-    super({ seed, members, clients: 0, faults: NO_FAULTS, shape: shaped, timing, formats });
+    super({ seed, members, clients: 0, faults: NO_FAULTS, shape: shaped, timing });
   }
 
   /** Advances time until `holds` returns true. Returns the elapsed time in ms. */

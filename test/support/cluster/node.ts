@@ -5,7 +5,6 @@
 import { assert, must } from "../../../src/base/assert.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import { prng, type Prng } from "../../../src/base/prng.ts";
-import { FORMATS, type Formats } from "../../../src/contract/formats.ts";
 import type { ProcedureSet } from "../../../src/contract/procedure.ts";
 import { openDriverWith } from "../../../src/store/driver/driver.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
@@ -75,8 +74,6 @@ export class Node {
   /** The speed of the node's monotonic clock relative to simulated time. */
   rate = 1;
   wallOffsetMs = 0;
-  /** The storage formats that the node's software version supports. */
-  formats: Formats = FORMATS;
   /** The longest time that `pendingWriteMs` has returned so far. */
   longestWriteMs = 0;
   readonly warnings: string[] = [];
@@ -158,16 +155,9 @@ export class Node {
     const mounted = this.disk.mount(incarnation);
     const disk = injection?.disk?.(mounted, prng(random.u32())) ?? mounted;
     const membership = { id, clusterId: this.options.clusterId ?? CLUSTER_ID };
-    const { directoryId } = await readIdentity(
-      disk,
-      entropy,
-      SEGMENT_BYTES,
-      membership,
-      this.formats,
-    );
+    const { directoryId } = await readIdentity(disk, entropy, SEGMENT_BYTES, membership);
     const clientUrls = [`quorate://m${id}`];
-    const { newest } = this.formats;
-    const shown = { identity: directoryId, name: `m${id}`, clientUrls, newest };
+    const shown = { identity: directoryId, name: `m${id}`, clientUrls };
     const peers = network.peers(id, incarnation, shown);
     const factories = factoriesFor(injection);
     const raft: Factories["raft"] = (options, durable) => {
@@ -182,7 +172,6 @@ export class Node {
         entropy,
         procedures,
         label: `member ${id}`,
-        formats: this.formats,
         segmentBytes: SEGMENT_BYTES,
         snapshotLogBytes: this.options.snapshotLogBytes,
         quotaBytes: this.options.quotaBytes,

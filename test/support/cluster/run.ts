@@ -23,7 +23,6 @@ import { prng, type Prng } from "../../../src/base/prng.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
 import { procedureSet, type Procedure } from "../../../src/contract/procedure.ts";
-import { FORMATS, type Formats } from "../../../src/contract/formats.ts";
 import type { Reply, Request } from "../../../src/contract/requests.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
 import type { PeerAddress } from "../../../src/store/driver/peers.ts";
@@ -75,8 +74,6 @@ export interface RunOptions {
   readonly timing?: Pick<ClientWorld, "timeoutMs" | "replyDelayMs"> | undefined;
   /** The bug to inject into all members or all clients. */
   readonly injection?: Injection | undefined;
-  /** The storage formats that each node initially supports. */
-  readonly formats?: Formats | undefined;
 }
 
 /** The settings that control snapshot frequency, snapshot transfer and elections. */
@@ -209,7 +206,6 @@ export class ClusterRun {
     const { scheduler, network, random } = this;
     const shape = { ...this.#shape, clusterId, injection: this.#options.injection };
     const node = new Node({ scheduler, network, random, id, initial, procedures, ...shape });
-    node.formats = this.#options.formats ?? FORMATS;
     node.rate = 1 + (random.below(2 * this.#faults.drift + 1) - this.#faults.drift) / 100;
     this.nodes.push(node);
     return node;

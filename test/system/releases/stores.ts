@@ -41,13 +41,18 @@ export const onPostgres: Dumped = {
     const { url } = server;
     const psql = (input: string | Buffer): unknown =>
       execFileSync(programPath("psql"), ["-Xq", "-v", "ON_ERROR_STOP=1", url], { input });
-    psql(dump ?? schemaSql("quorate"));
-    const { code, stderr } = await quorate("postgres", "init", "--url", url);
-    if (code !== undefined) throw new Error(stderr);
+    psql(dump ?? "");
+    // The script replaces the function that the next statement changes, so `init` comes after both.
+    psql(schemaSql("quorate"));
+    // These rows expire by the real clock.
+    psql(`update quorate.once set expires = ${Date.now() + HOUR_MS} where expires > 0;
+      update quorate.meta set hashed_keys_until = ${Date.now() + HOUR_MS} where hashed_keys_until > 0`);
     const offsetMs = WRITTEN_AT_MS + (dump === undefined ? 0 : 2 * HOUR_MS) - Date.now();
     psql(`create or replace function quorate.wall_ms() returns bigint language sql as
       $$ select floor(date_part('epoch', clock_timestamp()) * 1000)::bigint + ${offsetMs} $$;
       ${dump === undefined ? "update quorate.history set at = 0" : ""}`);
+    const { code, stderr } = await quorate("postgres", "init", "--url", url);
+    if (code !== undefined) throw new Error(stderr);
     const save = (): Promise<Buffer> => {
       // A commit that is on its way holds a lock on this table.
       psql("begin; lock table quorate.staged in share mode; commit");
@@ -91,21 +96,21 @@ export const onEtcd: Dumped = {
   file: "etcd.db",
   skip: etcdctlMissing,
   async start(dump) {
-    const { wallMs } = hostClock;
+    const usual = { ...hostClock };
     const directory = temporaryDirectory();
     const path = join(directory, "etcd.db");
     if (dump !== undefined) writeFileSync(path, dump);
     const server = await startEtcd(ETCD, directory);
     if (dump !== undefined) await server.restore(path);
     const startMs = dump === undefined ? WRITTEN_AT_MS : CHECKED_AT_MS;
-    Object.assign(hostClock, { wallMs: clockAt(startMs).wallMs });
+    Object.assign(hostClock, clockAt(startMs));
     const save = (): Promise<Buffer> => {
       const args = [`--endpoints=${server.endpoint}`, "snapshot", "save", path];
       execFileSync("etcdctl", args, { stdio: "ignore" });
       return Promise.resolve(readFileSync(path));
     };
     const stop = async (): Promise<void> => {
-      Object.assign(hostClock, { wallMs });
+      Object.assign(hostClock, usual);
       await server.stop();
       rmSync(directory, { recursive: true });
     };

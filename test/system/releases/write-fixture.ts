@@ -20,7 +20,7 @@ let areDeadlinesHeld = false;
 /** A deadline that throws stays stored. So a fixture can have those that are due at once. */
 function makeDeadlinesHoldable(): void {
   for (const procedure of DEADLINES) {
-    const { run } = procedure;
+    const run = procedure.run.bind(procedure);
     const held: typeof run = (tx, args) => {
       if (areDeadlinesHeld) throw new Error("held for a fixture");
       return run(tx, args);

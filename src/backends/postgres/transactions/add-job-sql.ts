@@ -57,7 +57,7 @@ create or replace function ${schema}.add_job(queue text, payload jsonb default n
 returns text language plpgsql set search_path = ${schema}, pg_temp set extra_float_digits = 1 as $$
 declare
   -- Variables would inherit the collation of an argument, and some collations allow no search.
-  store text collate "default" := (select m.id || current_database() from meta m);
+  store text collate "default" := (select m.id || current_database() || m.layout from meta m);
   space text collate "default" := array_to_string(array(select '${NAMESPACES}/' || ${keyPart("part")} || '/' from unnest(namespace) part), '');
   prefix text := '${QUEUE.keyPrefix}/' || ${keyPart("queue")} || '/';
   owner text collate "default" := escaped(space || '${QUEUE.name} ' || queue, '%');

@@ -15,7 +15,8 @@ import type { Join } from "../../../contract/sql.ts";
 import { Connection } from "../connection.ts";
 import { failureOf } from "../errors.ts";
 import { ensureStore, requireStore } from "../install.ts";
-import { existsSql, LAYOUT } from "../schema.ts";
+import { LAYOUT } from "../layout.ts";
+import { existsSql } from "../schema.ts";
 import { join, type JoinedBackend } from "./join.ts";
 import { executeOn, requireTransaction } from "./libraries.ts";
 
@@ -77,7 +78,7 @@ async function findInside(
   const execute = executeOn(object, tx);
   const hasStore = `select 'yes' where current_database() = $1 and ${existsSql(schema)}`;
   if ((await execute(hasStore, [database])).length === 0) return undefined;
-  const usable = `select id::text from ${schema}.meta where layout >= ${LAYOUT} and oldest_client <= ${LAYOUT}`;
+  const usable = `select id::text from ${schema}.meta where layout = ${LAYOUT}`;
   const [row] = await execute(usable, []);
   return row && { id: Object.values(row)[0] as string, database };
 }

@@ -13,7 +13,8 @@ import type { Procedure } from "../../../contract/procedure.ts";
 import { REQUEST_BYTES_MAX } from "../../../contract/validate.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import { type Entropy, randomId } from "../../../base/ports/entropy.ts";
-import { notServing } from "../errors.ts";
+import { failureOf, notServing } from "../errors.ts";
+import { LAYOUT, OTHER_LAYOUT } from "../layout.ts";
 import type { Store } from "../install.ts";
 import { NOT_SERVING } from "../move-sql.ts";
 import { DIALECT } from "../rows.ts";
@@ -196,10 +197,15 @@ class Transaction implements joined.JoinedTransaction {
   async #call(call: string, values: readonly (string | null)[]): Promise<string> {
     const { store, keyspace, schema } = this.#backend;
     try {
-      return await this.#tx.select(`${schema}.${call}`, [store.id + store.database, ...values]);
+      return await this.#tx.select(`${schema}.${call}`, [
+        store.id + store.database + LAYOUT,
+        ...values,
+      ]);
     } catch (error) {
       if (sqlStateOf(error) === NOT_SERVING)
         throw new QuorateError(notServing(error, keyspace.label), error);
+      if (sqlStateOf(error) === OTHER_LAYOUT)
+        throw new QuorateError(failureOf(error, keyspace.label, "definite"), error);
       if (sqlStateOf(error) === OVERTAKEN) throw overtakenError(this.#object, error);
       if (!WRONG_DATABASE_STATES.includes(sqlStateOf(error) ?? "")) throw error;
       const what = `is stored in ${keyspace.label}, but tx belongs to a different database`;

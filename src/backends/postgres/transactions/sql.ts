@@ -2,6 +2,8 @@
  * The tables and functions that run in users' transactions. They never take the commit lock. They
  * also send no notifications, because PostgreSQL commits notifying transactions one at a time.
  */
+import { hashedKeySql } from "../../../upgrade/postgres.ts";
+import { LAYOUT, RAISE_OTHER_LAYOUT } from "../layout.ts";
 import { REFUSALS_MAX } from "../../../contract/sql.ts";
 import { settingsSql } from "../read-sql.ts";
 
@@ -49,11 +51,6 @@ create table ${schema}.staged (
   is_urgent boolean not null default false,
   ${MARKS.map((mark) => `${mark} text collate "C"`).join(", ")}
 );
-create index staged_object on ${schema}.staged (object, id) where lane is null;
-create index staged_object_lanes on ${schema}.staged (object, id) where lane is not null;
-${MARKS.map((mark) => `create index staged_${mark} on ${schema}.staged (${mark}, id) where ${mark} <> '';`).join("\n")}
-create index staged_refused on ${schema}.staged (object, id) where error is not null;
-create index staged_urgent on ${schema}.staged (object, id) where is_urgent;
 
 -- SHA-256 hashes of inbox message ids, and of the keys that transactions have locked.
 -- The row of a lock expires at once, but stays until its staged call has run. Meanwhile it shows
@@ -81,13 +78,24 @@ create table ${schema}.guards (
 export function transactionsSql(schema: string): string {
   // Compare the database name too, because a database created from a template has the same store
   // id.
-  const requireStore = `if store is distinct from (select id || current_database() from ${schema}.meta) then
+  const requireStore = `if store is distinct from (select id || current_database() || layout from ${schema}.meta) then
+    if rtrim(store, '0123456789') = rtrim((select id || current_database() from ${schema}.meta), '0123456789') and right(store, 1) <> '${LAYOUT}' then ${RAISE_OTHER_LAYOUT} end if;
     raise 'Quorate is connected to another database' using errcode = '${ELSEWHERE}';
   end if;
   perform ${schema}.hold_serving();`;
   return [stagedSql, readsSql, onceSql, peekSql, guardsSql]
     .map((part) => part(schema, requireStore))
     .join("");
+}
+
+export function stagedIndexesSql(schema: string): string {
+  return `
+create index if not exists staged_object on ${schema}.staged (object, id) where lane is null;
+create index if not exists staged_object_lanes on ${schema}.staged (object, id) where lane is not null;
+${MARKS.map((mark) => `create index if not exists staged_${mark} on ${schema}.staged (${mark}, id) where ${mark} <> '';`).join("\n")}
+create index if not exists staged_refused on ${schema}.staged (object, id) where error is not null;
+create index if not exists staged_urgent on ${schema}.staged (object, id) where is_urgent;
+`;
 }
 
 /** Returns the SQL condition for the staged rows that a client of `release` should move. */
@@ -165,13 +173,14 @@ end $$;
  * transactions with neighbouring keys fail.
  */
 function readsSql(schema: string, requireStore: string): string {
-  return `
+  return `${hashedKeySql(schema, NOW_MS)}
 -- Returns the time and the values of keys. A lock on the table stops rewrite_keys. So only a
 -- transaction with an old snapshot keeps one: after a rewrite, its reads would fail to serialize.
 create or replace function ${schema}.values_of(names text, may_be_stale boolean, held ${schema}.once)
 returns text language plpgsql ${settingsSql(schema)} as $$
 declare
   has_old_snapshot boolean := current_setting('transaction_isolation') in ('repeatable read', 'serializable');
+  has_hashed_keys boolean := (select hashed_keys_until > ${NOW_MS} from meta);
   name text; shown text; every text[] := '{}'; now_ms bigint;
 begin
   if has_old_snapshot and not may_be_stale then lock table keys in access share mode; end if;
@@ -189,6 +198,7 @@ begin
         lock table keys in access share mode;
         shown := (select encode(value, 'escape') from keys where key = bytes(name));
       end if;
+      if has_hashed_keys then shown := coalesce(hashed_key(name), shown); end if;
       if now_ms is null then now_ms := (select at from present); end if;
       raise sqlstate '${UNDO}';
     exception when sqlstate '${UNDO}' then every := array_append(every, shown);
@@ -291,7 +301,8 @@ begin
     when lock_not_available then return 'locked';
   end;
   return (select at || ' ' || to_json(array(
-      select case when name = held.written then held.value else (select encode(value, 'escape') from keys where key = bytes(name)) end
+      select coalesce(case when (select hashed_keys_until > ${NOW_MS} from meta) then hashed_key(name) end,
+        case when name = held.written then held.value else (select encode(value, 'escape') from keys where key = bytes(name)) end)
       from json_array_elements_text(names::json) name))::text
     from present left join once held on held.key = hash
       and held.staged is not distinct from (select id from staged where id = held.staged));
@@ -326,7 +337,7 @@ create or replace function ${schema}.set_guard(name text, given bigint, whose te
 returns text language plpgsql as $$ begin
   if not pg_try_advisory_xact_lock(${inUse}) or not pg_try_advisory_xact_lock_shared(${moveLockKeySql(schema)}) then return 'busy'; end if;
   if given is not null then
-    return ${schema}.raise_guard((select id || current_database() from ${schema}.meta), name, given, whose);
+    return ${schema}.raise_guard((select id || current_database() || layout from ${schema}.meta), name, given, whose);
   end if;
   delete from ${schema}.guards where key = name;
   return found::text;

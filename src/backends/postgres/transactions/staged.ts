@@ -15,6 +15,7 @@ import { withKeyPrefix } from "../../../contract/deadline.ts";
 import { asciiJson } from "../../../contract/json-data.ts";
 import type { DeferredCall, Settlement } from "../../../contract/sql.ts";
 import type { Procedure, ProcedureSet, Tx } from "../../../contract/procedure.ts";
+import { upgradeCall } from "../../../upgrade/calls.ts";
 
 /**
  * The key prefix for changes that await the outcome of a user's SQL transaction. Each value holds
@@ -109,10 +110,11 @@ function takeCall(tx: Tx, row: StagedRow): WithPrefix<DeferredCall> | undefined 
   return { ...settlement[row.call as keyof Settlement], prefix: settlement.prefix };
 }
 
-function runCall(tx: Tx, procedures: ProcedureSet, call: WithPrefix<DeferredCall>): void {
+function runCall(tx: Tx, procedures: ProcedureSet, stored: WithPrefix<DeferredCall>): void {
+  const call = upgradeCall(stored);
   const target = procedures.get(call.procedure);
   if (target === undefined) throw new Error(`this version has no procedure ${call.procedure}`);
-  const result = target.run(withKeyPrefix(tx, call.prefix), call.args as never);
+  const result = target.run(withKeyPrefix(tx, stored.prefix), call.args as never);
   if (target.isBatch !== true || !Array.isArray(result)) return;
   // A batch procedure returns its errors instead of throwing them. This call runs in the
   // background, where nobody reads the result, so throw them here.

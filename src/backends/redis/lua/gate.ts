@@ -34,7 +34,9 @@ local function objection(op, isCommit)
   if present == 0 and not request.store then return not request.newId and 'NOSTORE missing' end
   if present == 0 then return 'GONE all of its keys' end
   if request.store and meta.id ~= '' and meta.id ~= request.store then return 'GONE replaced' end
-  if meta.id ~= '' and meta.layout ~= ${LAYOUT} then return 'LAYOUT ' .. meta.layout end
+  -- Only a client that may create a store upgrades one, so a command that only looks stops no program.
+  local mayUpgrade = meta.layout == 1 and (op == 'check' or request.newId) and isServing()
+  if meta.id ~= '' and meta.layout ~= ${LAYOUT} and not mayUpgrade then return 'LAYOUT ' .. meta.layout end
   if present < LASTING or meta.id == '' then return 'GONE some of its keys' end
   if isFirst then return end
   if request.seen > meta.head or (isCommit and request.hasInfo and (lineage() or meta.lineage) ~= meta.lineage) then

@@ -10,6 +10,8 @@
  * - I4 Redis refuses the whole script on a replica, because it is not marked `no-writes`.
  */
 import { SKIPS_MAX } from "../../../contract/epoch.ts";
+import { DATA_FORMAT } from "../../../contract/formats.ts";
+import { upgradeLua } from "../../../upgrade/redis.ts";
 import { ENTRIES_LUA } from "../limits/entries.ts";
 import { CALLERS_LUA } from "./callers.ts";
 import { CHECKS_LUA, RESERVE_LUA } from "./checks.ts";
@@ -32,6 +34,7 @@ local function create()
   for _, key in ipairs({INDEX, OWNED}) do call('ZADD', key, 0, '') end
   for _, key in ipairs({EXPIRY, CALLERS}) do call('ZADD', key, '+inf', '') end
   set('layout', ${LAYOUT})
+  set('dataFormat', ${DATA_FORMAT})
   set('id', request.newId)
   set('lineage', lineage() or '')
   set('tokenBase', now * 1000)
@@ -50,8 +53,9 @@ end
 function operations.hello()
   if meta.id == '' then
     create()
-    return {meta.id, meta.tokenBase, meta.lineage ~= '', false, ''}
+    return {meta.id, meta.tokenBase, meta.lineage ~= '', false, '', meta.dataFormat}
   end
+  if meta.layout < ${LAYOUT} then raiseLayout() end
   local current, byClock = lineage(), now * 1000 - meta.tokenBase
   local isNew = request.isUncached
   -- If another client has come first, the lost revision is within its skip.
@@ -68,7 +72,7 @@ function operations.hello()
     skipTo(byClock - ${CLOCK_BEHIND_MS_MAX * 1_000})
   end
   if current then set('lineage', current) end
-  return {meta.id, meta.tokenBase, current and true or false, hasLost, meta.skips}
+  return {meta.id, meta.tokenBase, current and true or false, hasLost, meta.skips, meta.dataFormat}
 end
 `;
 
@@ -133,6 +137,7 @@ export const BODY: string = [
   "if not operations[request.op] then",
   CHECKS_LUA,
   COMMANDS_LUA,
+  upgradeLua(LAYOUT),
   HELLO_LUA,
   MOVES_LUA,
   "end",

@@ -13,8 +13,8 @@
  */
 import { CLOCK_STEP_MS } from "../../commands/store-time.ts";
 
-/** The version of the keys below. A client refuses any other. */
-export const LAYOUT = 1;
+/** The version of the keys below. A client upgrades an earlier one, and refuses a later one. */
+export const LAYOUT = 2;
 
 const LASTING = [
   "meta", // hash: the fields of `META`
@@ -52,6 +52,7 @@ const META = {
   ],
   numbers: [
     "layout",
+    "dataFormat", // 0 until the rows of an earlier layout have been upgraded
     "tokenBase",
     "head", // the current revision
     "compacted",

@@ -38,8 +38,9 @@ export const RECORDS = "t/";
 const IDENTITY = "identity";
 
 const random = is.where(is.text, "1 to 32 letters or digits", (id) => /^[a-z\d]{1,32}$/.test(id));
+/** The id of a transaction from data format 1 has one part less. */
 export const transactionId: is.Schema<string> = is.where(is.text, "a transaction's id", (id) =>
-  /^quorate(\.[a-z\d]{1,32}){4}$/.test(id),
+  /^quorate(\.[a-z\d]{1,32}){3,4}$/.test(id),
 );
 const names = is.list(participantName, PARTICIPANTS_MAX);
 

@@ -1,4 +1,5 @@
 /** Claims an idempotency key, or waits for the call that has claimed it. */
+import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
@@ -10,7 +11,7 @@ import { waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import { type PrimitiveObject, type Refused, sqlOf } from "../../kit/object.ts";
 import { peek, POLL_PAUSES } from "./beside-transactions.ts";
 import { recordKey } from "./inspect.ts";
-import { effectKeyOf, type Obstacle, onceState } from "./layout.ts";
+import { effectKeyOf, keepsEffectKey, type Obstacle, obstacleIn, onceState } from "./layout.ts";
 import { CLAIM_MS, type OnceOptions } from "./options.ts";
 import { type Claimed, type Finished, releaseClaim, unstorableError } from "./perform.ts";
 import { type OnceReply, type OnceStep, onceSteps } from "./procedures.ts";
@@ -157,6 +158,9 @@ async function beginBesideTransactions(
       seen ??= await peek(on, key, call());
     }
     if (seen === undefined) break;
+    // A result from data format 1 may exist only in the table of transactions.
+    if (seen.state?.done === true && keepsEffectKey(seen.state.salt))
+      return must(obstacleIn(seen.state, given, seen.now), "a result is an obstacle");
     step = { ...step, salt: seen.salt };
   }
   return { is: "locked" };

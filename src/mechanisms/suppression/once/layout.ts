@@ -6,6 +6,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Sha256 } from "../../../base/ports/digest.ts";
+import { KEPT_EFFECT_KEY } from "../../../contract/formats.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { fingerprint } from "../../kit/fingerprint.ts";
 import { record, type RecordOf } from "../../kit/record.ts";
@@ -154,7 +155,13 @@ export function effectKeyOf(
   { salt, counter = 0 }: Pick<OnceState, "salt" | "counter">,
   sha256: Sha256,
 ): string {
+  if (keepsEffectKey(salt)) return salt.slice(KEPT_EFFECT_KEY.length);
   return fingerprint([salt, key, counter], sha256);
+}
+
+/** Reports whether `salt` is that of an upgraded record, and so belongs to this one key. */
+export function keepsEffectKey(salt: string): boolean {
+  return salt.startsWith(KEPT_EFFECT_KEY);
 }
 
 /** Identifies an attempt, and whether it is done. The claim's id is hashed, because it lets a caller finish the work. */

@@ -306,7 +306,8 @@ function putCounter(tx: Tx, key: Bytes, { counter, keep }: layout.Forgotten): vo
 function ensureSalt(tx: Tx, salt: string | undefined): string | undefined {
   const kv = tx.get(layout.SALT_KEY);
   if (kv !== undefined) return layout.saltRecord.decode(kv).salt;
-  if (salt !== undefined) tx.put(layout.SALT_KEY, layout.saltRecord.encode({ salt }));
+  if (salt !== undefined && !layout.keepsEffectKey(salt))
+    tx.put(layout.SALT_KEY, layout.saltRecord.encode({ salt }));
   return salt;
 }
 

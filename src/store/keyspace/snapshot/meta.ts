@@ -3,23 +3,25 @@
  *
  * Invariants:
  * - I1 An incomplete or unrecognized record throws `Malformed`.
- * - I2 Records from earlier versions are readable. They may lack the format, the members or the
- *   timeline.
+ * - I2 A record of a format that this release cannot read throws `UnknownFormat`.
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
 import { Malformed } from "../../../base/codec.ts";
-import { FORMATS, FORMAT_WITH_MEMBER_STATE } from "../../../contract/formats.ts";
+import { OLDEST_STORE_FORMAT, STORE_FORMAT } from "../../../contract/formats.ts";
 import { MOVE_PHASES, type MoveState } from "../../../contract/move.ts";
 import { ALARM_KINDS, type AlarmKind } from "../../../contract/requests.ts";
 import type { Base } from "../base.ts";
 import type { MemberRecord, Membership, ClusterMetadata } from "../members.ts";
 import type { Instant } from "../timeline.ts";
 
-/**
- * The format number in old snapshots. These were written before clusters recorded their data
- * format. Newer snapshots carry the cluster's format.
- */
-const LEGACY_FORMAT = 1;
+export class UnknownFormat extends Malformed {
+  readonly format: number;
+
+  constructor(format: number) {
+    super(`format ${format}`);
+    this.format = format;
+  }
+}
 
 /** Identifies the state that a snapshot contains. */
 export interface SnapshotMeta {
@@ -30,10 +32,10 @@ export interface SnapshotMeta {
   readonly revision: number;
   readonly compactRevision: number;
   readonly alarms: readonly AlarmKind[];
-  /** The cluster configuration. Absent in snapshots from older releases. */
+  /** The cluster configuration. */
   readonly membership?: Membership | undefined;
   readonly members?: readonly MemberRecord[] | undefined;
-  /** The ids of removed members. Present in format 3 and later. */
+  /** The ids of removed members. */
   readonly removed?: readonly number[] | undefined;
   readonly toVote?: readonly number[] | undefined;
   /** The offset that is added to a revision to get a fencing token. Defaults to 0. */
@@ -44,9 +46,8 @@ export interface SnapshotMeta {
 
 export function metaOf(base: Base): SnapshotMeta {
   const { format, removed, toVote } = base.members.metadata;
-  const remembers = format >= FORMAT_WITH_MEMBER_STATE;
   return {
-    format: remembers ? format : LEGACY_FORMAT,
+    format: format || STORE_FORMAT,
     index: base.appliedIndex,
     term: base.term,
     time: base.time,
@@ -55,20 +56,21 @@ export function metaOf(base: Base): SnapshotMeta {
     alarms: [...base.alarms],
     membership: base.members.membership,
     members: base.members.records(),
-    ...(remembers ? { removed, toVote } : {}),
+    removed,
+    toVote,
     ...(base.tokenBase > 0 ? { tokenBase: base.tokenBase } : {}),
     ...(base.move.phase === "none" ? {} : { move: base.move }),
   };
 }
 
-/** Returns the snapshot's cluster metadata, with defaults for snapshots from earlier versions. */
+/** Returns the snapshot's cluster metadata. */
 export function clusterMetadataOf({
   format,
   removed = [],
   toVote = [],
 }: SnapshotMeta): ClusterMetadata {
   return {
-    format: format === LEGACY_FORMAT ? FORMAT_WITH_MEMBER_STATE - 1 : format,
+    format,
     removed,
     toVote,
   };
@@ -92,11 +94,14 @@ export function decodeMeta(bytes: Bytes): {
 function readMeta(given: unknown): SnapshotMeta {
   const read = given as Partial<SnapshotMeta> | null | undefined;
   const { index, term, revision, compactRevision, tokenBase = 0 } = read ?? {};
+  const format = read?.format ?? Number.NaN;
+  if (Number.isSafeInteger(format) && (format < OLDEST_STORE_FORMAT || format > STORE_FORMAT))
+    throw new UnknownFormat(format);
   const counts = [index, term, revision, compactRevision, tokenBase];
   const isValid =
     read !== undefined &&
     read !== null &&
-    isFormat(read.format) &&
+    Number.isSafeInteger(format) &&
     [read.removed ?? [], read.toVote ?? []].every(isIds) &&
     counts.every((count) => Number.isSafeInteger(count) && (count as number) >= 0) &&
     Number.isFinite(read.time) &&
@@ -108,12 +113,6 @@ function readMeta(given: unknown): SnapshotMeta {
     (read.members === undefined || (Array.isArray(read.members) && read.members.every(isMember)));
   if (!isValid) throw new Malformed("a first record in an unknown format");
   return read as SnapshotMeta;
-}
-
-function isFormat(format: unknown): boolean {
-  const isLater =
-    (format as number) >= FORMAT_WITH_MEMBER_STATE && (format as number) <= FORMATS.newest;
-  return format === LEGACY_FORMAT || (Number.isSafeInteger(format) && isLater);
 }
 
 function isMove(given: unknown): boolean {
@@ -142,10 +141,7 @@ function isMember(given: unknown): boolean {
   );
 }
 
-/**
- * Reads the [time, revision] samples that give the age of the history. Snapshots from older
- * releases have none, so all their history counts as new.
- */
+/** Reads the [time, revision] samples that give the age of the history. */
 function readTimeline(given: unknown, meta: SnapshotMeta): readonly Instant[] {
   const { timeline = [] } = given as { readonly timeline?: unknown };
   if (!Array.isArray(timeline)) throw new Malformed("a timeline in an unknown format");

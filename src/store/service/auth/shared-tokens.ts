@@ -11,7 +11,6 @@
  */
 import { fromArray, toArray, utf8, type Bytes } from "../../../base/bytes.ts";
 import type { AuthCommand } from "../../../contract/auth.ts";
-import { FORMAT_WITH_AUTH_TOKENS } from "../../../contract/formats.ts";
 import type { Driver } from "../../driver/api.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { Sha256 } from "../../../base/ports/digest.ts";
@@ -22,7 +21,7 @@ const ACCEPTED_MAX = 100_000;
 export interface SharedTokensParts {
   /** This member's own token provider. */
   readonly own: Tokens;
-  readonly driver: Pick<Driver, "users" | "memberState" | "status">;
+  readonly driver: Pick<Driver, "users" | "status">;
   /** Runs an auth command on the leader. */
   readonly submitCommand: (command: AuthCommand, done: () => void) => void;
   readonly clock: Clock;
@@ -71,7 +70,6 @@ export function sharedTokens(parts: SharedTokensParts): Tokens {
     // Resolves even if replication fails, because the token is still valid on this member.
     share: (token, claim) =>
       new Promise<void>((resolve) => {
-        if (driver.memberState().format < FORMAT_WITH_AUTH_TOKENS) return resolve();
         submitCommand({ kind: "giveToken", ...claim, digest: digestOf(token) }, resolve);
       }),
     claim: (token) => {

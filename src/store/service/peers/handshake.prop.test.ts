@@ -5,14 +5,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../../test/support/properties.ts";
-import { FORMATS } from "../../../contract/formats.ts";
-import { formatOf, peerVersions, type PeerHello, type RefusalReason } from "./peer-handshake.ts";
+import { PEER_VERSION, type PeerHello, type RefusalReason } from "./peer-handshake.ts";
 import { helloOf, checkIdentity, checkHello, type KnownPeers, type Self } from "./handshake.ts";
 
 const ids = fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER });
 const identities = fc.bigInt({ min: 1n, max: (1n << 63n) - 1n }).map(String);
 
-const COMMON = { formats: FORMATS, name: "m", peerUrls: ["http://a:1"], clientUrls: [] };
+const COMMON = { name: "m", peerUrls: ["http://a:1"], clientUrls: [] };
 
 interface Pair {
   readonly dialler: Self;
@@ -33,10 +32,8 @@ const pairs: fc.Arbitrary<Pair> = fc
     })),
   );
 
-const PEER_VERSIONS = peerVersions(FORMATS);
-
-function knownPeers(identity: string, removed: readonly number[] = [], format = 0): KnownPeers {
-  return { identityOf: () => identity, wasRemoved: (id) => removed.includes(id), format };
+function knownPeers(identity: string, removed: readonly number[] = []): KnownPeers {
+  return { identityOf: () => identity, wasRemoved: (id) => removed.includes(id) };
 }
 
 function hello({ dialler, self, knownSelf }: Pair): PeerHello {
@@ -58,7 +55,7 @@ test("[PEER-3] a member of the same cluster is accepted if its data directory id
     fc.property(pairs, (pair) => {
       const known = knownPeers(pair.knownDialler);
       assert.deepEqual(checkHello(hello(pair), pair.self, known), {
-        version: PEER_VERSIONS.newest,
+        version: PEER_VERSION,
       });
       assert.equal(checkIdentity(pair.self.id, pair.knownSelf, pair.self), undefined);
     }),
@@ -91,34 +88,18 @@ test("[PEER-5] both sides reject a member whose data directory was replaced", as
   );
 });
 
-test("[PEER-6] peers use the newest common version, and the handshake fails if there is none", async () => {
+test("[PEER-6] a peer that does not speak the version of this release is rejected", async () => {
   const versions = fc.tuple(fc.nat(9), fc.nat(9)).map(([a, b]) => [Math.min(a, b), Math.max(a, b)]);
   await fc.assert(
     fc.property(pairs, versions, (pair, [oldest = 0, newest = 0]) => {
       const difference = { oldest, newest };
       const known = knownPeers(pair.knownDialler);
       const found = checkHello({ ...hello(pair), ...difference }, pair.self, known);
-      const common = Math.min(newest, PEER_VERSIONS.newest);
-      const fits = common >= oldest && common >= PEER_VERSIONS.oldest;
+      const fits = oldest <= PEER_VERSION && PEER_VERSION <= newest;
       assert.deepEqual(
         "version" in found ? found.version : found.reason,
-        fits ? common : "version",
+        fits ? PEER_VERSION : "version",
       );
-    }),
-  );
-});
-
-test("[FMT-2] a peer that cannot read the cluster's data format is rejected", async () => {
-  await fc.assert(
-    fc.property(pairs, fc.nat(9), fc.nat(9), (pair, written, newest) => {
-      const known = knownPeers(pair.knownDialler, [], written);
-      const wide = { ...pair.self, formats: { oldest: 1, newest: 99 } };
-      const found = checkHello({ ...hello(pair), oldest: 0, newest }, wide, known);
-      assert.equal(
-        "reason" in found ? found.reason : "",
-        formatOf(newest) < written ? "version" : "",
-      );
-      if ("reason" in found) assert.match(found.what, new RegExp(`writes format ${written}`));
     }),
   );
 });

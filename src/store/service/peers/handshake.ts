@@ -10,16 +10,9 @@
  * - I3 An unknown peer is accepted, because a member that was offline may have to catch up from
  *   members that joined in the meantime.
  */
-import type { Formats } from "../../../contract/formats.ts";
 import type { PeerAddress } from "../../driver/peers.ts";
 import type { MemberId } from "../../raft/messages.ts";
-import {
-  formatOf,
-  peerVersions,
-  type Lane,
-  type PeerHello,
-  type Refusal,
-} from "./peer-handshake.ts";
+import { PEER_VERSION, type Lane, type PeerHello, type Refusal } from "./peer-handshake.ts";
 
 /** The details that a member presents to its peers. */
 export interface Self {
@@ -31,7 +24,6 @@ export interface Self {
   readonly name: string;
   readonly peerUrls: readonly string[];
   readonly clientUrls: readonly string[];
-  readonly formats: Formats;
 }
 
 /** A member's records about its peers. */
@@ -39,8 +31,6 @@ export interface KnownPeers {
   /** Returns the member's recorded directory identity, or an empty string if it is unknown. */
   identityOf(member: MemberId): string;
   wasRemoved(member: MemberId): boolean;
-  /** The data format that the cluster writes, or 0 if it is not known yet. */
-  readonly format: number;
 }
 
 /** Builds the hello to send to the member `to`. */
@@ -49,9 +39,10 @@ export function helloOf(
   to: Pick<PeerAddress, "id" | "identity">,
   lane: Lane,
 ): PeerHello {
-  const { id: from, formats, ...shown } = self;
+  const { id: from, ...shown } = self;
   const toIdentity = to.identity;
-  return { kind: "hello", ...peerVersions(formats), ...shown, from, to: to.id, toIdentity, lane };
+  const versions = { oldest: PEER_VERSION, newest: PEER_VERSION };
+  return { kind: "hello", ...versions, ...shown, from, to: to.id, toIdentity, lane };
 }
 
 /** Returns the negotiated protocol version, or the reason to reject `hello`. */
@@ -60,13 +51,11 @@ export function checkHello(
   self: Self,
   known: KnownPeers,
 ): { readonly version: number } | Refusal {
-  const { oldest, newest } = peerVersions(self.formats);
-  const version = Math.min(newest, hello.newest);
-  if (version < Math.max(oldest, hello.oldest)) {
+  if (PEER_VERSION < hello.oldest || PEER_VERSION > hello.newest) {
     const theirs = `${hello.oldest} to ${hello.newest}`;
     return refused(
       "version",
-      `the connecting member supports versions ${theirs}, but member ${self.id} supports ${oldest} to ${newest}`,
+      `the connecting member supports versions ${theirs}, but member ${self.id} needs ${PEER_VERSION}: run the same release on all members`,
     );
   }
   if (hello.cluster !== self.cluster)
@@ -85,16 +74,10 @@ export function checkHello(
     return refused("member", directoryReplaced(self.id));
   if (known.wasRemoved(hello.from))
     return refused("removed", `member ${hello.from} was removed from the cluster`);
-  const reads = formatOf(hello.newest);
-  if (reads < known.format)
-    return refused(
-      "version",
-      `the connecting member reads formats up to ${reads}, but the cluster writes format ${known.format}: upgrade it to the version that the other members run`,
-    );
   const identity = known.identityOf(hello.from);
   if (hello.identity === "" || (identity !== "" && identity !== hello.identity))
     return refused("identity", directoryReplaced(hello.from));
-  return { version };
+  return { version: PEER_VERSION };
 }
 
 /**

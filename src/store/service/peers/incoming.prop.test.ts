@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../../test/support/properties.ts";
 import { toArray } from "../../../base/bytes.ts";
-import { FORMATS } from "../../../contract/formats.ts";
 import type { Cancel, Clock } from "../../../base/ports/clock.ts";
 import { silentMeter } from "../../../base/ports/meter.ts";
 import type { ByteStream } from "../../../base/ports/network.ts";
@@ -13,7 +12,7 @@ import {
   HANDSHAKE_BYTES_MAX,
   openingCodec,
   PEER_MAGIC,
-  peerVersions,
+  PEER_VERSION,
   type HandshakeReply,
   type PeerOpening,
 } from "./peer-handshake.ts";
@@ -28,9 +27,8 @@ const frozenClock: Clock = {
   after: () => IDLE,
   soon: (fire) => fire(),
 };
-const VERSION = peerVersions(FORMATS).newest;
+const VERSION = PEER_VERSION;
 const COMMON = {
-  formats: FORMATS,
   name: "m",
   cluster: "7",
   peerUrls: ["http://a:1"],

@@ -19,25 +19,15 @@ import {
   type Codec,
 } from "../../../base/codec.ts";
 import type { ClusterMember } from "../../../contract/cluster.ts";
-import type { Formats } from "../../../contract/formats.ts";
+import { STORE_FORMAT } from "../../../contract/formats.ts";
 import type { MemberId, Message } from "../../raft/messages.ts";
 import { memberCodec } from "../../../wire/native/member-commands.ts";
 import { peerCodec } from "./peer-messages.ts";
 
 /** First bytes of a connection between members. */
 export const PEER_MAGIC: Bytes = "\0QUORP1\n" as Bytes;
-/**
- * Converts data formats to peer protocol versions. Version 1 corresponds to the first format that
- * supported clusters.
- */
-export function peerVersions({ oldest, newest }: Formats): Formats {
-  return { oldest: oldest - BEFORE_MEMBERS, newest: newest - BEFORE_MEMBERS };
-}
-/** Returns the newest data format that a member with protocol `version` can read. */
-export function formatOf(version: number): number {
-  return version + BEFORE_MEMBERS;
-}
-const BEFORE_MEMBERS = 1;
+/** The only version of the peer protocol that this release speaks. Version 1 had store format 2. */
+export const PEER_VERSION: number = STORE_FORMAT - 1;
 /** Maximum size of a handshake frame. */
 export const HANDSHAKE_BYTES_MAX: number = 64 << 10;
 

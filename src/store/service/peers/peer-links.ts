@@ -18,7 +18,6 @@ import type { ByteStream, StreamHandler } from "../../../base/ports/network.ts";
 import type { MemberId, Message } from "../../raft/messages.ts";
 import { FrameReader } from "../../../wire/native/framing.ts";
 import {
-  formatOf,
   laneCodec,
   type Lane,
   type MessageLane,
@@ -83,10 +82,10 @@ export class PeerLinks implements Peers, KnownPeers {
   readonly #peers = new Map<MemberId, Peer>();
   /**
    * Members whose removal this process observed. They are tracked here because the replicated state
-   * may lag behind, and the previous data format does not record removals.
+   * may lag behind.
    */
   readonly #removed = new Set<MemberId>();
-  #remembered: AdmissionState = { format: 0, removed: [] };
+  #remembered: AdmissionState = { removed: [] };
   /**
    * Members from the list given at startup. The set is cleared when the replicated list arrives.
    */
@@ -183,9 +182,6 @@ export class PeerLinks implements Peers, KnownPeers {
     return incoming;
   };
 
-  get format(): number {
-    return this.#remembered.format;
-  }
   identityOf(member: MemberId): string {
     return this.#identities.get(member) ?? "";
   }
@@ -275,8 +271,7 @@ export class PeerLinks implements Peers, KnownPeers {
   #welcomed(incoming: IncomingLane, hello: PeerHello, stream: ByteStream): LaneHandler {
     const { from, lane, identity, name, clientUrls } = hello;
     this.#recordIdentity(from, identity);
-    const newest = formatOf(hello.newest);
-    this.#handler?.identified(from, { identity, name, clientUrls, newest });
+    this.#handler?.identified(from, { identity, name, clientUrls });
     if (!this.#peers.has(from)) this.#options.onUnknown?.(from, stream.peer);
     const peer = this.#peers.get(from) ?? this.#add(addressFromHello(hello));
     // Add the URLs from the hello, because the recorded URLs may be stale or missing.

@@ -125,7 +125,7 @@ export function peerCodec(from: MemberId, to: MemberId): Codec<Message> {
     encode: (writer: ByteWriter, message: Message): void => {
       writer.uint(message.term);
       bodyCodec.encode(writer, message);
-      // Format 3 added this optional trailing field. In older formats, the message ends here.
+      // Only some replies have this trailing field.
       if (message.wallMs !== undefined) writer.uint(Math.max(0, Math.round(message.wallMs)));
     },
     decode: (reader: ByteReader): Message => {

@@ -85,7 +85,7 @@ describe("the lanes of tenants", { skip: postgresMissing, timeout: 300_000 }, ()
       await using tx = await fixture.begin();
       await tx.query(`set search_path = cost; set enable_seqscan = off; set enable_bitmapscan = off;
         set jit = off; set plan_cache_mode = force_generic_plan;
-        select stage((select id || current_database() from meta), 'q', '', string_agg('{}', chr(10)), null, 'false',
+        select stage((select id || current_database() || layout from meta), 'q', '', string_agg('{}', chr(10)), null, 'false',
           string_agg(case when n > 5000 then '' else format('["t%s", "i%s", "k"]', n / 4990, n) end, chr(10)))
         from generate_series(1, 8000) n; ${last}`);
       for (const query of queries) {

@@ -97,7 +97,9 @@ console.log((await run.result()).ok);`,
     },
     async check(q, name) {
       await workOnSaga(q, name, async () => (await q.saga(name).get("run"))?.state === "done");
-      const results = { first: "input", items: [2, 4], go: true };
+      // Data format 1 had no fan-outs.
+      const hasItems = (await q.saga(name).get("run"))?.steps.length === 5;
+      const results = { first: "input", ...(hasItems && { items: [2, 4] }), go: true };
       assert.deepEqual(await q.saga(name).result("run"), { ok: true, results });
     },
   },

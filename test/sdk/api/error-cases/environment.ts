@@ -236,7 +236,7 @@ export const environmentErrors = {
       title: "the data directory was written by a newer version",
       outcome: "definite",
       object: /^identity\.json of /,
-      what: /^has format 5, but this version reads formats 2 to 4$/,
+      what: /^has format 6, but this version reads formats 4 to 5$/,
       remedy: /^Run the version that wrote it, or a newer one; nothing here was changed\.$/,
       exit: 3,
       trigger: async (fixture) => {
