@@ -71,7 +71,7 @@ test("[WRK-13] [WRK-14] a step that has failed by lost claims stays failed, and 
   assert.match(told.join(), /^r final: Error: the worker stopped reporting[^,]*,[^,]*,[^,]*$/);
 });
 
-for (const keepFailedMs of [0, undefined])
+for (const keepFailedMs of [2 * HOUR_MS, undefined])
   test(`[WRK-14] one later worker gets a job that has failed by lost claims, with keepFailedMs ${keepFailedMs}`, async () => {
     await using world = await virtual({ strict: true });
     const [jobs, { told, onError }] = [world.q.queue("j", { ...policy, keepFailedMs }), listener()];

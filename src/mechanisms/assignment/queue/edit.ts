@@ -2,7 +2,6 @@
 import type { FoundJob, Jobs } from "./jobs.ts";
 import { freeSlot } from "./key-slots.ts";
 import { jobRecord, type JobRequest, keys } from "./layout.ts";
-import { keepNoticesThroughRetry } from "./notices.ts";
 
 /** An edit that adds up to this many bytes may use the reserve, to help a full store drain. */
 const CORRECTION_BYTES = 1_024;
@@ -22,12 +21,11 @@ export function editJob(
   const { weight = tenant === old.tenant ? old.weight : undefined } = given;
   const ordering = key !== old.key && { key, slots, rate };
   const editedAt = Math.max(jobs.tx.now, (old.editedAt ?? 0) + 1);
-  const { payloadBytes, unreported: _unreported, ...rest } = old;
+  const { payloadBytes, ...rest } = old;
   const job = { ...rest, payload, editedAt, tenant, weight, ...ordering, end: undefined };
   const oldBytes = (jobs.get(keys.job(name))?.value.length ?? 0) + (payloadBytes ?? 0);
   if (jobRecord.encode(job).length - oldBytes <= CORRECTION_BYTES + STAMP_BYTES)
     jobs.tx.useReserve("work");
-  keepNoticesThroughRetry(jobs, name, old, true);
   if (payloadBytes !== undefined) jobs.delete(keys.payload(name));
   jobs.putWithPayload(name, job);
   if (tenant !== old.tenant) jobs.tenants.track(old.tenant, name, "");

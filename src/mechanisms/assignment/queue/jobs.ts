@@ -55,7 +55,7 @@ import {
   triesText,
   workerOf,
 } from "./layout.ts";
-import { addNotice, type FailedJob, leavePayload } from "./notices.ts";
+import { addNotice, type FailedJob } from "./notices.ts";
 import { Tenants } from "./tenants.ts";
 import {
   applyDefaults,
@@ -364,13 +364,6 @@ export class Jobs {
     this.putJob(name, { ...job, payload: undefined, payloadBytes: apart.length });
   }
 
-  /** Gives a small payload a key of its own, and returns its size. */
-  putPayload(name: string, { payload }: Job): number {
-    const value = payloadRecord.encode({ payload });
-    this.put(keys.payload(name), value);
-    return value.length;
-  }
-
   /** Stores a changed record, and returns its size. `job` must not be a result of `withPayload`. */
   putJob(name: string, job: Job): number {
     const value = jobRecord.encode(job);
@@ -657,7 +650,7 @@ export class Jobs {
     const keepMs = is === "done" ? keepResultMs : keepFailedMs;
     const reason = this.isCancelled(name) ? this.cancelReason(name) : undefined;
     if (reason !== undefined) this.delete(keys.cancelled(name));
-    const isShared = is === "failed" && !this.owner && addNotice(this, name, job, tries);
+    if (is === "failed" && !this.owner) addNotice(this, name, job, tries);
     const why = is === "failed" ? tries.error : (reason ?? end.reason);
     if (this.owner === undefined && job.end === undefined)
       this.history.ended(name, job, tries, end.isReplaced ? "replaced" : is, why);
@@ -677,7 +670,7 @@ export class Jobs {
     else {
       const how = { is: end.isReplaced ? "replaced" : is, why, endedAt: this.tx.now } as const;
       const tenant = job.tenant ?? tries.tenant;
-      this.forget(name, { ...job, tenant }, how, is === "cancelled", isShared);
+      this.forget(name, { ...job, tenant }, how, is === "cancelled");
     }
     if (job.key !== undefined && hasSlot) freeSlot(this, name, job.key);
     notifyParent(this, name, job, {
@@ -717,22 +710,14 @@ export class Jobs {
   }
 
   /** Deletes a job's record and related keys. `how` says how it has ended, unless it is done. */
-  forget(
-    name: string,
-    job: Job,
-    how?: HowEnded,
-    cancelsChildren = false,
-    hasNewNotice = false,
-  ): void {
+  forget(name: string, job: Job, how?: HowEnded, cancelsChildren = false): void {
     if (job.end?.is === "failed") {
       this.delete(keys.timed("notice", job.end.until, name));
       countFailed(this, job, -1);
     }
     if (job.isParent === true) detachChildren(this, name, cancelsChildren);
     if (job.hasNotes === true) this.delete(keys.notes(name));
-    const mayHavePayload = job.payloadBytes !== undefined || job.isUnreadable === true;
-    if (!leavePayload(this, name, job, hasNewNotice) && mayHavePayload)
-      this.deletePayload(name, job);
+    if (job.payloadBytes !== undefined || job.isUnreadable === true) this.deletePayload(name, job);
     this.delete(keys.job(name));
     this.tenants.track(job.tenant, name, "");
     if (how === undefined || !storeEnding(this, name, job, how)) this.dropId(name, job.id);

@@ -14,7 +14,7 @@
  *
  * Other keys:
  * - `J<job>`: a large payload. It is kept apart, so that changes to the record do not upload it again.
- * - `N<job>`: how many notices share the payload of a deleted job, if there are several.
+ * - `N<job>`: only in older data. How many notices share the payload of a deleted job, if there are several.
  * - `C<worker>/<job>`: an outcome that waits for another client to apply it. See `hand-over.ts`.
  * - `n`: the last job number assigned.
  * - `nb`: the last job number before the queue was deleted, and until when a deleted queue keeps it.
@@ -82,9 +82,6 @@ export type JobState = keyof typeof STATE_LETTERS;
 export const WAITING_LETTERS: readonly string[] = ["d", "h", "p", "r"];
 /** In a tenant's index: a delayed job that already counts against the tenant's caps. See `alone.ts`. */
 export const RESERVED = "D";
-
-/** A job lists this many notices in `unreported`. A deadline must be able to change all of them. */
-export const UNREPORTED_MAX = 8;
 
 /** The entries whose keys begin with an instant, in the order in which `ripen` visits them. */
 export const TIMED_KINDS = [
@@ -189,8 +186,6 @@ export interface Job {
   readonly editedAt?: number | undefined;
   /** How often `retry` has requeued the job, and so reset its attempts. */
   readonly resets?: number | undefined;
-  /** The instants of earlier notices that have no copy of the payload. See `notices.ts`. */
-  readonly unreported?: readonly number[] | undefined;
   /** The end of the delay that it was added with. */
   readonly dueAt?: number | undefined;
   readonly plannedAt?: number | undefined;
@@ -332,7 +327,6 @@ const jobFields: is.FieldsOf<Omit<Job, "isUnreadable">> = {
   addedAt: is.instantMs,
   editedAt: is.optional(is.number),
   resets: is.optional(is.count),
-  unreported: is.optional(is.list(is.instantMs, UNREPORTED_MAX)),
   dueAt: is.optional(is.number),
   demotedAt: is.optional(is.instantMs),
   parent: is.optional(is.shape({ ...refFields, index: is.count })),

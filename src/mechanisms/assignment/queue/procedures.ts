@@ -81,7 +81,7 @@ import * as is from "../../kit/schema.ts";
 import { readJson } from "../../kit/record.ts";
 import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { deleteNotice, dropLatestNotice, keepNotice, keepNoticesThroughRetry } from "./notices.ts";
+import { deleteNotice, keepNotice } from "./notices.ts";
 import { ACTIONS, etagOf, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
 import {
@@ -598,8 +598,6 @@ function deleteEnded(jobs: Jobs, name: string, state: Ended | undefined): QueueR
     return { is: "none", exists: found !== undefined };
   if (phaseOf(jobs, found) === "setAside") return cancel(jobs, name, "it had failed");
   jobs.removeEntry(found);
-  // Only `cancelAll` gives a state. It is the remedy for a full store, so it must free all payloads.
-  if (state !== undefined) dropLatestNotice(jobs, name, found.job);
   jobs.forget(name, found.job, failureOf(found.job, found.tries));
   return { is: "ok" };
 }
@@ -673,8 +671,7 @@ function retry(jobs: Jobs, name: string, edit?: JobRequest, childrenFirst = fals
   jobs.removeEntry(found);
   if (edit !== undefined) Object.assign(job, editJob(jobs, found, edit).job);
   else {
-    const unreported = keepNoticesThroughRetry(jobs, name, found.job, false);
-    Object.assign(job, { unreported, resets: (job.resets ?? 0) + 1 });
+    Object.assign(job, { resets: (job.resets ?? 0) + 1 });
     jobs.putJob(name, job);
   }
   const tries = { count: 0, history, wasClaimed, tenant: job.tenant, dueAt: jobs.tx.now };

@@ -6,7 +6,7 @@ import { virtual } from "../../../../src/testing/index.ts";
 import { fill, withSmallStore } from "../../../store/capacity/small-store.ts";
 import { HOUR_MS } from "./fixture.ts";
 
-test("[HIS-62] a listener gets the payload that failed, and the handler gets the new one", async () => {
+test("[HIS-62] only the handler gets the new payload, and not the listener", async () => {
   await using world = await virtual({ strict: true });
   const hooks = world.q.outbox<string>("hooks");
   await hooks.publish("old", { id: "a" });
@@ -17,7 +17,7 @@ test("[HIS-62] a listener gets the payload that failed, and the handler gets the
     onError: (_, { payload }) => void seen.push(`failed ${payload}`),
   });
   await world.clock.advance(1_000);
-  assert.deepEqual(seen.toSorted(), ["failed old", "sent new"]);
+  assert.deepEqual(seen, ["sent new"]);
 });
 
 for (const way of ["an edit", "a replacement", "a new job with its id", "a new queue"])
@@ -95,17 +95,6 @@ test("[HIS-63] a full store corrects all its failed jobs, although no listener h
     for (const { id } of claimed)
       assert.deepEqual(await jobs.retry(id, { payload: "y".repeat(10_000) }), { ok: true });
   }));
-
-test("[HIS-62] a listener does not get the new payload as the one that failed", async () => {
-  await using world = await virtual();
-  const [jobs, told] = [world.q.queue("jobs"), [] as unknown[]];
-  await jobs.add("x".repeat(400_000));
-  await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "no", { final: true });
-  await jobs.retry("#1", { payload: "new" });
-  jobs.work(() => {}, { onError: (_, { payload }) => told.push(payload) });
-  await world.clock.advance(100);
-  assert.deepEqual(told, []);
-});
 
 test("[HIS-64] a mask gets its stored value back, unless its place may have changed", () => {
   const stored = [

@@ -43,23 +43,20 @@ test("[WRK-8] a refused message of an outbox keeps its place for more than an ho
   assert.deepEqual(sent, [-1, 1]);
 });
 
-test("[QUE-24] [QUE-73] retryAll runs only the latest replacement, and a listener gets each failure", async () => {
+test("[QUE-24] [QUE-73] retryAll runs only the latest replacement", async () => {
   await using world = await virtual();
   const jobs = world.q.queue("j", { retry: { attempts: 1 } });
-  const [failed, told, ran] = [[] as unknown[], [] as unknown[], [] as unknown[]];
+  const ran: unknown[] = [];
   for (const version of [1, 2, 3]) {
     await jobs.add(version, { id: "x", replace: true });
-    for (const { claimId, effectKey } of (await jobs.claim()).jobs) {
-      failed.push([version, effectKey]);
-      await jobs.fail(claimId, "down");
-    }
+    for (const { claimId } of (await jobs.claim()).jobs) await jobs.fail(claimId, "down");
   }
   await jobs.retryAll();
   jobs.work(({ payload }) => void ran.push(payload), {
-    onError: (_, { payload, effectKey }) => told.push([payload, effectKey]),
+    onError: () => {},
   });
   await world.clock.advance(100);
-  assert.deepEqual([ran, told, await jobs.retryAll()], [[3], failed, 0]);
+  assert.deepEqual([ran, await jobs.retryAll()], [[3], 0]);
 });
 
 test("[WRK-8] a refused job that has lost claims does not drain its worker again and again", async () => {
@@ -100,20 +97,6 @@ test("[WRK-14] another worker gets a failure whose listener had not finished", a
   jobs.work(() => {}, { onError: (_, { id }) => told.push(id) });
   await world.clock.advance(120_000);
   assert.deepEqual(told, ["#1"]);
-});
-
-test("[WRK-14] a listener gets the failures of jobs that are retried and done before it starts", async () => {
-  await using world = await virtual();
-  const [jobs, told] = [world.q.queue("j"), [] as unknown[]];
-  const payloads = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12];
-  for (const payload of payloads) {
-    await jobs.add(payload);
-    await jobs.fail((await jobs.claim()).jobs[0]?.claimId ?? "", "no", { final: true });
-  }
-  await jobs.retryAll();
-  jobs.work(() => {}, { concurrency: 12, onError: (_, { payload }) => told.push(payload) });
-  await world.clock.advance(1_000);
-  assert.deepEqual(told, payloads);
 });
 
 test("[WRK-5] a handler that gives up a lost claim with its library's error loses no attempt", async () => {

@@ -36,11 +36,10 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string, isRevi
   const shared = [...values].flatMap(([part, value]) =>
     part.startsWith("!") && value.startsWith('{"payloadBytes":') ? part.slice(10) : [],
   );
-  for (const name of shared) assert.ok(has(`J${name}`), `the notice of ${name} has no payload`);
-  for (const name of new Set(shared))
+  for (const name of new Set(shared.filter((each) => !jobs.has(each) && has(`J${each}`))))
     assert.equal(
       shared.filter((each) => each === name).length,
-      has(`j${name}`) ? 1 : Number(values.get(`N${name}`) ?? 1),
+      Number(values.get(`N${name}`) ?? 1),
       `the notices that share the payload of ${name}`,
     );
   const add = (map: Map<string, number>, name: string, by: number): void =>

@@ -54,58 +54,6 @@ async function failOnce(jobs: ReturnType<Virtual["q"]["queue"]>): Promise<void> 
   await jobs.fail(claim?.claimId ?? "", new JobError("no", { retry: false }));
 }
 
-for (const keepFailedMs of [0, HOUR_MS, 48 * HOUR_MS])
-  for (const hasListener of [true, false])
-    test(`[QUE-128] a failure keeps a large payload without a copy, with keepFailedMs of ${keepFailedMs} and ${hasListener ? "a later" : "no"} listener`, async () => {
-      await using world = await virtual({ strict: true });
-      const jobs = world.q.queue("q", { keepFailedMs });
-      await jobs.add(LARGE);
-      const [before, seen] = [await copies(world), [] as unknown[]];
-      await failOnce(jobs);
-      await world.clock.advance(2 * HOUR_MS);
-      assert.deepEqual(await copies(world), before);
-      await checkQueue(world.q, "q");
-      const onError = (_: unknown, { payload }: { payload: unknown }) => void seen.push(payload);
-      const stop = new AbortController();
-      if (hasListener) jobs.work(() => {}, { onError, signal: stop.signal });
-      await world.clock.advance(1_000);
-      assert.deepEqual(seen, hasListener ? [LARGE] : []);
-      stop.abort();
-      await world.clock.advance(keepFailedMs + (hasListener ? 0 : 24 * HOUR_MS));
-      assert.deepEqual(await copies(world), []);
-    });
-
-for (const way of ["retry", "edit", "replace", "deleteJob"])
-  test(`[QUE-128] a later listener gets the large payloads that failed before and after ${way}`, async () => {
-    await using world = await virtual({ strict: true });
-    const jobs = world.q.queue("q", { keepFailedMs: HOUR_MS });
-    const second = way === "retry" ? LARGE : `${LARGE}!`;
-    await jobs.add(LARGE, { id: "a" });
-    await failOnce(jobs);
-    if (way === "deleteJob") await jobs.deleteJob("a");
-    if (way === "retry" || way === "edit")
-      await jobs.retry("a", way === "edit" ? { payload: second } : {});
-    else await jobs.add(second, { id: "a", replace: way === "replace" });
-    await world.clock.advance(1_000);
-    await failOnce(jobs);
-    await world.clock.advance(2 * HOUR_MS);
-    await checkQueue(world.q, "q");
-    const seen: unknown[] = [];
-    jobs.work(() => {}, { onError: (_, { payload }) => void seen.push(payload) });
-    await world.clock.advance(1_000);
-    assert.deepEqual(seen, [LARGE, second]);
-    assert.deepEqual(await copies(world), []);
-  });
-
-test("[QUE-128] the deletion of a queue deletes a payload that only a failure keeps", async () => {
-  await using world = await virtual({ strict: true });
-  const jobs = world.q.queue("q", { keepFailedMs: HOUR_MS });
-  await jobs.add(LARGE);
-  await failOnce(jobs);
-  await jobs.delete();
-  assert.deepEqual(await copies(world), []);
-});
-
 /** Fills the store with jobs that fail for good, and starts their worker. */
 async function failAll({ connect }: SmallStore, bytes: number) {
   const jobs = (await connect()).q.queue("q", { keepFailedMs: HOUR_MS, retry: { attempts: 1 } });
@@ -120,57 +68,6 @@ test("[QUE-128] the failures of large payloads fit into the reserve of a full st
     const counts = await failAll(store, 20_000);
     await store.clock.sleep(20_000);
     assert.equal(counts.told, counts.added);
-  }));
-
-for (const payload of ["small", LARGE])
-  for (const keepFailedMs of [HOUR_MS, 48 * HOUR_MS])
-    for (const [failures, end] of [
-      [1, "complete"],
-      [3, "complete"],
-      [3, "fail"],
-      [8, "complete"],
-    ] as const)
-      test(`[WRK-14] a listener gets ${failures} failures with ${payload.length} bytes after retries in a full store and a last ${end}, with keepFailedMs of ${keepFailedMs}`, () =>
-        withSmallStore(1_000_000, async ({ connect, clock }) => {
-          const { q } = await connect();
-          const [jobs, filler] = [q.queue("q", { keepFailedMs }), q.queue("filler")];
-          // A long retention needs a registered worker. This one dies, and so takes no failure.
-          const other = await connect();
-          if (keepFailedMs > HOUR_MS) other.q.queue("q", { keepFailedMs }).work(() => {});
-          await clock.sleep(100);
-          other.kill();
-          const { id } = await jobs.add(payload);
-          await fill(() => filler.add("x".repeat(5_000)), 1);
-          for (let n = 0; n < failures; n++) {
-            await failOnce(jobs);
-            assert.deepEqual(await jobs.retry(id), { ok: true });
-            await clock.sleep(10);
-          }
-          if (end === "fail") await failOnce(jobs);
-          else await jobs.complete((await jobs.claim()).jobs[0]?.claimId ?? "");
-          await filler.delete();
-          await clock.sleep(2 * HOUR_MS);
-          await checkQueue(q, "q");
-          const seen: unknown[] = [];
-          jobs.work(() => {}, { onError: (_, job) => void seen.push(job.payload === payload) });
-          await clock.sleep(10_000);
-          assert.deepEqual(seen, Array(failures + Number(end === "fail")).fill(true));
-          await checkQueue(q, "q");
-        }));
-
-test("[WRK-14] in a full store, a worker gets the failures of retried jobs that it has completed first", () =>
-  withSmallStore(1_000_000, async ({ connect, clock }) => {
-    const { q } = await connect();
-    const [jobs, seen] = [q.queue("q"), [] as boolean[]];
-    for (let n = 0; n < 12; n++) await jobs.add(LARGE);
-    await fill(() => q.queue("filler").add("x".repeat(5_000)), 1);
-    for (let n = 0; n < 12; n++) await failOnce(jobs);
-    assert.equal(await jobs.retryAll(), 12);
-    const onError = (_: unknown, { payload }: { payload: unknown }) =>
-      void seen.push(payload === LARGE);
-    jobs.work(() => {}, { concurrency: 12, onError });
-    await clock.sleep(10_000);
-    assert.deepEqual(seen, Array(12).fill(true));
   }));
 
 for (const [retries, end] of [
@@ -196,53 +93,6 @@ for (const [retries, end] of [
       const refilled = await fill(() => q.queue("other").add(payload), 1);
       assert.ok(refilled.length >= length - 2, `${refilled.length} of ${length} fit again`);
     }));
-
-test("[WRK-14] in a full store, the end of a job needs no room for its unreported failures", () =>
-  withSmallStore(1_000_000, async ({ connect, clock, usedBytes }) => {
-    const [{ q }, other] = [await connect(), await connect()];
-    other.q.queue("q").work(() => {});
-    await clock.sleep(100);
-    other.kill();
-    const jobs = q.queue("q");
-    await jobs.add("x".repeat(900));
-    await fill(() => q.queue("filler").add("x".repeat(5_000)), 1);
-    for (let n = 0; n < 8; n++) {
-      await failOnce(jobs);
-      await jobs.retryAll();
-      await clock.sleep(10);
-    }
-    const [claim] = (await jobs.claim()).jobs;
-    const before = await usedBytes();
-    await jobs.complete(claim?.claimId ?? "");
-    const after = await usedBytes();
-    assert.ok(after <= before, `${before} bytes have grown to ${after}`);
-  }));
-
-test("[WRK-14] an edit copies a payload for its unreported failures only while there is room", () =>
-  withSmallStore(1_000_000, async ({ connect, clock }) => {
-    const { q } = await connect();
-    const [jobs, some] = [q.queue("q"), q.queue("some")];
-    const { id } = await jobs.add("x".repeat(40_000));
-    await some.add("x".repeat(100_000));
-    await fill(() => q.queue("filler").add("x".repeat(5_000)), 1);
-    for (let n = 0; n < 8; n++) {
-      if (n > 0) await jobs.retry(id);
-      await failOnce(jobs);
-      await clock.sleep(10);
-    }
-    await some.delete();
-    await clock.sleep(1_000);
-    assert.deepEqual(await jobs.retry(id, { payload: "y".repeat(40_000) }), { ok: true });
-  }));
-
-test("[WRK-14] on a full store, a worker confirms failures at once to make room for more", () =>
-  withSmallStore(500_000, async (store) => {
-    const counts = await failAll(store, 1_000);
-    await store.clock.sleep(20_000);
-    const early = counts.told;
-    await store.clock.sleep(100_000);
-    assert.ok(early > 0 && early === counts.told, `${early} of ${counts.told} came early`);
-  }));
 
 for (const [bytes, logs, state] of [
   [1_800_000, false, "done"],
@@ -295,16 +145,5 @@ test("[QUE-128] a job with a damaged payload is set aside until that is repaired
   assert.ok((await jobs.retry("a")).ok);
   await world.clock.advance(1_000);
   assert.deepEqual(seen, ["next", LARGE]);
-  await checkQueue(world.q, "q");
-});
-
-test("[QUE-128] the deletion of all failed jobs frees the payloads that their unreported failures share", async () => {
-  await using world = await virtual({ strict: true });
-  const jobs = world.q.queue<string>("q", { keepFailedMs: HOUR_MS });
-  await jobs.add(LARGE);
-  const [claim] = (await jobs.claim()).jobs;
-  await jobs.fail(claim?.claimId ?? "", "no", { final: true });
-  assert.equal(await jobs.cancelAll("failed"), 1);
-  assert.deepEqual(await copies(world), []);
   await checkQueue(world.q, "q");
 });

@@ -61,6 +61,8 @@ export interface Entry {
 
 export class Ledger {
   readonly world: World;
+  /** The ids of the jobs whose final failure a logger has had. */
+  readonly logged = new Set<unknown>();
   /** The options in force, and when their limits last changed. */
   options: Options;
   changedAt = -Infinity;

@@ -156,13 +156,17 @@ export async function checkEnds(ledger: Ledger, view: View): Promise<void> {
     ledger.world.check("accepted-work-ends", !ledger.isOpen(job), () => `job ${job.n} never ran`);
     checkNext(ledger, job);
     // Only a deletion takes a failure away from the listener. A retry does not.
-    const isOwed = job.wasSeenFailed && job.namedBy.size === 0 && job.spec.padBytes === undefined;
+    const isOwed = job.wasSeenFailed && job.namedBy.size === 0;
     if (info?.state !== "failed" && isOwed !== true) continue;
-    // Guide: "If a job of over 300 kB is no longer kept, its failure is logged instead."
-    if (job.spec.padBytes !== undefined && ledger.options.keepFailedMs !== undefined) continue;
+    // Guide: "If the job is gone or corrected by then, the logger gets the failure instead."
+    const mayBeGone = job.wasRetried === true || ledger.options.keepFailedMs !== undefined;
+    const wasLogged = (): boolean => mayBeGone && ledger.logged.has(job.spec.id ?? job.number);
     // Guide: "That can take two minutes, or `claimMs` and 30 s if that is longer."
     const withinMs = Math.max(90_000, ledger.options.claimMs ?? 0) + 30_000;
-    const isReported = await ledger.world.until(() => job.wasReported === true, withinMs);
+    const isReported = await ledger.world.until(
+      () => job.wasReported === true || wasLogged(),
+      withinMs,
+    );
     ledger.world.check("failure-is-reported", isReported, () => `job ${job.n}`);
   }
 }

@@ -1,4 +1,5 @@
 /** The swarm's worker loops with their handlers and faults, and its claims by id. */
+import type { CommitmentLayer } from "../../../../../src/contract/layer.ts";
 import {
   JobError,
   type QueueDefinition,
@@ -68,6 +69,10 @@ export class Workers {
     this.#workers.push(worker);
     const onError = (_: unknown, job: RunningJob<Payload>, { isFinal }: { isFinal: boolean }) =>
       void (ledger.of(job.payload).wasReported ||= isFinal);
+    const logger: CommitmentLayer["logger"] = {
+      warn: (_, entry) => void (entry?.fields["isFinal"] && ledger.logged.add(entry.fields["id"])),
+    };
+    Object.assign(process.q.commitment, { logger });
     const options = { concurrency, drainMs, signal: stop.signal, onError };
     const queue = process.q.queue(this.#definition);
     const handle = (job: RunningJob<Payload>): Promise<number> => this.#handle(worker, job);
