@@ -1,5 +1,6 @@
 /** Changes what a connection sends or receives, to inject a fault or a bug. */
 import { fail } from "../../src/base/errors.ts";
+import { ConnectionState } from "../../src/contract/connection-state.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 
@@ -20,7 +21,7 @@ export function wrapped({ commitment }: OnCommitment, wrap: Wrap = () => ({})): 
     close: () => inner.close(),
     ...wrap(inner),
   };
-  return { commitment: { ...commitment, keyspace } };
+  return { commitment: { ...commitment, keyspace, state: new ConnectionState() } };
 }
 
 export function lostReply(): Error {

@@ -124,10 +124,16 @@ test("[DCM-4] 1,000 concurrent appends to 100 documents take one request, and 10
   await world.clock.advance(100);
   requests = 0;
   await world.clock.advance(30_000);
+  assert.equal(requests, 0);
+  const revision = async (): Promise<number> =>
+    (await world.q.commitment.keyspace.call({ kind: "status" })).revision;
+  const before = await revision();
   await Promise.all(all.flatMap((each) => Array.from({ length: 10 }, () => each.append(A))));
   for (const { value } of await Promise.all(changes))
     assert.deepEqual(value, { kind: "updates", position: 10, updates: Array(10).fill(A) });
-  assert.equal(requests, 1);
+  // Each document hands one step to the send queue, which merges them.
+  assert.equal(requests, 100);
+  assert.equal(await revision(), before + 1);
 });
 
 test("[DCM-5] a load is consistent although a compaction comes between its reads, and the history goes", async () => {
