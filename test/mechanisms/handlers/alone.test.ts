@@ -90,7 +90,7 @@ test("[WRK-5] a job that waits to run alone holds back only one worker", async (
 });
 
 for (const first of ["suspect", "other"])
-  test(`[WRK-5] a worker goes on after a minute if the ${first} job hangs`, async () => {
+  test(`[WRK-5] a worker goes on after five minutes if the ${first} job hangs`, async () => {
     await using world = await virtual();
     const [jobs, started] = [world.q.queue<string>("j", { claimMs: 600_000 }), [] as string[]];
     await jobs.add("suspect");
@@ -98,7 +98,7 @@ for (const first of ["suspect", "other"])
     await jobs.add("other", { priority: first === "other" ? 1 : 0 });
     await jobs.add("healthy");
     jobs.work(({ payload }) => started.push(payload) === 1 && never, { concurrency: 2 });
-    await world.clock.advance(59_000);
+    await world.clock.advance(299_000);
     assert.deepEqual(started, [first]);
     await world.clock.advance(32_000);
     assert.deepEqual(started.toSorted(), ["healthy", "other", "suspect"]);
@@ -126,6 +126,26 @@ test("[WRK-5] a job that kills its process slowly fails, and a long job beside i
   assert.deepEqual(states, ["done", "failed"]);
 });
 
+test("[WRK-31] a job that kills its process only after its time alone fails in the end", async () => {
+  await using world = await virtual();
+  const policy = { retry: { attempts: 1 } };
+  const jobs = world.q.queue<string>("j", policy);
+  for (const id of ["culprit", "hangs"]) await jobs.add(id, { id });
+  const start = async (): Promise<void> => {
+    const process = await world.another("worker");
+    const handle = async ({ payload }: { readonly payload: string }): Promise<void> => {
+      await (payload === "culprit" ? world.clock.sleep(400_000) : never);
+      process.kill();
+      await start();
+    };
+    process.q.queue<string>("j", policy).work(handle, { concurrency: 2, drainMs: 0, onError });
+  };
+  await start();
+  await world.clock.advance(2 * 3_600_000);
+  const { state, lostClaims = Infinity } = (await jobs.get("culprit")) ?? {};
+  assert.ok(state === "failed" && lostClaims <= 9, `${state} after ${lostClaims} lost claims`);
+});
+
 test("[WRK-5] a job that kills its process fails soon, although earlier jobs hang", async () => {
   await using world = await virtual();
   const policy = { retry: { attempts: 1 } };
@@ -141,7 +161,7 @@ test("[WRK-5] a job that kills its process fails soon, although earlier jobs han
     process.q.queue<string>("j", policy).work(handle, { concurrency: 3, drainMs: 0, onError });
   };
   await start();
-  await world.clock.advance(600_000);
+  await world.clock.advance(1_800_000);
   const { failed, running } = await jobs.explain();
   assert.deepEqual([(await jobs.get("culprit"))?.state, failed, running], ["failed", 1, 2]);
 });

@@ -404,16 +404,20 @@ export interface Tries {
   readonly tenant?: string | undefined;
 }
 
-const ALONE_MS_MIN = 60_000;
-export const ALONE_MS_MAX: number = 64 * ALONE_MS_MIN;
-
 /**
- * Returns how long a job must run alone, or undefined if it is not suspected of crashing its workers.
- * The time is limited because a handler may hang. It doubles, because a job may crash slowly.
+ * How long a job runs alone, and how long it waits for each other handler. A handler may hang, and
+ * must not block its worker for ever.
  */
-export function aloneMsOf({ lost = 0, cleared = 0 }: Tries): number | undefined {
-  const doublings = lost - cleared - LOST_BEFORE_ALONE;
-  return doublings < 0 ? undefined : Math.min(ALONE_MS_MIN * 2 ** doublings, ALONE_MS_MAX);
+export const ALONE_MS = 300_000;
+
+/** Returns how many claims a job has lost since an attempt last failed while it ran alone. */
+export function suspectLossesOf({ lost = 0, cleared = 0 }: Tries): number {
+  return lost - cleared;
+}
+
+/** Returns how long a job must run alone, or undefined if it is not suspected of crashing its workers. */
+export function aloneMsOf(tries: Tries): number | undefined {
+  return suspectLossesOf(tries) < LOST_BEFORE_ALONE ? undefined : ALONE_MS;
 }
 
 export function triesText(tries: Tries): Bytes {

@@ -20,8 +20,9 @@ import * as is from "../../kit/schema.ts";
 import { refundRates } from "./key-slots.ts";
 import {
   addFields,
-  ALONE_MS_MAX,
+  ALONE_MS,
   aloneMsOf,
+  suspectLossesOf,
   jitterOf,
   type Job,
   jobNumber,
@@ -51,8 +52,10 @@ export type Change =
 
 /** A transaction on etcd has room for this many added jobs, beside the end of one job. */
 export const CHANGES_MAX = 8;
-/** After a job loses this many claims while it runs alone, each further attempt is delayed. */
-const LOST_ALONE_BEFORE_PAUSE = 3;
+/** From this lost claim on, the next attempt of a job that was alone is delayed. */
+const LOST_BEFORE_PAUSE = 5;
+/** A job that kills its process only after `ALONE_MS` may never be alone then. This lost claim fails it anyway. */
+const LOST_BESIDE_OTHERS_MAX = 9;
 const REFUSED_BACKOFF_MS = 60_000;
 
 const changeSchema = is.variants<Change, "do">(
@@ -291,31 +294,24 @@ export function loseClaim(
   const lost = (before.lost ?? 0) + 1;
   const ended = withEnded(jobs, withoutRefusal(jobs, name, before), by, LOST_ERROR);
   const tries = { ...ended, lost, dueAt: jobs.tx.now };
-  const pauseMs = pauseAfterLoss(jobs, before, claims);
-  const retryAt = pauseMs && jobs.tx.now + pauseMs;
-  endAttempt(jobs, name, job, tries, isCulprit(job, tries, claims), retryAt);
+  const retryAt = pausesAfterLoss(jobs, before, claims) ? jobs.tx.now + ALONE_MS : undefined;
+  endAttempt(jobs, name, job, tries, isCulprit(job, before, claims), retryAt);
 }
 
-/** Returns the delay after a lost claim. Without it, each restarted worker would claim this job first. */
-function pauseAfterLoss({ tx, owner }: Jobs, before: Tries, claims: number): number | undefined {
-  const { lost = 0, startedAt = tx.now } = before;
+/** Reports whether a job is delayed after a lost claim. Otherwise each restarted worker claims it first. */
+function pausesAfterLoss({ tx, owner }: Jobs, before: Tries, claims: number): boolean {
+  if (aloneMsOf(before) === undefined) return false;
   // Without a delay, a job with many attempts would crash every restarted worker.
-  if (claims === 1)
-    return owner ? undefined : aloneMsOf({ ...before, lost: lost + 1 - LOST_ALONE_BEFORE_PAUSE });
-  // Delay a job that hung, so that the other jobs with lost claims can run alone.
-  const aloneMs = aloneMsOf(before) ?? Infinity;
-  return tx.now - startedAt >= aloneMs ? aloneMs : undefined;
+  if (claims === 1) return owner === undefined && suspectLossesOf(before) + 1 >= LOST_BEFORE_PAUSE;
+  // A worker runs one suspect job at a time. This one has hung, so delay it and let the next one try.
+  return tx.now - (before.startedAt ?? tx.now) >= ALONE_MS;
 }
 
-/**
- * Reports whether a lost claim fails the job. The job must have lost too many claims. It must also
- * have run alone, unless its time to run alone has reached `ALONE_MS_MAX`.
- */
-function isCulprit({ retry: [attempts = 1] }: Job, tries: Tries, claims: number): boolean {
-  const { lost = 0 } = tries;
-  const aloneMs = aloneMsOf({ ...tries, lost: lost - 1 });
-  const wasAlone = aloneMs !== undefined && claims === 1;
-  return hasLostTooMany(lost, attempts) && (wasAlone || aloneMs === ALONE_MS_MAX);
+/** Reports whether a lost claim fails the job. Beside other jobs, one of those may be the cause. */
+function isCulprit({ retry: [attempts = 1] }: Job, before: Tries, claims: number): boolean {
+  if (!hasLostTooMany((before.lost ?? 0) + 1, attempts)) return false;
+  const wasAlone = aloneMsOf(before) !== undefined && claims === 1;
+  return wasAlone || suspectLossesOf(before) + 1 >= LOST_BESIDE_OTHERS_MAX;
 }
 
 /** A report has all lines of its attempt. With `appends`, it has only the new ones. */

@@ -14,8 +14,8 @@ import { checkCounts } from "../../../swarm/counts.ts";
 export const UNFINISHED = ["ready", "delayed", "parked", "blocked", "running"] as const;
 /** Guide: "If that worker does not answer within a second, the others are woken." */
 export const WAKE_MS = 1_500;
-/** Guide: running alone ends after "about an hour" at most, and so does the wait for it. */
-const HANG_MS = 3 * 3_600_000;
+/** Guide: running alone ends after "five minutes", and so does the wait for it. */
+const HANG_MS = 3_600_000;
 const READS_MAX = 100;
 
 /** Reads the views between two steps, and checks them. */
