@@ -15,3 +15,7 @@ test("[HTB-22] the edge's SHA-256 equals Node's, at every length of padding", ()
     assert.equal(edge, node, bytes.toString("hex"));
   }
 });
+test("[HTB-22] the edge hashes texts and bytes to the same hexadecimal as Node", () => {
+  for (const input of ["", "key", "schlüssel 🔑", randomBytes(100)])
+    assert.equal(onEdge.hex(input), onNode.hex(input));
+});

@@ -5,7 +5,7 @@
  * Source: FIPS 180-4, sections 4.2.2, 5.1.1, 5.3.3 and 6.2.
  */
 import { ByteWriter } from "../base/codec.ts";
-import type { Sha256 } from "../base/ports/digest.ts";
+import type { Digest, Sha256 } from "../base/ports/digest.ts";
 
 const BLOCK_BYTES = 64;
 
@@ -15,10 +15,18 @@ const fraction = (root: number): number => (root % 1) * 2 ** 32;
 const INITIAL = Uint32Array.from(PRIMES.slice(0, 8), (prime) => fraction(Math.sqrt(prime)));
 const ROUNDS = Uint32Array.from(PRIMES, (prime) => fraction(Math.cbrt(prime)));
 
-export const hostSha256: Sha256 = () => {
+export const hostSha256: Sha256 = Object.assign(start, { hex });
+
+function start(): Digest {
   const input = new ByteWriter();
   return { add: (bytes) => input.array(bytes), take: () => hash(input) };
-};
+}
+
+function hex(input: string | Uint8Array): string {
+  const digest = start();
+  digest.add(typeof input === "string" ? new TextEncoder().encode(input) : input);
+  return Array.from(digest.take(), (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
 
 function hash(input: ByteWriter): Uint8Array {
   const bits = input.length * 8;
@@ -34,10 +42,10 @@ function hash(input: ByteWriter): Uint8Array {
   return output.take();
 }
 
-function schedule(blocks: DataView, start: number): Uint32Array {
+function schedule(blocks: DataView, offset: number): Uint32Array {
   const words = new Uint32Array(64);
   const word = (at: number): number => words[at] as number;
-  for (let t = 0; t < 16; t++) words[t] = blocks.getUint32(start + 4 * t);
+  for (let t = 0; t < 16; t++) words[t] = blocks.getUint32(offset + 4 * t);
   for (let t = 16; t < 64; t++) {
     const [x, y] = [word(t - 15), word(t - 2)];
     const sigma0 = rotate(x, 7) ^ rotate(x, 18) ^ (x >>> 3);

@@ -1,11 +1,17 @@
 /** Node's SHA-256. */
-import { createHash } from "node:crypto";
-import type { Sha256 } from "../base/ports/digest.ts";
+import { createHash, hash } from "node:crypto";
+import type { Digest, Sha256 } from "../base/ports/digest.ts";
 
-export const hostSha256: Sha256 = () => {
-  const hash = createHash("sha256");
+export const hostSha256: Sha256 = Object.assign(start, { hex });
+
+function start(): Digest {
+  const state = createHash("sha256");
   return {
-    add: (bytes) => void hash.update(bytes),
-    take: () => hash.digest(),
+    add: (bytes) => void state.update(bytes),
+    take: () => state.digest(),
   };
-};
+}
+
+function hex(input: string | Uint8Array): string {
+  return hash("sha256", input);
+}

@@ -65,7 +65,7 @@ export async function runOnce(
       // The call had no effect, so release the key. If the release fails, a retry gets an
       // indefinite error, which is safe.
       if (QuorateError.is(error) && error.outcome === "definite")
-        await sendStep(keys, release, 0, undefined).catch(() => {});
+        await sendStep(keys.urgent, release, 0).catch(() => {});
       throw error;
     });
   };

@@ -9,32 +9,12 @@ import { counter } from "../../src/mechanisms/aggregation/counter/counter.ts";
 import { queue } from "../../src/mechanisms/assignment/queue/queue.ts";
 import { openSession } from "../../src/mechanisms/membership/session/session.ts";
 import { once } from "../../src/mechanisms/suppression/once/once.ts";
-import { JobError } from "../../src/sdk/index.ts";
 import { type Virtual, virtual } from "../../src/testing/index.ts";
 import { memoryStorage } from "../support/memory-storage.ts";
 import { leaveWaiting } from "../support/shorthands.ts";
-import { wrapped } from "../support/wrapped.ts";
 
 const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
 const WORK_MS = 90_000;
-
-/** Returns a connection that is silent for `silentMs`, from its request number `diesAt` on. */
-function dying(
-  { q, clock }: Pick<Virtual, "clock"> & { readonly q: OnCommitment },
-  roundTripMs: number,
-  diesAt: number,
-  silentMs: number,
-) {
-  let [count, silentUntil] = [0, 0];
-  const send = async (): Promise<void> => {
-    if (++count === diesAt) silentUntil = clock.elapsedMs + silentMs;
-    await clock.sleep(Math.max(roundTripMs, silentUntil - clock.elapsedMs));
-  };
-  return wrapped(q, (inner) => ({
-    run: (...all) => send().then(() => inner.run(...all)),
-    call: (...all) => send().then(() => inner.call(...all)),
-  }));
-}
 
 async function holdSession({ commitment }: OnCommitment): Promise<AbortSignal> {
   const { keyspace, clock, entropy } = commitment;
@@ -47,50 +27,6 @@ function holdKey(on: OnCommitment, { clock }: Virtual, key = "k", claimMs?: numb
     leaveWaiting(keys.run(key, ({ signal }) => (resolve(signal), clock.sleep(WORK_MS))));
   });
 }
-
-for (const [title, hold] of [
-  ["[SES-1] a session", holdSession],
-  ["[ONC-21] a claim of once", holdKey],
-] as const)
-  for (const diesAt of [2, 5])
-    test(`${title} at 400 ms outlasts a reconnect at request ${diesAt}`, async () => {
-      await using world = await virtual();
-      const signal = await world.clock.runUntil(hold(dying(world, 400, diesAt, 7_000), world));
-      await world.clock.advance(40_000);
-      assert.equal(signal.aborted, false);
-    });
-
-for (const [roundTripMs, claimMs, lastsMs] of [
-  [50, undefined, 10_000],
-  [2_000, 10_000, 10_000],
-  [2_000, undefined, 20_000],
-] as const)
-  test(`[ONC-21] at ${roundTripMs} ms and with claimMs ${claimMs}, a renewal lasts ${lastsMs} ms`, async () => {
-    await using world = await virtual();
-    const [{ q, clock }, on] = [world, dying(world, roundTripMs, 3, WORK_MS)];
-    const signal = await clock.runUntil(holdKey(on, world, "k", claimMs));
-    const taking = q.once("o", ONCE).run("k", () => assert.equal(signal.aborted, true));
-    assert.equal((await clock.runUntil(taking)).ok, true);
-    const renewedAt = clock.elapsedMs - lastsMs - roundTripMs;
-    assert.ok(renewedAt > 2_900 && renewedAt < 3_500, `${renewedAt}`);
-  });
-
-test("a job that delays its retry after in-flight outlasts the claim of a dead process", async () => {
-  await using world = await virtual();
-  const [{ q, clock }, other] = [world, await world.another("other")];
-  await clock.runUntil(holdKey(other.q, world));
-  other.kill();
-  const jobs = q.queue("q", { retry: { attempts: 2 }, keepResultMs: 600_000 });
-  jobs.work(
-    async () => {
-      const result = await q.once("o", { ...ONCE, inFlight: "reject" }).run("k", () => 1);
-      if (!result.ok) throw new JobError(result.why, { retry: { delayMs: 20_000 } });
-    },
-    { onError: () => {} },
-  );
-  await jobs.add(1, { id: "a" });
-  assert.equal((await clock.runUntil(jobs.result("a"))).ok, true);
-});
 
 /** Returns a function that connects to a storage whose statements each take `statementMs`. */
 function slowStorage(
@@ -283,36 +219,3 @@ for (const [statementMs, clients, calls] of [
     assert.ok(signals.length >= calls / 4, `${signals.length} have begun`);
     assert.equal(signals.filter(({ aborted }) => aborted).length, 0);
   });
-
-for (const claimMs of [undefined, 10_000])
-  test(`[ONC-22] with claimMs ${claimMs}, work does not begin on the last moments of its claim`, async () => {
-    await using world = await virtual();
-    const holding = holdKey(dying(world, 600, 1, 8_500), world, "k", claimMs);
-    const signal = await world.clock.runUntil(holding);
-    await world.clock.advance(40_000);
-    assert.equal(signal.aborted, false);
-  });
-
-test("[ONC-22] a default claim holds if its first two replies are late", async () => {
-  await using world = await virtual();
-  const signal = await world.clock.runUntil(
-    holdKey(dying({ ...world, q: dying(world, 300, 2, 8_000) }, 300, 1, 8_000), world),
-  );
-  await world.clock.advance(40_000);
-  assert.equal(signal.aborted, false);
-});
-
-test("[ONC-22] on a link that is known to be slow, the first renewal may take 10 s", async () => {
-  await using world = await virtual();
-  const on = wrapped(dying(world, 450, 2, 10_000), () => ({ hasSlowQueue: () => true }));
-  const signal = await world.clock.runUntil(holdKey(on, world));
-  await world.clock.advance(40_000);
-  assert.equal(signal.aborted, false);
-});
-
-test("[ONC-22] short work runs as its first attempt if every reply takes most of claimMs", async () => {
-  await using world = await virtual();
-  const keys = once(dying(world, 700, Infinity, 0), "o", { ...ONCE, claimMs: 1_000 });
-  const result = await world.clock.runUntil(keys.run("k", ({ attempt }) => attempt));
-  assert.deepEqual(result, { ok: true, value: 1, duplicate: false });
-});

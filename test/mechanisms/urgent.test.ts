@@ -349,22 +349,3 @@ test("[SEND-PRIORITY] a prepared two-phase commit is decided and settled", async
   assert.ok((await world.clock.runUntil(checkout.run({ stock: 1 }))).ok);
   assert.equal(refusals(), 0);
 });
-
-test("[SEND-PRIORITY] a claim that arrives late is renewed only for long work", async () => {
-  for (const [workMs, expected] of [
-    [0, 2],
-    [100, 3],
-  ] as const) {
-    await using world = await virtual();
-    const { clock } = world;
-    let requests = 0;
-    const slow = wrapped(world.q, (inner) => ({
-      run: (...all) => clock.sleep(++requests === 1 ? 5_000 : 500).then(() => inner.run(...all)),
-    }));
-    await clock.runUntil(
-      once(slow, "pay", ONCE).run("k", () => (workMs > 0 ? clock.sleep(workMs) : undefined)),
-    );
-    await clock.advance(10_000);
-    assert.equal(requests, expected);
-  }
-});

@@ -7,5 +7,9 @@ export interface Digest {
   take(): Uint8Array;
 }
 
-/** Starts a SHA-256 computation. */
-export type Sha256 = () => Digest;
+export interface Sha256 {
+  /** Starts an incremental computation. */
+  (): Digest;
+  /** Returns the hash of bytes, or of a text's UTF-8, in hexadecimal. For short input, this is faster. */
+  hex(input: string | Uint8Array): string;
+}

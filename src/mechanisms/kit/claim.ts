@@ -14,49 +14,13 @@ import type { PrimitiveObject } from "./object.ts";
 
 /**
  * The default `claimMs` of workers. It leaves 17 s for a renewal, which is enough to notice a dead
- * connection and replace it on a slow link.
+ * connection and replace it.
  */
 export const WORKER_CLAIM_MS = 30_000;
 /** A claim is renewed after this share of `claimMs`. */
 export const RENEW_SHARE: number = 1 / 3;
 /** The holder may rely on a renewal for this share of `claimMs`. */
 export const SAFE_SHARE = 0.9;
-/** The minimum request timeout. On a slow backend, a short `claimMs` would fail every request. */
-const REQUEST_MS_MIN = 1_000;
-
-/** A new connection and a repeated request take about this many round trips. Short ones do not matter. */
-const RECONNECT = { roundTrips: 10, fromMs: 100 };
-const RENEW_SHARE_MIN = 1 / 10;
-
-/** Returns the extra time that a renewal needs if its connection dies, where a request takes `requestMs`. */
-export function reconnectMs(requestMs: number): number {
-  return requestMs < RECONNECT.fromMs ? 0 : Math.ceil(RECONNECT.roundTrips * requestMs);
-}
-
-/**
- * Returns the time from one request to the next renewal. On a slow link, it leaves room to reconnect.
- * It also leaves a gap after the reply, in which an idle process can exit.
- */
-export function renewalDelayMs(ttlMs: number, requestMs: number): number {
-  const [usualMs, leastMs] = [
-    ttlMs * RENEW_SHARE,
-    Math.max(ttlMs * RENEW_SHARE_MIN, 1.5 * requestMs),
-  ];
-  return Math.min(usualMs, Math.max(leastMs, usualMs - reconnectMs(requestMs)));
-}
-
-/** A renewal leaves time for a retry. If a retry would be no faster, it may use the rest of its claim. */
-export function renewalTimeoutMs(
-  { layer }: PrimitiveObject,
-  claimMs: number,
-  shortClaimMs: number = claimMs,
-): number {
-  const isSlow = layer.keyspace.hasSlowQueue?.() === true;
-  return Math.max(
-    REQUEST_MS_MIN,
-    isSlow ? claimMs * (1 - RENEW_SHARE) : shortClaimMs * RENEW_SHARE,
-  );
-}
 
 export class Claim {
   readonly #on: PrimitiveObject;

@@ -1,21 +1,23 @@
 /** Payload fingerprints. Equal JSON values have the same fingerprint, regardless of field order. */
-import { type Bytes, toArray, utf8 } from "../../base/bytes.ts";
+import type { Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import { classOf } from "../../contract/json-data.ts";
 import type { Values } from "../../contract/sql.ts";
 import type { Sha256 } from "../../base/ports/digest.ts";
 
-const HEXADECIMAL = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
+/** 128 bits, in hexadecimal. */
+const DIGITS = 32;
 
 /** Returns the fingerprint, or "" if there is no payload. Throws INVALID if JSON loses a part. */
 export function fingerprint(payload: unknown, sha256: Sha256): string {
   if (payload === undefined) return "";
-  const digest = sha256();
-  digest.add(payload instanceof Uint8Array ? payload : toArray(utf8(canonicalJson(payload))));
-  // 128 bits, in hexadecimal.
-  const [bytes, digits] = [digest.take(), [] as unknown[]];
-  for (let at = 0; at < 16; at++) digits.push(HEXADECIMAL[bytes[at] as number]);
-  return digits.join("");
+  const input = payload instanceof Uint8Array ? payload : canonicalJson(payload);
+  return sha256.hex(input).slice(0, DIGITS);
+}
+
+/** Equals `fingerprint` for a list that has no objects, and so no fields to sort. */
+export function fingerprintOfList(parts: readonly (string | number)[], sha256: Sha256): string {
+  return sha256.hex(JSON.stringify(parts)).slice(0, DIGITS);
 }
 
 /** Returns an id that no other namespace of any store has. */

@@ -18,7 +18,7 @@ import { formatSeconds } from "../../mechanisms/aggregation/limit/result.ts";
 import { nameText } from "../../mechanisms/kit/name.ts";
 import { isTemporary } from "../../mechanisms/kit/retry-waiting.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
-import type { Resolvable } from "../../mechanisms/suppression/once/perform.ts";
+import type { Resolvable } from "../../mechanisms/suppression/once/attempt.ts";
 import { fromBase64, toBase64 } from "../../base/base64.ts";
 
 /** Responses with a larger body are sent, but not stored. */

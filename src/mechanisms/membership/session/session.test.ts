@@ -142,47 +142,42 @@ describe("session", { timeout: 120_000 }, () => {
     assert.equal(session.signal.aborted, false);
     const [first = 0, second = 0, third = 0] = renewalTimes;
     const pauseMs = second - first;
-    assert.ok(pauseMs >= 50 && pauseMs <= 100, `paused for ${pauseMs} ms`);
+    assert.ok(pauseMs > 0 && pauseMs <= OPTIONS.ttlMs / 15, `paused for ${pauseMs} ms`);
     assert.deepEqual([first, third - second], [2_000, 1_000]);
     await session.end();
     await keyspace.close();
   });
 
-  test("[SES-1] a renewal without a reply does not delay the next, whose reply aborts it", async () => {
+  test("[SES-1] a renewal without a reply is repeated in time", async () => {
     const { clock, keyspace } = await setUp();
-    const events: string[] = [];
-    const note = (what: string): number => events.push(`${what} at ${clock.monotonicMs()}`);
+    const renewalTimes: number[] = [];
     const silent: Keyspace = {
       ...keyspace,
       call: async (request, options) => {
-        if (request.kind !== "leaseKeepAlive" || note("sent") > 1)
+        if (request.kind !== "leaseKeepAlive" || renewalTimes.push(clock.monotonicMs()) > 1)
           return keyspace.call(request, options);
-        await sleep(clock, options?.timeoutMs ?? 0, options?.signal);
-        note("ended");
-        throw fail("ABORTED", { object: "leaseKeepAlive", what: "got no reply", remedy: "" });
+        await sleep(clock, options?.timeoutMs ?? 0);
+        throw fail("TIMEOUT", { object: "leaseKeepAlive", what: "got no reply", remedy: "" });
       },
     };
     const session = await openSession(silent, clock, OPTIONS);
     await clock.run(3_500);
-    assert.deepEqual(events, ["sent at 2000", "sent at 3000", "ended at 3100", "sent at 4000"]);
+    assert.deepEqual(renewalTimes, [2_000, 3_000, 4_000]);
+    assert.equal(session.signal.aborted, false);
     await session.end();
     await keyspace.close();
   });
 
-  test("[SES-1] if two replies arrive together after a stall, the newer renewal counts", async () => {
+  test("[SES-1] a session with the default TTL lasts at a round trip of 300 ms", async () => {
     const { clock, keyspace } = await setUp();
-    const delaysMs = [1_500, 510];
-    const stalled: Keyspace = {
+    const distant: Keyspace = {
       ...keyspace,
-      call: async (request, options) => {
-        if (request.kind === "leaseKeepAlive") await sleep(clock, delaysMs.shift() ?? 1_000);
-        return keyspace.call(request, options);
-      },
+      // A call can take several round trips, where the client runs the transaction.
+      call: (request, options) => sleep(clock, 3 * 300).then(() => keyspace.call(request, options)),
     };
-    const session = await openSession(stalled, clock, OPTIONS);
-    await clock.run(2_600);
-    assert.equal(session.remainingMs(), 2_700 - 600);
-    await session.end();
+    const opening = openSession(distant, clock, { ...OPTIONS, ttlMs: 10_000 });
+    await clock.run(30_000);
+    assert.equal((await opening).signal.aborted, false);
     await keyspace.close();
   });
 

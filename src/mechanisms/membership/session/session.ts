@@ -25,20 +25,13 @@ import type { Session } from "../../../contract/layer.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import { type Cancel, type Clock, idle, sleep } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
-import { RENEW_SHARE, renewalDelayMs } from "../../kit/claim.ts";
+import { RENEW_SHARE } from "../../kit/claim.ts";
 import { liveSignal } from "../../kit/live-signal.ts";
+import { keepRenewing, type Renewals } from "../../kit/renewals.ts";
 import { isTransient } from "../../kit/transient.ts";
 
 /** The safety margin for clock drift, as a fraction of the TTL. */
 const MARGIN_SHARE = 1 / 10;
-/**
- * The limits of the first and of every pause after a failed renewal, as fractions of the TTL. They
- * are short because waiting for the next regular renewal could let the session expire.
- */
-const RETRY_SHARE_MIN = 1 / 30;
-const RETRY_SHARE_MAX = 1 / 15;
-/** How long the other renewals may still succeed after one has, as a fraction of the TTL. */
-const GRACE_SHARE = 1 / 30;
 
 export interface SessionOptions {
   readonly ttlMs: number;
@@ -54,10 +47,7 @@ export interface OwnedSession extends Session {
   end(): Promise<void>;
 }
 
-/**
- * Obtains a lease and keeps renewing it. Cost: one flush to open, then three round trips per TTL,
- * or up to ten on a slow link.
- */
+/** Obtains a lease and keeps renewing it. Cost: one flush to open, then three round trips per TTL. */
 export async function openSession(
   keyspace: Keyspace,
   clock: Clock,
@@ -88,20 +78,15 @@ class Heartbeat implements OwnedSession {
   readonly #keyspace: Keyspace;
   readonly #clock: Clock;
   readonly #entropy: Entropy;
-  readonly #backoff: Backoff;
+  readonly #renewals: Renewals;
   readonly #controller = new AbortController();
   readonly signal: AbortSignal = liveSignal(this.#controller.signal, () => void this.#check());
   #hasEnded = false;
   /** When the newest confirmed request was sent. */
   #confirmedAt: number;
-  /** The durations of the last two requests. A single slow one does not show a slow link. */
-  #requestMs: readonly [number, number];
   #holds = 0;
-  #cancelRenew: Cancel = () => {};
   #cancelExpiryTimer: Cancel = () => {};
   readonly #cancelTurns: Cancel | undefined;
-  /** Each of these aborts a renewal in flight. */
-  readonly #renewals = new Set<AbortController>();
   #retained = 0;
   /** The unconfirmed removals. Defined only while a lost session's lease may still exist. */
   #removals: Set<() => Promise<unknown>> | undefined;
@@ -119,13 +104,15 @@ class Heartbeat implements OwnedSession {
     this.#keyspace = keyspace;
     this.#clock = clock;
     this.#entropy = entropy;
-    const pauses = { minMs: ttlMs * RETRY_SHARE_MIN, maxMs: ttlMs * RETRY_SHARE_MAX };
-    this.#backoff = new Backoff({ clock, entropy }, pauses);
     this.lease = lease;
     this.ttlMs = ttlMs;
     this.#confirmedAt = sentAt;
-    this.#requestMs = [clock.monotonicMs() - sentAt, Infinity];
-    this.#scheduleRenewal(this.#msUntilRenewal());
+    this.#renewals = keepRenewing({ clock, entropy }, sentAt, {
+      claimMs: ttlMs,
+      renew: (timeoutMs) => this.#renew(timeoutMs),
+      onRenewed: (renewedAt) => void (this.#confirmedAt = renewedAt),
+      onEnded: () => this.markExpired(),
+    });
     this.#startExpiryTimer();
     // After a process pause, other timers may fire before the expiry timer. So check the deadline
     // on every event-loop turn. Signals derived from the session's signal then abort before those
@@ -202,19 +189,6 @@ class Heartbeat implements OwnedSession {
       .catch(() => {});
   }
 
-  /** Counts from the last request, as the deadline does. A slow reply then costs no retry time. */
-  #msUntilRenewal(): number {
-    const delayMs = renewalDelayMs(this.ttlMs, Math.min(...this.#requestMs));
-    return Math.max(0, delayMs - (this.#clock.monotonicMs() - this.#confirmedAt));
-  }
-
-  #scheduleRenewal(delayMs: number): void {
-    this.#cancelRenew();
-    this.#cancelRenew = this.#clock.after(delayMs, () => void this.#renew(), {
-      idle: true,
-    });
-  }
-
   /**
    * Starts the timer that ends the session at its deadline. If a renewal has moved the deadline,
    * the timer restarts.
@@ -238,52 +212,18 @@ class Heartbeat implements OwnedSession {
     return true;
   }
 
-  /**
-   * Sends a renewal, whose reply counts until the session's deadline. If that reply is late, the next
-   * renewal runs beside it.
-   */
-  async #renew(): Promise<void> {
-    if (this.#check()) return;
-    const [sentAt, renewal] = [this.#clock.monotonicMs(), new AbortController()];
-    this.#renewals.add(renewal);
-    this.#scheduleRenewal(this.ttlMs * RENEW_SHARE);
-    const timeoutMs = Math.max(1, Math.ceil(this.remainingMs()));
+  /** Returns false if the lease is gone. If no renewal succeeds, the expiry timer ends the session. */
+  async #renew(timeoutMs: number): Promise<boolean> {
+    if (this.#check()) return false;
+    const request = { kind: "leaseKeepAlive", id: this.lease } as const;
     try {
-      const renewed = await this.#keyspace.call(
-        { kind: "leaseKeepAlive", id: this.lease },
-        { signal: renewal.signal, timeoutMs },
-      );
-      if (!this.#renewals.delete(renewal) || this.#check()) return;
-      if (renewed.ttlMs <= 0) return this.markExpired();
-      this.#confirmedAt = Math.max(this.#confirmedAt, sentAt);
-      this.#requestMs = [this.#clock.monotonicMs() - sentAt, this.#requestMs[0]];
-      this.#backoff.reset();
-      this.#endOverlap();
+      const options = { signal: this.#controller.signal, timeoutMs, priority: "renew" } as const;
+      const { ttlMs } = await this.#keyspace.call(request, options);
+      return !this.#check() && ttlMs > 0;
     } catch (error) {
-      if (!this.#renewals.delete(renewal)) return;
-      if (isStoreGone(error)) return this.#lose(this.#goneError(error));
-      // If no retry succeeds, the expiry timer ends the session.
-      this.#scheduleRenewal(this.#backoff.nextMs());
+      if (isStoreGone(error)) this.#lose(this.#goneError(error));
+      throw error;
     }
-  }
-
-  /**
-   * Aborts the other renewals before it schedules the next, because an idle process can exit only
-   * between renewals. They get a moment first, since replies arrive together after a stall.
-   */
-  #endOverlap(): void {
-    const resume = (): void => {
-      this.#abortRenewals();
-      this.#scheduleRenewal(this.#msUntilRenewal());
-    };
-    if (this.#renewals.size === 0) return resume();
-    this.#cancelRenew();
-    this.#cancelRenew = this.#clock.after(this.ttlMs * GRACE_SHARE, resume, { idle: true });
-  }
-
-  #abortRenewals(): void {
-    for (const renewal of this.#renewals) renewal.abort();
-    this.#renewals.clear();
   }
 
   /**
@@ -325,7 +265,8 @@ class Heartbeat implements OwnedSession {
   async #cleanUp(removals: Set<() => Promise<unknown>>): Promise<void> {
     const clock = idle(this.#clock);
     const backoff = new Backoff({ clock, entropy: this.#entropy });
-    const [id, options] = [this.lease, { timeoutMs: Math.max(1, this.ttlMs * RENEW_SHARE) }];
+    const id = this.lease;
+    const options = { timeoutMs: Math.max(1, this.ttlMs * RENEW_SHARE) };
     for (;;) {
       // With nothing to remove yet, it only checks once in each TTL whether the lease is gone.
       if (this.#retained > 0 && removals.size === 0)
@@ -351,8 +292,7 @@ class Heartbeat implements OwnedSession {
   #lose(reason: QuorateError): void {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
-    this.#cancelRenew();
-    this.#abortRenewals();
+    this.#renewals.stop();
     this.#cancelExpiryTimer();
     this.#cancelTurns?.();
     this.#controller.abort(reason);

@@ -13,7 +13,8 @@ import { peek, POLL_PAUSES } from "./beside-transactions.ts";
 import { recordKey } from "./inspect.ts";
 import { effectKeyOf, keepsEffectKey, type Obstacle, obstacleIn, onceState } from "./layout.ts";
 import { CLAIM_MS, type OnceOptions } from "./options.ts";
-import { type Claimed, type Finished, releaseClaim, unstorableError } from "./perform.ts";
+import { type Finished, releaseClaim, unstorableError } from "./outcome.ts";
+import type { Claimed } from "./perform.ts";
 import { type OnceReply, type OnceStep, onceSteps } from "./procedures.ts";
 
 export interface BeginOptions extends WaitOptions {
@@ -39,7 +40,7 @@ export type Answered =
   | OnceRefusal;
 
 /** The request for a claim, with the time limits of its call. */
-export interface Wanted extends Pick<Claimed, "mayGrow"> {
+export interface Wanted {
   readonly name: string;
   readonly step: OnceStep & { readonly do: "begin"; readonly key: Bytes };
   readonly wait: Wait;
@@ -53,14 +54,15 @@ const STALE_MAX = 3;
 /** Starts the time limits of a call. Throws INVALID for an invalid key or payload. */
 export function newClaim(
   on: PrimitiveObject,
-  { keepMs, onUnknown, inFlight = "attach", claimMs: givenMs }: OnceOptions,
+  { keepMs, onUnknown, inFlight = "attach", claimMs = CLAIM_MS }: OnceOptions,
   name: string,
   { payload, waitMs = Infinity, signal, timeoutMs }: BeginOptions,
 ): Wanted {
   const { clock, sha256, entropy } = on.layer;
-  const claimMs = givenMs ?? CLAIM_MS;
-  const [key, print] = [recordKey(on, name), fingerprint(payload, sha256)];
-  const [hold, claim] = [onUnknown === "hold", randomId(entropy)];
+  const key = recordKey(on, name);
+  const print = fingerprint(payload, sha256);
+  const claim = randomId(entropy);
+  const hold = onUnknown === "hold";
   const beganAt = clock.monotonicMs();
   const wait: Wait = {
     until: inFlight === "reject" ? 0 : beganAt + waitMs,
@@ -80,28 +82,28 @@ export function newClaim(
   };
   const salt = on.layer.keyspace.sql === undefined ? claim : undefined;
   const step = { do: "begin", key, claim, print, claimMs, keepMs, hold, salt } as const;
-  return { name, step, wait, mayGrow: givenMs === undefined };
+  return { name, step, wait };
 }
 
 /**
- * Returns a claim for `firstMs`, or else the result of the call. `isHeld` is true if an earlier request has
+ * Returns a claim, or else the result of the call. `isRenewal` is true if an earlier request has
  * already got this claim. If the call throws, it releases the claim, because no work has begun.
  */
 export async function claimKey(
   on: PrimitiveObject,
-  { name, step: usual, wait, mayGrow }: Wanted,
-  firstMs: number = usual.claimMs,
-  isHeld = false,
+  { name, step, wait }: Wanted,
+  isRenewal = false,
 ): Promise<Claimed | Answered> {
-  const [{ clock, sha256 }, { key, claim, claimMs }] = [on.layer, usual];
-  const step = firstMs === claimMs ? usual : { ...usual, claimMs: firstMs };
+  const { clock, sha256 } = on.layer;
+  const { key, claim, claimMs } = step;
   const hasSql = step.salt === undefined && (await sqlOf(on, wait.call())) !== undefined;
-  for (;;) {
+  for (let isHeld = isRenewal; ; isHeld = false) {
     const sentAt = clock.monotonicMs();
+    const via = isHeld ? on.renewing : on.unordered;
     let mayHold = isHeld;
     const begun = hasSql
-      ? beginBesideTransactions(on, step, wait, () => (mayHold = true))
-      : on.step(onceSteps, { ...step, salt: claim }, wait.call());
+      ? beginBesideTransactions(on, via, step, wait, () => (mayHold = true))
+      : via.step(onceSteps, { ...step, salt: claim }, wait.call());
     const reply = await begun.catch((error: unknown) => {
       if (mayHold || !QuorateError.is(error) || error.outcome === "indefinite")
         releaseClaim(on, step);
@@ -111,7 +113,7 @@ export async function claimKey(
       case "yours": {
         const { attempt, until } = reply;
         const effectKey = effectKeyOf(key, reply, sha256);
-        return { key, claim, claimMs, firstMs, mayGrow, sentAt, attempt, effectKey, until };
+        return { key, claim, claimMs, sentAt, attempt, effectKey, until };
       }
       case "locked":
         if (!(await waitForTransaction(on, key, wait))) return refuseInFlight(name);
@@ -132,16 +134,17 @@ export async function claimKey(
   }
 }
 
-/** Sends a begin step, and gives the claim up if a transaction has the key. */
+/** Sends a begin step, first through `first`, and gives the claim up if a transaction has the key. */
 async function beginBesideTransactions(
   on: PrimitiveObject,
+  first: PrimitiveObject,
   given: Wanted["step"],
   { call }: Wait,
   onClaimed: () => void,
 ): Promise<OnceReply | { readonly is: "locked" }> {
   const { key, claim } = given;
   // The first try need not wait for staged calls: `peek` verifies a claim, and a result is final.
-  for (let step = given, through = on.unordered, stale = 0; stale < STALE_MAX; through = on) {
+  for (let step = given, through = first, stale = 0; stale < STALE_MAX; through = on) {
     const reply = await through.step(onceSteps, step, call());
     if (reply.is !== "yours" && reply.is !== "unsalted") {
       if (reply.is === "done" || through === on) return reply;

@@ -63,24 +63,24 @@ export async function peek(
   return values && seenIn(on, key, values);
 }
 
-/** Sends a step of an existing claim. It counts as late in the last third of `claimMs`. */
+/** Sends a step of an existing claim, with the priority of `on`. It counts as late in the last third of `claimMs`. */
 export async function sendStep(
   on: PrimitiveObject,
   step: OnceStep,
   claimMs: number,
-  call: CallOptions | undefined,
+  call?: CallOptions,
 ): Promise<OnceReply> {
-  const send = (given: OnceStep): Promise<OnceReply> =>
-    on.unordered.urgent.step(onceSteps, given, call);
-  if (on.layer.keyspace.sql === undefined || step.do === "release") return await send(step);
+  const via = on.unordered;
+  if (on.layer.keyspace.sql === undefined || step.do === "release")
+    return await via.step(onceSteps, step, call);
   const marginMs = Math.ceil(claimMs / 3);
   for (let reserved: OnceStep["reserved"]; ;) {
-    const reply = await send({ ...step, marginMs, reserved });
+    const reply = await via.step(onceSteps, { ...step, marginMs, reserved }, call);
     if (reply.is !== "late") return reply;
-    if ((await sqlOf(on, call)) === undefined) return await send(step);
+    if ((await sqlOf(on, call)) === undefined) return await via.step(onceSteps, step, call);
     // Check twice. A transaction that sees the reservation releases its lock at once.
     const key = step.key as Bytes;
-    const seen = (await peek(on.urgent, key, call)) ?? (await peek(on.urgent, key, call));
+    const seen = (await peek(on, key, call)) ?? (await peek(on, key, call));
     reserved = { until: reply.until, isTaken: seen?.state?.claim !== step.claim };
   }
 }

@@ -10,11 +10,12 @@ import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import type { Accepted } from "../../kit/results.ts";
+import type { OnceAttempt } from "./attempt.ts";
 import { type BeginOptions, claimKey, newClaim, type OnceRefusal } from "./begin.ts";
 import { sendStep } from "./beside-transactions.ts";
 import { recordKey } from "./inspect.ts";
 import { CLAIM_MS, type OnceOptions } from "./options.ts";
-import type { OnceAttempt, Step } from "./perform.ts";
+import type { Step } from "./outcome.ts";
 import type { OnceReply } from "./procedures.ts";
 
 /** A key that is held until `expiresAt`. */
@@ -118,7 +119,7 @@ async function send<Fields>(
     throw on.invalid(`claimId is ${formatValue(claimId).slice(0, 80)}`, remedy);
   }
   const key = recordKey(on, name);
-  const reply = await sendStep(on, { key, claim, ...step }, claimMs, options);
+  const reply = await sendStep(on.urgent, { key, claim, ...step }, claimMs, options);
   if (reply.is === "applied") return { ok: true, ...fieldsOf(reply) };
   return { ok: false, reason: "lost", why: `${name} is no longer held by this claim` };
 }

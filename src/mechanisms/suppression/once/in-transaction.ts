@@ -15,10 +15,10 @@ import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { JoinedTransaction, StagedWrite } from "../../../contract/sql.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
+import { type OnceAttempt, shutdownError } from "./attempt.ts";
 import { answerOf, type Answered, refuseInFlight, type Wanted } from "./begin.ts";
 import { keysOf, POLL_PAUSES, type Seen, seenIn } from "./beside-transactions.ts";
 import * as layout from "./layout.ts";
-import { type OnceAttempt, shutdownError } from "./perform.ts";
 import { onceSteps } from "./procedures.ts";
 import { lazyKey, recordUse } from "./uses.ts";
 
@@ -112,7 +112,8 @@ async function lockKey(
   joined: JoinedTransaction,
   { name, step, wait }: Wanted,
 ): Promise<Seen | Answered> {
-  const [{ clock, closing }, { key }] = [on.layer, step];
+  const { clock, closing } = on.layer;
+  const { key } = step;
   const leftMs = (): number => Math.max(0, wait.until - clock.monotonicMs());
   const backoff = new Backoff(on.layer, POLL_PAUSES);
   for (; ; await backoff.pause(closing)) {

@@ -8,7 +8,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import type { Sha256 } from "../../../base/ports/digest.ts";
 import { KEPT_EFFECT_KEY } from "../../../contract/formats.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { fingerprint } from "../../kit/fingerprint.ts";
+import { fingerprint, fingerprintOfList } from "../../kit/fingerprint.ts";
 import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
@@ -156,7 +156,7 @@ export function effectKeyOf(
   sha256: Sha256,
 ): string {
   if (keepsEffectKey(salt)) return salt.slice(KEPT_EFFECT_KEY.length);
-  return fingerprint([salt, key, counter], sha256);
+  return fingerprintOfList([salt, key, counter], sha256);
 }
 
 /** Reports whether `salt` is that of an upgraded record, and so belongs to this one key. */

@@ -26,6 +26,7 @@ import { type Kind, objectOf, type PrimitiveObject, type Refused } from "../../k
 import { type Accepted, notFound } from "../../kit/results.ts";
 import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
+import type { OnceAttempt } from "./attempt.ts";
 import {
   type BeginOptions,
   claimKey,
@@ -51,7 +52,8 @@ import {
 } from "./inspect.ts";
 import { etagOf, keysBeside, onceState } from "./layout.ts";
 import { type OnceOptions, requireOptions } from "./options.ts";
-import { GROWTH_MAX, type OnceAttempt, perform, type Performed, releaseClaim } from "./perform.ts";
+import { releaseClaim } from "./outcome.ts";
+import { perform, type Performed } from "./perform.ts";
 
 export type { OnceAttempt, OnceExplanation, OnceOptions, OnceRecord };
 
@@ -200,15 +202,14 @@ export async function claimAndRun<T>(
   wanted: Wanted,
   work: (once: OnceAttempt) => unknown,
 ): Promise<OnceResult<T>> {
-  const [{ name, step, wait, mayGrow }, { clock, keyspace }] = [wanted, on.layer];
-  // If a reply comes too late to rely on the claim, the next request renews it and passes any backlog.
+  const { name, step, wait } = wanted;
   for (let lateReplies = 0; lateReplies < LATE_REPLIES_MAX; lateReplies++) {
-    const isHeld = lateReplies > 0;
-    const isLong = mayGrow && (isHeld || keyspace.hasSlowQueue?.() === true);
-    const firstMs = isLong ? GROWTH_MAX * step.claimMs : step.claimMs;
-    const claimed = await claimKey(isHeld ? on.urgent : on, wanted, firstMs, isHeld);
+    const isRenewal = lateReplies > 0;
+    const claimed = await claimKey(on, wanted, isRenewal);
     if ("ok" in claimed) return claimed as OnceResult<T>;
-    if (!isHeld && clock.monotonicMs() - claimed.sentAt > firstMs / 2) continue;
+    // A request that has waited in a backlog leaves little of its claim. Renew that before the work.
+    const ageMs = on.layer.clock.monotonicMs() - claimed.sentAt;
+    if (!isRenewal && ageMs > step.claimMs / 2) continue;
     const performed = await perform(on, claimed, work);
     if (performed !== undefined) return await afterWork(on, name, step.key, performed, wait);
   }
@@ -288,7 +289,8 @@ async function deleteKey(
     hasChanged = ifMatch !== undefined && ifMatch !== etagOf(state, on.layer.sha256);
     return state.done === true && !hasChanged;
   };
-  const [key, item] = [recordKey(on, name), `key ${name}`];
+  const key = recordKey(on, name);
+  const item = `key ${name}`;
   const result = await deleteEnded(on, key, item, { hasEnded, keysBeside }, options);
   return hasChanged ? changed(item) : result;
 }
@@ -319,7 +321,7 @@ async function resolve(
     return changed(`key ${name}`);
   const decided = decision === "rerun" ? { done: false } : { done: true, result: decision.result };
   const step = { do: "decide", key, claim, ...decided } as const;
-  const { is } = await sendStep(on, step, 0, options);
+  const { is } = await sendStep(on.urgent, step, 0, options);
   if (is === "applied") return { ok: true, duplicate: false };
   return { ok: false, reason: "conflict", why: `${name} is running or already has a result` };
 }

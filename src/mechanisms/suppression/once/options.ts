@@ -19,7 +19,7 @@ export interface OnceOptions {
   readonly inFlight?: "attach" | "reject" | undefined;
   /**
    * How long an unresponsive process keeps its claim. `run` renews the claim while the work runs.
-   * If it is not set, a slow link or slow replies make `run` ask for up to twice as long. Default: 10,000.
+   * Default: 10,000.
    */
   readonly claimMs?: number | undefined;
 }

@@ -43,7 +43,6 @@ export type OnceStep = {
   | {
       readonly do: "extend";
       readonly claimMs: number;
-      readonly isAutomatic?: boolean | undefined;
       readonly isResolvable?: boolean | undefined;
     }
   | { readonly do: "finish"; readonly result?: unknown; readonly problem?: string | undefined }
@@ -85,7 +84,6 @@ export const onceStep = is.variants<OnceStep, "do", "key" | "claim" | "marginMs"
     },
     extend: {
       claimMs: is.durationMs,
-      isAutomatic: is.optional(is.flag),
       isResolvable: is.optional(is.flag),
     },
     finish: { result: is.optional(is.json), problem: is.optional(is.shortText) },
@@ -262,7 +260,8 @@ function store(
 }
 
 function use(tx: Tx, key: Bytes, step: StepOf<"use">): OnceReply {
-  const [useKey, keep] = [layout.useKeyOf(key), tx.now + step.keepMs];
+  const useKey = layout.useKeyOf(key);
+  const keep = tx.now + step.keepMs;
   const stored = tx.get(layout.keyIn(layout.COUNTERS, key));
   const current = layout.counterAt(stored, tx.now) ?? 0;
   if (step.counter < current) return { is: "lost" };
