@@ -43,6 +43,8 @@ import { mergeSteps, shouldSplit } from "./merge.ts";
 
 /** At 50 Mbit/s, this delays a renewal by 0.17 s. */
 const WINDOW_BYTES = 1 << 20;
+/** A full window has surely left the socket after this time. */
+const WINDOW_DRAIN_MS = 1_000;
 /** Small calls cost a backend more than their bytes show. So their number is limited too, for each kind. */
 const CALLS_MAX = 256;
 /** While both wait, new work gets one turn in this many. Otherwise busy workers could starve it. */
@@ -362,9 +364,24 @@ export class SendQueue {
     if (flight === undefined) return this.#review(lane as Lane);
     const others = flight.calls.filter((each) => !each.hasEnded);
     if (flight.sent && others.length > 0) return;
+    if (flight.sent && lane !== undefined) this.#reserveWindow(flight.bytes);
     // An unsent request still has the step of this call. So the other calls need a new request (I5).
     this.#land(flight, lane, others);
     flight.cancel?.();
+  }
+
+  /**
+   * A request that nobody waits for may still be in the socket. If its room were free at once, a burst
+   * of large calls that time out together would all be sent, one after the other, ahead of the next renewal.
+   */
+  #reserveWindow(bytes: number): void {
+    const forMs = Math.floor(WINDOW_DRAIN_MS * Math.min(1, bytes / WINDOW_BYTES));
+    if (forMs === 0) return;
+    this.#bytesInFlight += bytes;
+    this.#options.clock.after(forMs, () => {
+      this.#bytesInFlight -= bytes;
+      this.#sendWaiting();
+    });
   }
 
   #nameOf({ request }: Work): string {

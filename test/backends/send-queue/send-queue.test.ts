@@ -222,13 +222,20 @@ test("[SEND-OUTCOME] a request that waits for a connection is made again without
   assert.deepEqual(await sent(), [[1, 3]]);
 });
 
-test("[SEND-OUTCOME] a request whose reply is lost frees its room when its calls have timed out", async () => {
+test("[SEND-OUTCOME] a request whose reply is lost frees its room soon after its calls have timed out", async () => {
   const { call, sent, clock } = setUp();
   void call(MIB, { timeoutMs: 100 });
   void call(1);
   assert.deepEqual(await sent(), [["large"]]);
-  await clock.advance(100);
+  await clock.advance(1_100);
   assert.deepEqual(await sent(), [[1]]);
+});
+
+test("[SEND-WINDOW] large calls that time out together are not sent on their way out", async () => {
+  const { call, clock } = setUp();
+  const calls = [100, 101, 102].map((timeoutMs) => call(MIB, { timeoutMs }));
+  const ends = await clock.runUntil(Promise.all(calls));
+  assert.deepEqual(ends, ["TIMEOUT indefinite", "TIMEOUT definite", "TIMEOUT definite"]);
 });
 
 test("[SEND-OUTCOME] closing fails the calls that have not run, and sends none of them", async () => {

@@ -69,10 +69,10 @@ for (const end of ["returns", "forgets"] as const)
   test(`[ONC-21] work that ${end} keeps its key while its outcome waits behind large results`, async () => {
     await using world = await virtual();
     const { clock } = world;
-    // Each result takes half a second, and all of them three times as long as a claim lasts.
-    const keys = once(narrow(world, 2_000), "o", ONCE);
-    const result = "x".repeat(1_000_000);
-    const large = Array.from({ length: 60 }, (_, at) => keys.run(`${at}`, () => result));
+    // The results together take longer than a claim or a timeout lasts.
+    const keys = once(narrow(world, 1_000), "o", ONCE);
+    const result = "x".repeat(1 << 20);
+    const large = Array.from({ length: 20 }, (_, at) => keys.run(`${at}`, () => result));
     const last = keys.run("last", async ({ forget }) => {
       await clock.sleep(100);
       if (end === "forgets") forget();
@@ -80,7 +80,7 @@ for (const end of ["returns", "forgets"] as const)
     });
     await clock.advance(1_000);
     const duplicate = world.q.once("o", ONCE).run("last", ({ attempt }) => `attempt ${attempt}`);
-    const results = await clock.runUntil(Promise.all([...large, last]), { withinMs: 40_000 });
+    const results = await clock.runUntil(Promise.all([...large, last]), { withinMs: 30_000 });
     assert.ok(results.every((each) => each.ok && !each.duplicate));
     const answer = await clock.runUntil(duplicate);
     assert.equal(answer.ok && answer.value, end === "returns" ? "first" : "attempt 1");
