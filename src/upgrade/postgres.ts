@@ -89,13 +89,25 @@ end $$;
 
 type Row = Readonly<Record<string, unknown>>;
 
-/** Converts a row of an export file, as `fromLayout1Sql` converts those of the tables. */
+const NEW_STAGED_COLUMNS = {
+  object: "",
+  is_open: false,
+  is_urgent: false,
+  lane: null,
+  id_mark: null,
+  key_mark: null,
+};
+
+/**
+ * Converts a row of an export file, as `fromLayout1Sql` converts those of the tables. The result has all
+ * columns in their order, because an import compares it with the loaded row.
+ */
 export function upgradeRow(table: string, row: Row): Row {
-  if (table === "staged") return { object: "", is_open: false, is_urgent: false, ...row };
-  const { print, result, ...kept } = row;
+  if (table === "staged" && !("object" in row)) return { ...row, ...NEW_STAGED_COLUMNS };
+  const { key, expires, print, result } = row;
   if (table !== "once" || typeof result !== "string") return row;
   const rest = result === "{}" ? "}" : `,${result.slice(1)}`;
   // The result is ASCII, so only a backslash needs an escape.
   const value = `{${DONE},"print":${JSON.stringify(print)}${rest}`.replaceAll("\\", "\\\\");
-  return { ...kept, is_running: false, value };
+  return { key, expires, is_running: false, staged: null, written: null, value };
 }

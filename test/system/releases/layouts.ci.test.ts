@@ -1,6 +1,8 @@
 /** Checks that PostgreSQL, Redis and etcd serve only the programs of one release. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { describe, test, type TestContext } from "node:test";
 import { LAYOUT } from "../../../src/backends/postgres/layout.ts";
 import { schemaSql } from "../../../src/backends/postgres/schema.ts";
@@ -11,8 +13,10 @@ import { quorate } from "../../backends/postgres/fixture.ts";
 import { programPath, startPostgres } from "../../backends/postgres/postgres-process.ts";
 import * as fixture from "./fixture.ts";
 import { onEtcd, onPostgres, onRedis } from "./stores.ts";
+import { checkTransactions } from "./transactions.ts";
 
-const DEFINITIONS = `select proname, prosrc, proconfig from pg_proc where pronamespace = 'quorate'::regnamespace order by 1, 2;
+/** A dump has a clock of its own in `wall_ms`. */
+const DEFINITIONS = `select proname, prosrc, proconfig from pg_proc where pronamespace = 'quorate'::regnamespace and proname <> 'wall_ms' order by 1, 2;
   select table_name, column_name, udt_name, column_default, is_nullable from information_schema.columns where table_schema = 'quorate' order by 1, 2;
   select indexdef from pg_indexes where schemaname = 'quorate' order by 1;`;
 
@@ -71,6 +75,17 @@ describe("PostgreSQL", { skip: onPostgres.skip }, () => {
       )?.state,
       "unknown",
     );
+  });
+
+  test("[UPG-4] the rows in an export of format 1 are imported", async (t) => {
+    const url = (await databases(t))();
+    const directory = fixture.temporaryDirectory();
+    t.after(() => rmSync(directory, { recursive: true }));
+    const path = join(directory, "postgres.export");
+    writeFileSync(path, fixture.readFile(1, "postgres.export"));
+    await fixture.quorateAt(Date.now(), "import", path, "--url", url, "--yes");
+    await using q = await connect(url);
+    await checkTransactions(q, url);
   });
 
   test("[UPG-7] init refuses a schema that is too old or is being moved, and changes nothing", async (t) => {
