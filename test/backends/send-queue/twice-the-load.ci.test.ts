@@ -21,7 +21,8 @@ test("[SEND-OVERLOAD] at twice the capacity, claims are kept, outcomes arrive an
     clock.sleep(45_000).then(() => !signal.aborted);
   const jobs = queue(on, "jobs", { keepResultMs: 600_000 });
   const { id } = await world.q.queue("jobs", { keepResultMs: 600_000 }).add("long");
-  jobs.work(keepsClaim);
+  const stop = new AbortController();
+  jobs.work(keepsClaim, { signal: stop.signal });
   const longCall = keys.run("long", keepsClaim);
 
   const counts = { open: 0, succeeded: 0, shed: 0, begun: 0 };
@@ -46,9 +47,11 @@ test("[SEND-OVERLOAD] at twice the capacity, claims are kept, outcomes arrive an
     openBySecond.push(counts.open);
   }
 
-  assert.deepEqual(await world.q.queue("jobs").result(id, { waitMs: 0 }), { ok: true, value: true });
+  const job = await world.q.queue("jobs").get(id);
+  stop.abort();
+  await clock.advance(60_000);
+  assert.deepEqual([job?.state, job?.result], ["done", true]);
   assert.deepEqual(await longCall, { ok: true, value: true, replayed: false });
-  await clock.advance(15_000);
   assert.deepEqual([...otherErrors], []);
   assert.equal(counts.succeeded, counts.begun);
   assert.ok(counts.succeeded > 0.45 * CALLS_PER_SECOND * SECONDS && counts.shed > 0);
