@@ -150,7 +150,7 @@ export function pollDeadlines(keyspace: Keyspace, options: PollerOptions): Deadl
 
   /** Polls once. Returns the time until this client should process the next deadline, in ms. */
   const poll = async (): Promise<number> => {
-    if (keyspace.isReadOnly?.() === true) return Infinity;
+    if (keyspace.status().isReadOnly === true) return Infinity;
     const [first] = await list(poller, DEADLINE_PREFIX, 1);
     const hasMoved = first?.key !== firstKey;
     firstKey = first?.key;

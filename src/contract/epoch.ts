@@ -5,7 +5,7 @@
  * Invariants:
  * - I1 A store that may have lost writes skips revisions, or gets a new token base. So a lost
  *   revision stays recognisable, however many commits follow.
- * - I2 A client raises `Keyspace.epoch` only if it may have seen a lost revision. A restart that
+ * - I2 A client raises `Status.epoch` only if it may have seen a lost revision. A restart that
  *   loses nothing therefore ends no session and no watch.
  * - I3 A commit that stores a position checks `hasLost`, because it can reach the new primary before
  *   its client has noticed the loss.
@@ -76,9 +76,9 @@ export function storeEpoch(tx: Tx): number {
   return tx.tokenBase + latestSkip(tx.skips);
 }
 
-/** See `Keyspace.epoch`. Keep it beside anything that you remember of the store, and compare it. */
+/** See `Status.epoch`. Keep it beside anything that you remember of the store, and compare it. */
 export function epochOf({ keyspace }: { readonly keyspace: Keyspace }): number {
-  return keyspace.epoch?.() ?? 0;
+  return keyspace.status().epoch;
 }
 
 /** Ends the watches of a client whose epoch has changed. */

@@ -112,95 +112,71 @@ export interface Watch extends AsyncIterable<WatchBatch> {
 
 /** The revisioned key-value store that a backend provides. */
 export interface Keyspace {
-  /** On Redis, it changes with the server's settings. */
-  readonly guarantee: Guarantee;
-  /** Says why `guarantee` is weak, if that depends on settings. */
-  shortfall?(): Shortfall | undefined;
   /** The backend's URL for use in messages, such as `memory:` or `quorate://127.0.0.1:2379`. */
   readonly label: string;
+  /** On Redis, it changes with the server's settings. */
+  readonly guarantee: Guarantee;
+  /**
+   * True if the requests of an edge runtime share this connection. Timers and I/O end with the
+   * request that started them, so a call must never wait for those of another call.
+   */
+  readonly spansRequests?: true | undefined;
+  status(): Status;
+  /**
+   * Calls `listener` with the connection state: immediately, after each change, and when the epoch
+   * grows. Returns a function that removes the listener.
+   */
+  observe(listener: (state: WireState) => void): () => void;
   call<R extends Request>(request: R, options?: SendOptions): Promise<ResponseOf[R["kind"]]>;
-  watch(request: WatchRequest, options?: WatchOptions): Watch;
   /**
    * Runs `procedure` atomically. The backend runs the procedure if it is registered there.
    * Otherwise this process runs it and commits optimistically. Rethrows the procedure's errors.
    * Throws CONTENTION (definite) after too many conflicts.
    */
   run<A, R>(procedure: Procedure<A, R>, args: A, options?: RunOptions): Promise<ProcedureResult<R>>;
-  /** True if the backend combines concurrent calls into one commit. */
-  readonly batchesCalls?: true | undefined;
-  /** True if the backend works on one request while this process prepares the next. */
-  readonly overlapsRequests?: true | undefined;
-  /**
-   * True if the requests of an edge runtime share this connection. Timers and I/O end with the
-   * request that started them, so a call must never wait for those of another call.
-   */
-  readonly spansRequests?: true | undefined;
+  watch(request: WatchRequest, options?: WatchOptions): Watch;
   /**
    * Returns the API for taking part in the user's SQL transactions. This method exists on SQL
    * backends and on lazily opened connections. On a lazy connection, the result is undefined if the
    * backend turns out not to use SQL.
    */
   sql?(options?: CallOptions): Promise<SqlSupport | undefined>;
-  /** True while the backend refuses every write of this client, which then runs no deadlines. */
-  isReadOnly?(): boolean;
-  /** True while calls wait in one queue for a slow link. A retry then only loses its place. */
-  hasSlowQueue?(): boolean;
-  /**
-   * Returns a client for renewals while a large transfer blocks this one. Its requests keep no order
-   * with those of this client. It has a `connectionError` until it is open. See `spare.ts`.
-   */
-  spare?(): Keyspace | undefined;
-  /** Tells a result of `spare` that its next request may take `ms` longer without being stalled. */
-  expectDelay?(ms: number): void;
-  /** Lets a result of `spare` wait until it is open, or has failed to open. It never rejects. */
-  awaitOpen?(signal?: AbortSignal): Promise<unknown>;
-  /** How long a closing connection waits to end its session, in ms. Default: 1,000. */
-  closeTimeoutMs?(): number | undefined;
-  /** True if a session that holds nothing should end, so that an idle client sends nothing. */
-  endsUnusedSessions?(): boolean;
-  /**
-   * Stops or restarts the backend's own polling. After a restart, it resolves when overdue work is
-   * done. Never rejects.
-   */
-  setPolling?(isOn: boolean): Promise<void>;
-  /**
-   * Counts how often this client has found that the store lacks writes which it had seen. The number
-   * grows before a read returns the new state. All watches then end with COMPACTED. Absent if the
-   * backend cannot lose writes under an open connection.
-   */
-  epoch?(): number;
-  /** The lineage as of the latest reply. Undefined if it is not known. */
-  lineage?(): Lineage | undefined;
-  /**
-   * Calls `listener` with the connection state: immediately, after each change, and when `epoch`
-   * grows. Returns a function that removes the listener.
-   */
-  observe(listener: (state: WireState) => void): () => void;
-  /**
-   * Returns the reason why the backend is not replying, if known. Timeout errors report it as their
-   * cause.
-   */
-  connectionError?(): QuorateError | undefined;
   /**
    * Returns true if the backend works, so that a slow call is only waiting for other clients. A
    * backend has this method if one client can delay the calls of another. It makes at most one
    * request. Never rejects, but may stay pending until the backend next replies.
    */
   checkHealth?(): Promise<boolean>;
-  /** Reports whether `procedure` depends on no deadline, lease or other client. */
-  runsApart?(procedure: { readonly name: string }): boolean;
   /** Ends all watches with CLOSED and waits a limited time for calls in flight. Idempotent. */
   close(): Promise<void>;
 }
 
-/** These are symbols, so that the options of a public method cannot set them. */
-export const SPARE: unique symbol = Symbol("spare");
+/** What a client knows of its backend at one moment. Asking for it costs no request. */
+export interface Status {
+  /** Why the backend is not replying, if that is known. A timeout names it as its cause. */
+  readonly error?: QuorateError | undefined;
+  /**
+   * Counts how often this client has found that the store lacks writes which it had seen. The number
+   * grows before a read returns the new state. All watches then end with COMPACTED.
+   */
+  readonly epoch: number;
+  /** The lineage as of the latest reply, if it is known. */
+  readonly lineage?: Lineage | undefined;
+  /** Why the guarantee is weak, if that depends on the server's settings. */
+  readonly shortfall?: Shortfall | undefined;
+  /** True while the backend refuses every write of this client, which then runs no deadlines. */
+  readonly isReadOnly?: boolean | undefined;
+  /** True if a session that holds nothing should end, so that an idle client sends nothing. */
+  readonly endsUnusedSessions?: boolean | undefined;
+  /** How long a closing connection waits to end its session, in ms. Default: 1,000. */
+  readonly closeTimeoutMs?: number | undefined;
+}
+
 export interface RunOptions extends SendOptions {
   /** A prefix for every key that the procedure uses. */
   readonly prefix?: Bytes | undefined;
-  /** Makes a primitive send the call on this result of `Keyspace.spare`. */
-  readonly [SPARE]?: Keyspace | undefined;
 }
+
 export interface ProcedureResult<R> {
   readonly result: R;
   readonly revision: number;

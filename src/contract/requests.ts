@@ -394,3 +394,19 @@ export const CALLER_WINDOW_MAX = 4_096;
 export type Reply =
   | { readonly ok: true; readonly response: Response }
   | { readonly ok: false; readonly failure: Failure };
+
+const READS: ReadonlySet<Request["kind"]> = new Set([
+  "range",
+  "hash",
+  "status",
+  "leases",
+  "leaseTimeToLive",
+  "authShow",
+]);
+
+/** Reports whether `request` may change the backend's state. */
+export function changesState(request: Request): boolean {
+  if (request.kind === "move") return request.step.kind !== "show" && request.step.kind !== "read";
+  if (request.kind !== "txn") return !READS.has(request.kind);
+  return [...request.success, ...request.failure].some(changesState);
+}

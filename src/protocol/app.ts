@@ -191,7 +191,7 @@ const openApi = (): string => (document ??= JSON.stringify(openApiDocument()));
 /** Returns the grant inside nested namespaces. Throws INVALID for an invalid name. */
 function narrowed(given: Grant, namespaces: readonly string[], readOnly: boolean): Grant {
   const commitment = inNamespace(given.commitment, namespaces);
-  const isReadOnly = readOnly || commitment.keyspace.isReadOnly?.() === true;
+  const isReadOnly = readOnly || commitment.keyspace.status().isReadOnly === true;
   const meshes = namespaces.length === 0 ? given.meshes : undefined;
   return { ...given, commitment, meshes, access: isReadOnly ? "read" : given.access };
 }

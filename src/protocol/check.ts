@@ -10,10 +10,9 @@ import * as z from "zod";
 import { EMPTY } from "../base/bytes.ts";
 import { fail, QuorateError } from "../base/errors.ts";
 import { ConnectionState } from "../contract/connection-state.ts";
-import { changesState } from "../contract/await-reply.ts";
+import { changesState, type Request } from "../contract/requests.ts";
 import { decodeData, encodeArgs } from "../contract/json-data.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
-import type { Request } from "../contract/requests.ts";
 import type { SqlSupport } from "../contract/sql.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
 import type { Refused } from "../mechanisms/kit/object.ts";
@@ -105,6 +104,7 @@ function withoutWrites(inner: Keyspace, end: () => never): Keyspace {
   return {
     ...{ guarantee: inner.guarantee, label: inner.label, call, watch: end, close: end },
     ...(inner.sql && { sql: async (options) => sqlWithoutWrites(await inner.sql?.(options), end) }),
+    status: () => inner.status(),
     observe: () => () => {},
     async run(procedure, args, { prefix = EMPTY } = {}) {
       const sent = decodeData(encodeArgs(args, procedure.name));

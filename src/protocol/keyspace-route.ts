@@ -77,7 +77,7 @@ function parse(body: unknown): ClientMessage {
 
 function eventsOf(message: ServerMessage, { keyspace }: CommitmentLayer): string {
   const lineage =
-    (message.kind === "response" || message.kind === "started") && keyspace.lineage?.();
+    (message.kind === "response" || message.kind === "started") && keyspace.status().lineage;
   return (lineage ? encodeEvent({ kind: "lineage", ...lineage }) : "") + encodeEvent(message);
 }
 

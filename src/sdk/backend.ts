@@ -1,4 +1,5 @@
 /** A backend object, which `connect` accepts in place of a URL. Creating one does no I/O. */
+import type { ForeignKeyspace } from "../backends/foreign.ts";
 import type { Guarantee } from "../contract/guarantee.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
@@ -26,7 +27,7 @@ export interface Backend {
     signal?: AbortSignal | undefined,
     logger?: CommitmentLayer["logger"],
     identity?: CommitmentLayer["identity"],
-  ): Promise<Keyspace>;
+  ): Promise<ForeignKeyspace>;
   /**
    * Set if the backend has SQL. Returns the `join` for the time in which `lazy` is still opening.
    * Transactions may hold the connections that it needs for that.

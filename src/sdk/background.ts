@@ -11,6 +11,7 @@
  *   under load they never end.
  */
 import { pollDeadlines } from "../backends/deadline-poller.ts";
+import type { ForeignKeyspace } from "../backends/foreign.ts";
 import { must } from "../base/assert.ts";
 import { sleep } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
@@ -27,7 +28,7 @@ const CATCH_UP_MS = 1_000;
 
 /** Starts the background work. Resolves when overdue work is done, or after `CATCH_UP_MS`. */
 export async function withBackgroundWork(
-  keyspace: Keyspace,
+  keyspace: ForeignKeyspace,
   logger: CommitmentLayer["logger"],
 ): Promise<Keyspace> {
   const deadlines = pollDeadlines(keyspace, { clock: hostClock, entropy: hostEntropy, logger });
@@ -57,9 +58,7 @@ export async function withBackgroundWork(
     get guarantee() {
       return keyspace.guarantee;
     },
-    shortfall: () => keyspace.shortfall?.(),
     label: keyspace.label,
-    batchesCalls: keyspace.batchesCalls,
     call: (request, options) => activity.call(options, (left) => keyspace.call(request, left)),
     run: (procedure, args, options) =>
       activity.call(
@@ -75,14 +74,7 @@ export async function withBackgroundWork(
       ),
     ...(keyspace.sql !== undefined && { sql }),
     observe: (listener) => keyspace.observe(listener),
-    epoch: () => keyspace.epoch?.() ?? 0,
-    lineage: () => keyspace.lineage?.(),
-    connectionError: () => keyspace.connectionError?.(),
-    closeTimeoutMs: () => keyspace.closeTimeoutMs?.(),
-    hasSlowQueue: () => keyspace.hasSlowQueue?.() ?? false,
-    spare: () => keyspace.spare?.(),
-    isReadOnly: () => keyspace.isReadOnly?.() ?? false,
-    endsUnusedSessions: () => keyspace.endsUnusedSessions?.() ?? false,
+    status: () => keyspace.status(),
     checkHealth: async () => (await keyspace.checkHealth?.()) ?? false,
     close: () => keyspace.close(),
   };

@@ -5,7 +5,7 @@
  * scope.
  */
 import { fail } from "../base/errors.ts";
-import { connectAbortedError } from "../contract/await-reply.ts";
+import { connectAbortedError } from "../contract/connection-errors.ts";
 import type { Tracer } from "../contract/diagnostics.ts";
 import { unmetRequirements, type Guarantee, type Requirement } from "../contract/guarantee.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
@@ -277,7 +277,7 @@ function requireLevels(keyspace: Keyspace, needed: Requirement): void {
     (aspect) =>
       `${aspect} is ${keyspace.guarantee[aspect]}, but ${String(needed[aspect])} is required`,
   );
-  const reason = keyspace.shortfall?.()?.reason;
+  const reason = keyspace.status().shortfall?.reason;
   throw fail("GUARANTEE", {
     object: keyspace.label,
     what: gaps.join("; ") + (reason === undefined ? "" : `: ${reason}`),

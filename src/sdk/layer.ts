@@ -8,7 +8,7 @@ import { ConnectionState } from "../contract/connection-state.ts";
 import type { Guarantee } from "../contract/guarantee.ts";
 import { TIMEOUT_MS, type Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer, Identity, Session } from "../contract/layer.ts";
-import { causeSuffix } from "../contract/await-reply.ts";
+import { causeSuffix } from "../contract/connection-errors.ts";
 import { allowManyListeners } from "../host/abort-listeners.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostSha256 } from "../host/digest.ts";
@@ -261,7 +261,7 @@ function noSessionError(object: string): QuorateError {
 }
 
 function sessionTimeoutError(keyspace: Keyspace, timeoutMs: number): QuorateError {
-  const cause = keyspace.connectionError?.();
+  const cause = keyspace.status().error;
   const what = `no session was opened within ${timeoutMs} ms${causeSuffix(cause)}`;
   const remedy = "Nothing is held; try again.";
   return fail("TIMEOUT", { object: "session", what, remedy, outcome: "definite" }, cause);

@@ -75,13 +75,6 @@ export function lazyKeyspace(
     get guarantee() {
       return opened?.guarantee ?? assumed;
     },
-    shortfall: () => opened?.shortfall?.(),
-    get batchesCalls() {
-      return opened?.batchesCalls;
-    },
-    get overlapsRequests() {
-      return opened?.overlapsRequests;
-    },
     spansRequests: spansRequests || undefined,
     label,
     ready: async () => void (await get()),
@@ -96,7 +89,8 @@ export function lazyKeyspace(
       opened?.watch(request, options) ??
       deferWatch(get().then((keyspace) => keyspace.watch(request, options))),
     observe: (listener) => observeEach(opened, onOpen, listener),
-    ...statusOf(() => opened),
+    status: () => opened?.status() ?? { epoch: 0 },
+    checkHealth: async () => (await opened?.checkHealth?.()) ?? false,
     close: async () => {
       isClosed = true;
       await ((await opening?.catch(() => undefined)) ?? opened)?.close();
@@ -105,21 +99,6 @@ export function lazyKeyspace(
   const join = joinEarly && earlyJoin(lazy, joinEarly, () => isClosed);
   const early = join && deferSql(whenOpen, join);
   return lazy;
-}
-
-/** Returns the methods that report on the backend without opening it. */
-function statusOf(opened: () => Keyspace | undefined): Partial<Keyspace> {
-  return {
-    epoch: () => opened()?.epoch?.() ?? 0,
-    lineage: () => opened()?.lineage?.(),
-    connectionError: () => opened()?.connectionError?.(),
-    closeTimeoutMs: () => opened()?.closeTimeoutMs?.(),
-    hasSlowQueue: () => opened()?.hasSlowQueue?.() ?? false,
-    spare: () => opened()?.spare?.(),
-    isReadOnly: () => opened()?.isReadOnly?.() ?? false,
-    endsUnusedSessions: () => opened()?.endsUnusedSessions?.() ?? false,
-    checkHealth: async () => (await opened()?.checkHealth?.()) ?? false,
-  };
 }
 
 type Use<O, T> = (keyspace: Keyspace, options: O | undefined) => Promise<T>;

@@ -1,5 +1,5 @@
 /** Logs and publishes when the backend stops replying, and when it replies again. Logs lost writes. */
-import { causeSuffix } from "../contract/await-reply.ts";
+import { causeSuffix } from "../contract/connection-errors.ts";
 import type { Channels } from "../contract/diagnostics.ts";
 import { epochOf } from "../contract/epoch.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
@@ -24,7 +24,7 @@ export function logOutages(
   const onOutage = (): void => {
     if (outage !== undefined) outage.isLogged = true;
     publish(false);
-    warn(`is unavailable, so calls wait for it${causeSuffix(keyspace.connectionError?.())}`);
+    warn(`is unavailable, so calls wait for it${causeSuffix(keyspace.status().error)}`);
   };
   let epoch = epochOf({ keyspace });
   keyspace.observe((state) => {

@@ -91,7 +91,6 @@ function wrapRemote(remote: Keyspace, takeover: Takeover): Keyspace {
   return {
     guarantee: remote.guarantee,
     label: remote.label,
-    overlapsRequests: remote.overlapsRequests,
     call: (request, options) =>
       remote.call(request, options).catch(async (error: unknown) => {
         throw await takeover.explainTimeout(error);
@@ -102,10 +101,7 @@ function wrapRemote(remote: Keyspace, takeover: Takeover): Keyspace {
       }),
     watch: (request, options) => remote.watch(request, options),
     observe: (listener) => remote.observe(listener),
-    epoch: () => remote.epoch?.() ?? 0,
-    lineage: () => remote.lineage?.(),
-    connectionError: () => remote.connectionError?.(),
-    closeTimeoutMs: () => CLOSE_MS,
+    status: () => ({ ...remote.status(), closeTimeoutMs: CLOSE_MS }),
     close: () => (closed ??= close()),
   };
 }

@@ -18,7 +18,7 @@ export async function endWhenUnused(
   clock: Clock,
   lastUsedAt: () => number,
 ): Promise<void> {
-  if (keyspace.endsUnusedSessions?.() !== true) return;
+  if (keyspace.status().endsUnusedSessions !== true) return;
   const isUnused = (): boolean => clock.monotonicMs() - lastUsedAt() >= UNUSED_MS;
   const request = { kind: "leaseTimeToLive", id: session.lease, keys: true } as const;
   for (;;) {

@@ -44,7 +44,7 @@ function connectAt(
   const options = { clock, entropy, now: () => clock.wallMs(), isFair: true };
   const run = optimistic({ ...keyspace, call }, options);
   return {
-    commitment: { ...q.commitment, keyspace: { ...keyspace, call, run, batchesCalls: true } },
+    commitment: { ...q.commitment, keyspace: { ...keyspace, call, run } },
   };
 }
 

@@ -75,6 +75,7 @@ export function faultyConnection(
       return await send(() => keyspace.run(procedure, args, options), options);
     },
     watch,
+    status: () => keyspace.status(),
     observe: (listener) => keyspace.observe(listener),
     close: async () => watches.abort(errorOf("CLOSED")),
   };

@@ -28,7 +28,7 @@ function pumped(world: Virtual, delayMs: number): OnCommitment {
   const { commitment } = linked(world, delayMs);
   const { keyspace, clock, entropy } = commitment;
   const run = optimistic(keyspace, { clock, entropy, now: () => clock.wallMs() });
-  return { commitment: { ...commitment, keyspace: { ...keyspace, run, batchesCalls: true } } };
+  return { commitment: { ...commitment, keyspace: { ...keyspace, run } } };
 }
 
 function many(call: (at: number) => Promise<unknown>, length = COUNT): Promise<unknown> {

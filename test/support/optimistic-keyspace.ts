@@ -71,11 +71,11 @@ export function optimisticKeyspace(
   const wrapper: Keyspace = {
     guarantee: { ...keyspace.guarantee, time: "clients" },
     label,
-    batchesCalls: true,
     call,
     watch: (request, given) => keyspace.watch(request, given),
     run: (procedure, args, given) =>
       closed ? Promise.reject(closedError(label)) : evaluate(procedure, args, given),
+    status: () => keyspace.status(),
     observe: (listener) => keyspace.observe(listener),
     close: () => {
       closed = true;

@@ -5,9 +5,7 @@ import type { Keyspace } from "../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 
 /** Returns replacements for some methods of `inner`. */
-export type Wrap = (
-  inner: Keyspace,
-) => Partial<Pick<Keyspace, "call" | "run" | "watch" | "sql" | "hasSlowQueue" | "spare">>;
+export type Wrap = (inner: Keyspace) => Partial<Pick<Keyspace, "call" | "run" | "watch" | "sql">>;
 
 export function wrapped({ commitment }: OnCommitment, wrap: Wrap = () => ({})): OnCommitment {
   const inner = commitment.keyspace;
@@ -17,6 +15,7 @@ export function wrapped({ commitment }: OnCommitment, wrap: Wrap = () => ({})): 
     call: (...all) => inner.call(...all),
     run: (...all) => inner.run(...all),
     watch: (...all) => inner.watch(...all),
+    status: () => inner.status(),
     observe: (listener) => inner.observe(listener),
     close: () => inner.close(),
     ...wrap(inner),

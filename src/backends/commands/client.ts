@@ -14,7 +14,8 @@
 import { asFailure, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import { idle, sleep, toBeat, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
-import { changesState, closedError } from "../../contract/await-reply.ts";
+import { changesState } from "../../contract/requests.ts";
+import { closedError } from "../../contract/connection-errors.ts";
 import { lostEventsFailure } from "../../contract/epoch.ts";
 import { isStoreGone } from "../../contract/gone.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
@@ -27,6 +28,7 @@ import { requestBytes, validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { PollDelay } from "../executor/poll-delay.ts";
 import type { Runner } from "../executor/runner.ts";
+import type { ForeignKeyspace } from "../foreign.ts";
 import type { Send } from "../send-queue/call.ts";
 import { SendQueue } from "../send-queue/send-queue.ts";
 import { addPage, Command, type Executed, type Reader, type Result } from "./commands.ts";
@@ -78,7 +80,7 @@ export interface Subscriber {
   run(signal: AbortSignal): Promise<void>;
 }
 
-export abstract class CommandClient implements keyspace.Keyspace {
+export abstract class CommandClient implements ForeignKeyspace {
   abstract readonly guarantee: Guarantee;
   readonly label: string;
   protected abstract readonly reads: Lane;
@@ -128,16 +130,14 @@ export abstract class CommandClient implements keyspace.Keyspace {
   /** Closes the connections for good. */
   protected abstract disconnect(): void;
 
-  isReadOnly(): boolean {
+  status(): keyspace.Status {
+    const { number: epoch } = this.losses;
+    const isReadOnly = this.isReadOnly();
+    return { error: this.#connectionError, epoch, isReadOnly, endsUnusedSessions: true };
+  }
+
+  protected isReadOnly(): boolean {
     return false;
-  }
-
-  epoch(): number {
-    return this.losses.number;
-  }
-
-  endsUnusedSessions(): boolean {
-    return true;
   }
 
   /** Throws a definite error if this client may only read. */
@@ -233,10 +233,6 @@ export abstract class CommandClient implements keyspace.Keyspace {
     this.#observers.add(listener);
     listener(this.#state);
     return () => this.#observers.delete(listener);
-  }
-
-  connectionError(): QuorateError | undefined {
-    return this.#connectionError;
   }
 
   async close(): Promise<void> {

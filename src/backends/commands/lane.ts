@@ -11,7 +11,7 @@
  * - I5 A read that is too slow for its lane moves to `slowLane`, so that other reads go on.
  */
 import type { Failure } from "../../base/errors.ts";
-import type { CallState } from "../../contract/await-reply.ts";
+import type { CallState } from "../await-reply.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";

@@ -8,7 +8,7 @@
  */
 import { QuorateError } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
-import { awaitReply, type CallState } from "../../contract/await-reply.ts";
+import { awaitReply, type CallState } from "../await-reply.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import {
   requireOlder,

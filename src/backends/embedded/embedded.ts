@@ -17,7 +17,7 @@ import type {
 } from "../../contract/keyspace.ts";
 import type { Driver } from "../../store/driver/api.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import { closedError } from "../../contract/await-reply.ts";
+import { closedError } from "../../contract/connection-errors.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import type { Send } from "../send-queue/call.ts";
 import { SendQueue } from "../send-queue/send-queue.ts";
@@ -68,7 +68,10 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
       }, callOptions?.signal);
     },
     run: (procedure, args, runOptions) => queue.run(procedure, args, runOptions, send),
-    lineage: () => (lineage ??= clusterLineage(String(driver.status().clusterId))),
+    status: () => {
+      lineage ??= clusterLineage(String(driver.status().clusterId));
+      return { epoch: 0, lineage };
+    },
     observe: (listener) => {
       listeners.add(listener);
       listener(closed === undefined ? "connected" : "closed");

@@ -6,9 +6,8 @@
 import { fail } from "../../base/errors.ts";
 import type { GrpcCallKind, GrpcClient } from "../../base/ports/grpc.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import { changesState } from "../../contract/await-reply.ts";
+import { changesState, OPEN_END } from "../../contract/requests.ts";
 import type * as contract from "../../contract/requests.ts";
-import { OPEN_END } from "../../contract/requests.ts";
 import {
   METHODS,
   type Empty,

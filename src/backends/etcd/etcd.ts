@@ -10,8 +10,9 @@
 import { QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import { GrpcStatus } from "../../base/ports/grpc.ts";
-import { closedError, connectStep } from "../../contract/await-reply.ts";
-import { type Lineage, lostEventsFailure } from "../../contract/epoch.ts";
+import { closedError } from "../../contract/connection-errors.ts";
+import { connectStep } from "../await-reply.ts";
+import { lostEventsFailure } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
   CallOptions,
@@ -20,6 +21,7 @@ import type {
   Watch,
   WatchRequest,
   WireState,
+  Status,
 } from "../../contract/keyspace.ts";
 import type { Reply, Request, ResponseOf } from "../../contract/requests.ts";
 import { OptimisticClient } from "../optimistic/optimistic.ts";
@@ -74,7 +76,6 @@ export async function checkFormat(keyspace: Keyspace, signal?: AbortSignal): Pro
 
 class Etcd implements Keyspace {
   readonly guarantee: Guarantee = ETCD_GUARANTEE;
-  readonly batchesCalls = true;
   readonly label: string;
   readonly #options: EtcdOptions;
   readonly #sendQueue: SendQueue;
@@ -90,7 +91,7 @@ class Etcd implements Keyspace {
       clock,
       label,
       merges: false,
-      connectionError: () => this.connectionError(),
+      connectionError: () => this.#transport.connectionError(),
     });
     this.#transport = new Transport(options, () => this.#onRestore());
     this.#watches = new Watches(options, this.#transport);
@@ -123,7 +124,7 @@ class Etcd implements Keyspace {
 
   call<R extends Request>(request: R, options?: SendOptions): Promise<ResponseOf[R["kind"]]> {
     // A write that waits in the queue during a restore may depend on data that is gone.
-    const epoch = this.epoch();
+    const epoch = this.#transport.tokenBase.epoch;
     return this.#sendQueue.call(request, options, (outgoing) => this.#send(outgoing, epoch));
   }
 
@@ -150,14 +151,11 @@ class Etcd implements Keyspace {
     return this.#watches.open(request, options?.signal);
   }
 
-  lineage(): Lineage | undefined {
-    const store = this.#transport.tokenBase.value;
+  status(): Status {
+    const { value: store, epoch } = this.#transport.tokenBase;
     // A base that has not been read yet would look like another store.
-    return store === 0 ? undefined : { store, skips: [] };
-  }
-
-  epoch(): number {
-    return this.#transport.tokenBase.epoch;
+    const lineage = store === 0 ? undefined : { store, skips: [] };
+    return { error: this.#transport.connectionError(), epoch, lineage };
   }
 
   observe(listener: (state: WireState) => void): () => void {
@@ -166,10 +164,6 @@ class Etcd implements Keyspace {
 
   checkHealth(): Promise<boolean> {
     return Promise.resolve(this.#procedures.fairness?.isContended === true);
-  }
-
-  connectionError(): QuorateError | undefined {
-    return this.#transport.connectionError();
   }
 
   close(): Promise<void> {

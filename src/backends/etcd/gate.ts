@@ -18,7 +18,7 @@ import { text, utf8, type Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { GrpcStatus } from "../../base/ports/grpc.ts";
-import { changesState } from "../../contract/await-reply.ts";
+import { changesState } from "../../contract/requests.ts";
 import { DATA_FORMAT } from "../../contract/formats.ts";
 import { MOVE_PHASES, movedFailure, type MoveState, needsServing } from "../../contract/move.ts";
 import type * as contract from "../../contract/requests.ts";

@@ -14,14 +14,16 @@ import { Backoff } from "../../base/ports/backoff.ts";
 import type { Cancel, Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { type GrpcClient, GrpcStatus } from "../../base/ports/grpc.ts";
+import { awaitReply, type CallState } from "../await-reply.ts";
 import {
-  awaitReply,
-  type CallState,
   changesState,
-  closedError,
-} from "../../contract/await-reply.ts";
+  type Reply,
+  type Request,
+  type Response,
+  type ResponseOf,
+} from "../../contract/requests.ts";
+import { closedError } from "../../contract/connection-errors.ts";
 import type { CallOptions, WireState } from "../../contract/keyspace.ts";
-import type { Reply, Request, Response, ResponseOf } from "../../contract/requests.ts";
 import { EtcdApi } from "./api.ts";
 import { failureOf, UNAVAILABLE } from "./errors.ts";
 import { Gate } from "./gate.ts";

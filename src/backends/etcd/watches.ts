@@ -1,7 +1,7 @@
 /** The open watches of a connection to etcd. */
 import { type Failure, QuorateError } from "../../base/errors.ts";
 import { idle, sleep } from "../../base/ports/clock.ts";
-import { closedError } from "../../contract/await-reply.ts";
+import { closedError } from "../../contract/connection-errors.ts";
 import type { Watch, WatchRequest } from "../../contract/keyspace.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { CLOSED_KEY } from "./gate.ts";

@@ -1,7 +1,7 @@
 /** A procedure call, and its form as text in a post and in an answer. */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
-import type { CallState } from "../../contract/await-reply.ts";
+import type { CallState } from "../await-reply.ts";
 import { FIRE_DEADLINE } from "../../contract/deadline.ts";
 import { asciiJson } from "../../contract/json-data.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";

@@ -17,16 +17,19 @@ import type { Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import {
   changesState,
-  connectAbortedError,
-  closedError,
-  type CallState,
-} from "../../contract/await-reply.ts";
-import { type Lineage, showsLatest } from "../../contract/epoch.ts";
+  type Command,
+  type Reply,
+  type Request,
+  type ResponseOf,
+  type RunResponse,
+} from "../../contract/requests.ts";
+import { connectAbortedError, closedError } from "../../contract/connection-errors.ts";
+import type { CallState } from "../await-reply.ts";
+import { showsLatest } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import type * as keyspace from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
-import type { Command, Reply, Request, ResponseOf, RunResponse } from "../../contract/requests.ts";
 import type { SqlSupport } from "../../contract/sql.ts";
 import { validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
@@ -210,20 +213,13 @@ class Http implements keyspace.Keyspace {
     }, options?.signal);
   }
 
-  epoch(): number {
-    return this.#link.epoch.number;
-  }
-
-  lineage(): Lineage | undefined {
-    return this.#link.lineage;
+  status(): keyspace.Status {
+    const { connectionError, epoch, lineage } = this.#link;
+    return { error: connectionError, epoch: epoch.number, lineage };
   }
 
   observe(listener: (state: keyspace.WireState) => void): () => void {
     return this.#link.observe(listener);
-  }
-
-  connectionError(): QuorateError | undefined {
-    return this.#link.connectionError;
   }
 
   close(): Promise<void> {

@@ -5,7 +5,7 @@
 import { QuorateError } from "../../base/errors.ts";
 import type { CallOptions, Keyspace } from "../../contract/keyspace.ts";
 import type { GuardState, Scope, SqlSupport, Values } from "../../contract/sql.ts";
-import { StagedWaiters } from "../../contract/staged-waiters.ts";
+import { StagedWaiters } from "../staged-waiters.ts";
 import type { SqlCall } from "../../wire/http/messages.ts";
 import type { HttpOptions } from "./http.ts";
 

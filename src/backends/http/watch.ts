@@ -5,7 +5,7 @@
 import { failure, type Failure } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import { closedError } from "../../contract/await-reply.ts";
+import { closedError } from "../../contract/connection-errors.ts";
 import { lostEventsFailure } from "../../contract/epoch.ts";
 import { hasMissedEvents, type WatchRequest } from "../../contract/keyspace.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";

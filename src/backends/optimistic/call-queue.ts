@@ -6,7 +6,7 @@
  * - I2 A commit with an unknown outcome is never repeated. Its writing calls fail as indefinite.
  */
 import { asFailure, type Failure } from "../../base/errors.ts";
-import type { CallState } from "../../contract/await-reply.ts";
+import type { CallState } from "../await-reply.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import type { Reply } from "../../contract/requests.ts";
 import { type Call, type Outcome, wrote } from "./batch.ts";

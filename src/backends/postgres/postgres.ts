@@ -12,12 +12,12 @@
 import { type Bytes, utf8 } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import { QuorateError } from "../../base/errors.ts";
-import type { Lineage } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type { JoinedTransaction, JoinOptions, SqlSupport } from "../../contract/sql.ts";
 import type * as keyspace from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
-import { connectAbortedError, closedError, connectStep } from "../../contract/await-reply.ts";
+import { connectAbortedError, closedError } from "../../contract/connection-errors.ts";
+import { connectStep } from "../await-reply.ts";
 import { procedureSet, type ProcedureSet } from "../../contract/procedure.ts";
 import { retry } from "../../base/ports/backoff.ts";
 import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
@@ -34,6 +34,7 @@ import type { Entry, Lane, LaneOptions, Send } from "../commands/lane.ts";
 import type { MoveLink } from "../commands/moves.ts";
 import type { RolePolicy } from "../executor/role.ts";
 import { Runner } from "../executor/runner.ts";
+import type { ForeignKeyspace } from "../foreign.ts";
 import { Access } from "./access.ts";
 import { Connection, dialing, LIMIT_MS } from "./connection.ts";
 import { failureOf, FAULTS, isRejection, sqlState } from "./errors.ts";
@@ -47,7 +48,7 @@ import { Messages } from "./messages.ts";
 import { moveLink } from "./move-link.ts";
 import { NOT_SERVING } from "./move-sql.ts";
 import { DIALECT } from "./rows.ts";
-import { StagedWaiters } from "../../contract/staged-waiters.ts";
+import { StagedWaiters } from "../staged-waiters.ts";
 import { pollStaged } from "./transactions/poll-staged.ts";
 import { Guards } from "./transactions/guards.ts";
 import { join, keysText, LOCKED, marksText, ownerText, parseValues } from "./transactions/join.ts";
@@ -100,7 +101,7 @@ export interface PostgresOptions {
 export async function openPostgres(
   options: PostgresOptions,
   signal?: AbortSignal,
-): Promise<keyspace.Keyspace> {
+): Promise<ForeignKeyspace> {
   const { clock, label } = options;
   const until = clock.monotonicMs() + CONNECT_MS;
   const canRetry = (error: unknown): boolean =>
@@ -256,12 +257,13 @@ class Postgres extends CommandClient {
     );
   }
 
-  lineage(): Lineage {
+  override status(): keyspace.Status {
     // The id itself is secret, because it names the channel of the notifications.
-    return { store: crc32c(utf8(this.#store.id)), skips: this.#messages.skips };
+    const lineage = { store: crc32c(utf8(this.#store.id)), skips: this.#messages.skips };
+    return { ...super.status(), lineage };
   }
 
-  override isReadOnly(): boolean {
+  protected override isReadOnly(): boolean {
     return this.#access.isReadOnly;
   }
 

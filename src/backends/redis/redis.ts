@@ -17,14 +17,14 @@ import { retry } from "../../base/ports/backoff.ts";
 import { type Clock, sleep } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { RedisConnect } from "../../base/ports/redis.ts";
-import { connectStep } from "../../contract/await-reply.ts";
-import type { Lineage } from "../../contract/epoch.ts";
+import { connectStep } from "../await-reply.ts";
 import type { Guarantee, Shortfall } from "../../contract/guarantee.ts";
 import type {
   CallOptions,
   Keyspace,
   ProcedureResult,
   RunOptions,
+  Status,
 } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { HistoryDropper } from "../../contract/object-history.ts";
@@ -190,13 +190,10 @@ class Redis extends CommandClient {
     return this.#server.guarantee;
   }
 
-  shortfall(): Shortfall | undefined {
-    return this.#server.shortfall;
-  }
-
-  lineage(): Lineage {
+  override status(): Status {
     const { id = "", skips = [] } = this.#connection.store ?? {};
-    return { store: crc32c(id as Bytes), skips };
+    const lineage = { store: crc32c(id as Bytes), skips };
+    return { ...super.status(), lineage, shortfall: this.#server.shortfall };
   }
 
   async start(): Promise<void> {

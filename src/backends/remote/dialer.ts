@@ -15,7 +15,7 @@ import { Backoff } from "../../base/ports/backoff.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import type { Address, ByteStream } from "../../base/ports/network.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import { connectAbortedError } from "../../contract/await-reply.ts";
+import { connectAbortedError } from "../../contract/connection-errors.ts";
 import { replacedFailure } from "../../contract/gone.ts";
 import { MAGIC } from "../../wire/native/messages.ts";
 import { Connection } from "./connection.ts";

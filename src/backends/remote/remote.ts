@@ -20,12 +20,11 @@
  *
  * Source for I1: Lee et al., RIFL (SOSP 2015).
  */
-import { failure, type Failure, type QuorateError } from "../../base/errors.ts";
+import { failure, type Failure } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
 import {
   clusterLineage,
   dataRevision,
-  type Lineage,
   lostEventsFailure,
   showsLatest,
 } from "../../contract/epoch.ts";
@@ -36,13 +35,20 @@ import type {
   RunOptions,
   SendOptions,
   WireState,
+  Status,
 } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
-import type { Reply, Request, ResponseOf } from "../../contract/requests.ts";
+import {
+  type Reply,
+  type Request,
+  type ResponseOf,
+  changesState,
+} from "../../contract/requests.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Address, Network } from "../../base/ports/network.ts";
-import { changesState, closedError, type CallState } from "../../contract/await-reply.ts";
+import { closedError } from "../../contract/connection-errors.ts";
+import type { CallState } from "../await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { encodingError } from "../../wire/native/framing.ts";
 import {
@@ -145,7 +151,6 @@ export async function openRemote(options: RemoteOptions, signal?: AbortSignal): 
 class Remote implements Keyspace {
   readonly guarantee: Guarantee;
   readonly label: string;
-  readonly overlapsRequests = true;
   readonly #options: RemoteOptions;
   readonly #queue: SendQueue;
   readonly #link: Link;
@@ -209,12 +214,9 @@ class Remote implements Keyspace {
     });
   }
 
-  lineage(): Lineage {
-    return clusterLineage(this.#link.cluster ?? "");
-  }
-
-  epoch(): number {
-    return this.#epoch;
+  status(): Status {
+    const { connectionError, cluster = "" } = this.#link;
+    return { error: connectionError, epoch: this.#epoch, lineage: clusterLineage(cluster) };
   }
 
   connect(signal: AbortSignal | undefined): Promise<void> {
@@ -252,10 +254,6 @@ class Remote implements Keyspace {
 
   observe(listener: (state: WireState) => void): () => void {
     return this.#link.observe(listener);
-  }
-
-  connectionError(): QuorateError | undefined {
-    return this.#link.connectionError;
   }
 
   close(): Promise<void> {

@@ -1,7 +1,7 @@
 /** A call in the send queue, and the request that carries it to the backend. */
 import { fail, type QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
-import { causeSuffix } from "../../contract/await-reply.ts";
+import { causeSuffix } from "../../contract/connection-errors.ts";
 import type { Priority } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Reply, Request } from "../../contract/requests.ts";

@@ -3,9 +3,8 @@
  * sent in their order. Each kind has its own lane, so that a flood of one does not hold up the others.
  */
 import { Deque } from "../../base/deque.ts";
-import { changesState } from "../../contract/await-reply.ts";
+import { changesState, type Request } from "../../contract/requests.ts";
 import type { Priority } from "../../contract/keyspace.ts";
-import type { Request } from "../../contract/requests.ts";
 import type { Call } from "./call.ts";
 
 /** A lane sends at most this many calls in one turn. So that is also the most steps in a request. */

@@ -17,7 +17,8 @@
 import { asFailure, fail, type Failure, QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import { changesState, closedError } from "../../contract/await-reply.ts";
+import { changesState } from "../../contract/requests.ts";
+import { closedError } from "../../contract/connection-errors.ts";
 import { findInvalidCallOption } from "../../contract/call-options.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import {

@@ -7,7 +7,7 @@
 import { QuorateError } from "../../base/errors.ts";
 import { type Cancel, type Clock, idle, sleep } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
-import { closedError } from "../../contract/await-reply.ts";
+import { closedError } from "../../contract/connection-errors.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
   CallOptions,
@@ -16,10 +16,12 @@ import type {
   Watch,
   WatchRequest,
   WireState,
+  Status,
 } from "../../contract/keyspace.ts";
 import type { Command, Request, ResponseOf } from "../../contract/requests.ts";
 import { validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
+import type { ForeignKeyspace } from "../foreign.ts";
 import { Pump } from "../optimistic/pump.ts";
 import type { Outgoing } from "../send-queue/call.ts";
 import { SendQueue } from "../send-queue/send-queue.ts";
@@ -46,16 +48,15 @@ export async function openStorage(
   storage: Storage,
   ports: Ports,
   signal?: AbortSignal,
-): Promise<Keyspace> {
+): Promise<ForeignKeyspace> {
   const keyspace = new StorageKeyspace(storage, ports);
   await keyspace.call({ kind: "leases" }, { signal });
   return keyspace;
 }
 
-class StorageKeyspace implements Keyspace {
+class StorageKeyspace implements ForeignKeyspace {
   readonly guarantee: Guarantee;
   readonly label: string;
-  readonly batchesCalls = true;
   readonly #ports: Ports;
   readonly #sendQueue: SendQueue;
   readonly #transactions: Transactions;
@@ -75,7 +76,7 @@ class StorageKeyspace implements Keyspace {
       label,
       callsMax: CALLS_MAX,
       merges: false,
-      connectionError: () => this.connectionError(),
+      connectionError: () => this.#transactions.connectionError,
     });
     this.#transactions = new Transactions(storage, clock, () => this.#feed.wake());
     this.#feed = new Feed(clock, (work) => this.#transactions.transact(work));
@@ -149,8 +150,8 @@ class StorageKeyspace implements Keyspace {
     return this.#transactions.health.check();
   }
 
-  connectionError(): QuorateError | undefined {
-    return this.#transactions.connectionError;
+  status(): Status {
+    return { error: this.#transactions.connectionError, epoch: 0 };
   }
 
   close(): Promise<void> {

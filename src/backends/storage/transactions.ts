@@ -11,9 +11,17 @@ import { utf8 } from "../../base/bytes.ts";
 import { asFailure, fail, QuorateError } from "../../base/errors.ts";
 import { Limiter } from "../../base/limiter.ts";
 import { type Cancel, type Clock, sleep } from "../../base/ports/clock.ts";
-import { awaitReply, changesState, closedError } from "../../contract/await-reply.ts";
+import { awaitReply } from "../await-reply.ts";
+import {
+  changesState,
+  type Reply,
+  type Request,
+  type Response,
+  type TxnRequest,
+  type TxnResponse,
+} from "../../contract/requests.ts";
+import { closedError } from "../../contract/connection-errors.ts";
 import type { WireState } from "../../contract/keyspace.ts";
-import type { Reply, Request, Response, TxnRequest, TxnResponse } from "../../contract/requests.ts";
 import { Health } from "./health.ts";
 import type { Storage } from "./port.ts";
 import { Rows } from "./rows.ts";

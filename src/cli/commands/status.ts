@@ -19,7 +19,7 @@ export async function run(context: Context): Promise<ExitCode> {
         ...toJson(status),
         url: redactUrl(context.url),
         guarantee: keyspace.guarantee,
-        shortfall: keyspace.shortfall?.(),
+        shortfall: keyspace.status().shortfall,
         move: moved?.details,
         roundTripMs,
       });
@@ -53,7 +53,7 @@ function rows(
   keyspace: Keyspace,
   roundTripMs: number,
 ): readonly (readonly string[])[] {
-  const [{ guarantee }, shortfall] = [keyspace, keyspace.shortfall?.()];
+  const [{ guarantee }, shortfall] = [keyspace, keyspace.status().shortfall];
   const used =
     status.quotaBytes === 0 ? "" : ` (${((100 * status.bytes) / status.quotaBytes).toFixed(1)} %)`;
   const common = [

@@ -53,7 +53,7 @@ class Pairs extends Batcher<string, string> {
 
   constructor(connection: Pairs["connection"] = {}) {
     const clock = new ManualClock();
-    const keyspace = { connectionError: () => connection.error };
+    const keyspace = { status: () => ({ error: connection.error }) };
     const layer = { clock, keyspace, entropy: { u32: () => 0 }, keepProcessAlive: () => () => {} };
     super(layer as unknown as CommitmentLayer, "x");
     this.clock = clock;

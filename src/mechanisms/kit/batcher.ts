@@ -12,7 +12,7 @@ import { Deque } from "../../base/deque.ts";
 import { fail } from "../../base/errors.ts";
 import { type Cancel, sleep } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import { causeSuffix } from "../../contract/await-reply.ts";
+import { causeSuffix } from "../../contract/connection-errors.ts";
 import { type CallOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { isOverloaded, overloadedError } from "../../contract/overload.ts";
@@ -171,7 +171,7 @@ export abstract class Batcher<Item, Result> {
   }
 
   #timeOut(call: Call<Item, Result>): void {
-    const cause = this.layer.keyspace.connectionError?.() ?? this.#delivery?.lastError;
+    const cause = this.layer.keyspace.status().error ?? this.#delivery?.lastError;
     const what = `had no reply within ${call.timeoutMs} ms${causeSuffix(cause)}`;
     this.#giveUp(call, "TIMEOUT", what, cause);
   }
@@ -199,6 +199,6 @@ export abstract class Batcher<Item, Result> {
   }
 
   get #hasOutage(): boolean {
-    return this.layer.keyspace.connectionError?.() !== undefined;
+    return this.layer.keyspace.status().error !== undefined;
   }
 }

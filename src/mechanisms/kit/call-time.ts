@@ -59,7 +59,7 @@ export class CallTime {
     keyspace: Keyspace,
     lastError?: QuorateError,
   ): QuorateError {
-    const error = keyspace.connectionError?.();
+    const error = keyspace.status().error;
     const cause = error === undefined ? "" : `; ${error.object} ${error.failure.what}`;
     const what = `was still waiting after ${this.#timeoutMs} ms: ${why}${cause}`;
     const remedy = "Try again, or raise timeoutMs.";

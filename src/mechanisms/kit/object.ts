@@ -9,12 +9,12 @@ import { fail, QuorateError } from "../../base/errors.ts";
 import { queryAfter } from "../../base/url-query.ts";
 import { formatValue, invalidValue, requireCallOptions } from "../../contract/call-options.ts";
 import { unmetRequirements, type Requirement } from "../../contract/guarantee.ts";
-import {
-  type CallOptions,
-  type Priority,
-  type ProcedureResult,
-  type RunOptions,
-  type SendOptions,
+import type {
+  CallOptions,
+  Priority,
+  ProcedureResult,
+  RunOptions,
+  SendOptions,
 } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type { Procedure } from "../../contract/procedure.ts";
@@ -353,7 +353,7 @@ export function requireGuarantee<L extends Pick<CommitmentLayer, "keyspace" | "a
   const needs = weak.map(
     (each) => `${label} provides ${guarantee[each]}, but ${requires[each] ?? ""} is required`,
   );
-  const { reason, fix } = layer.keyspace.shortfall?.() ?? {};
+  const { reason, fix } = layer.keyspace.status().shortfall ?? {};
   const level = guarantee.consistency;
   const query = queryAfter(label, `accept=${level}`);
   const inUrl = /^(redis|http)/.test(label) ? `add ${query} to the URL or ` : "";

@@ -181,7 +181,7 @@ export class WorkerLoop<T extends Task, J, D> implements WorkerEvents<T> {
       reply = await this.#source.turn(request);
     } finally {
       // An outage says nothing about how long a turn needs.
-      const isOutage = this.#on.layer.keyspace.connectionError?.() !== undefined;
+      const isOutage = this.#on.layer.keyspace.status().error !== undefined;
       this.#lastTurnMs = isOutage ? 0 : this.#clock.monotonicMs() - sentAt;
     }
     this.#hasWorked = true;

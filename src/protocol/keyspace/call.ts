@@ -12,12 +12,11 @@
  */
 import { after, EMPTY, type Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
-import { changesState } from "../../contract/await-reply.ts";
+import { changesState, OPEN_END } from "../../contract/requests.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import { procedureSet, type Procedure } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
-import { OPEN_END } from "../../contract/requests.ts";
 import { validateRequest } from "../../contract/validate.ts";
 import { leaseId } from "../../mechanisms/kit/schema.ts";
 import { allProcedures } from "../../mechanisms/procedures.ts";

@@ -90,6 +90,7 @@ export function recordCalls(
       const watch = keyspace.watch(request, options);
       return runHistory === undefined ? watch : runHistory.recordWatch(process, request, watch);
     },
+    status: () => keyspace.status(),
     observe: (listener) => keyspace.observe(listener),
     close: () => keyspace.close(),
   };

@@ -90,7 +90,7 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     await keyspace.call({ kind: "put", key, value: prevKv?.value as Bytes });
 
     for (serving of [second, first]) await client.commitment.keyspace.call({ kind: "range", key });
-    assert.deepEqual([held.signal.aborted, client.commitment.keyspace.epoch?.()], [false, 0]);
+    assert.deepEqual([held.signal.aborted, client.commitment.keyspace.status().epoch], [false, 0]);
     await held.release();
   });
 

@@ -202,7 +202,7 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
         );
         const result = await caller.limit("api", OPEN).allow("ann", { timeoutMs: 500 });
         // After 3 s the client reports a fault. The limit must not wait for that.
-        const error = caller.commitment.keyspace.connectionError?.();
+        const error = caller.commitment.keyspace.status().error;
         await Promise.all([pool.query(`select pg_cancel_backend(pid) ${sleepers}`), stall]);
         assert.ok(result.ok && result.outage);
         return error === undefined;

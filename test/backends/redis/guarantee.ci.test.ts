@@ -81,7 +81,7 @@ describe("the guarantee on Redis", { skip: redisMissing, concurrency: 3 }, () =>
     const assertLevel = async (level: string, reason: RegExp, url = server.url): Promise<void> => {
       const q = await scene.client(url);
       assert.equal(levelOf(q), level);
-      assert.match(q.commitment.keyspace.shortfall?.()?.reason ?? "none", reason);
+      assert.match(q.commitment.keyspace.status().shortfall?.reason ?? "none", reason);
       await q.close();
     };
     await assertLevel("linearizable disk", /^none$/);

@@ -135,7 +135,7 @@ export class Link {
       run: (procedure, args, options) =>
         send(() => keyspace.run(procedure, args, options), procedure.name),
       watch: (request, options) => keyspace.watch(request, options),
-      epoch: () => keyspace.epoch?.() ?? 0,
+      status: () => keyspace.status(),
       observe: (listener) => keyspace.observe(listener),
       close: async () => {},
     };

@@ -1,7 +1,7 @@
 /** Tests calls that wait while the backend is unreachable. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { awaitReply } from "../../../src/contract/await-reply.ts";
+import { awaitReply } from "../../../src/backends/await-reply.ts";
 import { fail, QuorateError } from "../../../src/base/errors.ts";
 import { prng } from "../../../src/base/prng.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
@@ -34,7 +34,7 @@ class CuttableConnection {
     const connectionError = (): QuorateError | undefined => (this.#isCut ? REFUSED : undefined);
     const cuttable: Keyspace = {
       ...keyspace,
-      connectionError,
+      status: () => ({ error: connectionError(), epoch: 0 }),
       call: (request, options) =>
         awaitReply(
           clock,

@@ -69,7 +69,7 @@ const SETTINGS = `set transaction isolation level read committed;
   set local enable_seqscan = off; set local enable_bitmapscan = off; set local jit = off;`;
 
 /** The backend methods needed to read and run the calls in the table `staged`. */
-interface SqlKeyspace extends Pick<Keyspace, "label" | "run" | "connectionError"> {
+interface SqlKeyspace extends Pick<Keyspace, "label" | "run" | "status"> {
   readonly schema: string;
   query(text: string, json?: string): Promise<readonly SqlRow[]>;
 }
@@ -158,7 +158,7 @@ export class Mover {
 
   /** Reports whether `error` comes from an outage, which the connection logs once for all its work. */
   #isOutage(error: unknown): boolean {
-    if (this.#keyspace.connectionError?.() !== undefined) return true;
+    if (this.#keyspace.status().error !== undefined) return true;
     return !QuorateError.is(error) && isTransient(error);
   }
 

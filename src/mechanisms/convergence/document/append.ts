@@ -110,7 +110,7 @@ async function sendInEpoch(
 ): Promise<AppendOutcome> {
   if (!entry.ifPosition) return await sendOnce(on, entry, delivery);
   for (;;) {
-    const skips = on.layer.keyspace.lineage?.()?.skips;
+    const skips = on.layer.keyspace.status().lineage?.skips;
     const isLost = epoch !== epochOf(on.layer);
     const ifSkip = isLost ? NO_SUCH_SKIP : skips && latestSkip(skips);
     const outcome = await sendOnce(on, { ...entry, ifSkip }, delivery);

@@ -182,7 +182,7 @@ class Heartbeat implements OwnedSession {
       }),
     );
     if (!held) return;
-    const timeoutMs = this.#keyspace.closeTimeoutMs?.() ?? 1_000;
+    const timeoutMs = this.#keyspace.status().closeTimeoutMs ?? 1_000;
     // Errors are ignored, because the lease expires even if the revocation never arrives.
     await this.#keyspace
       .call({ kind: "leaseRevoke", id: this.lease }, { timeoutMs })
@@ -231,7 +231,7 @@ class Heartbeat implements OwnedSession {
    * that the event loop was blocked.
    */
   #lostError(stoppedMs: number): QuorateError {
-    const cause = this.#keyspace.connectionError?.();
+    const cause = this.#keyspace.status().error;
     const what = `renewal stopped for ${formatSeconds(stoppedMs)}, the lease was ${formatSeconds(this.ttlMs)}`;
     const remedy = `Move long work off the event loop, check for a slow or full link, or raise sessionTtlMs (${this.ttlMs}).`;
     const description =

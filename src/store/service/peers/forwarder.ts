@@ -14,11 +14,16 @@ import { failure, type Failure } from "../../../base/errors.ts";
 import { Shares } from "../../../base/shares.ts";
 import type { Identity } from "../../../contract/auth.ts";
 import type { ClusterCommand } from "../../../contract/cluster.ts";
-import type { CallerStamp, Command, Reply, Request } from "../../../contract/requests.ts";
+import {
+  type CallerStamp,
+  type Command,
+  type Reply,
+  type Request,
+  changesState,
+} from "../../../contract/requests.ts";
 import { requestBytes } from "../../../contract/validate.ts";
 import { ownerOf } from "../../keyspace/auth/authority.ts";
 import type { PeerAddress } from "../../driver/peers.ts";
-import { changesState } from "../../../contract/await-reply.ts";
 import type { Cancel } from "../../../base/ports/clock.ts";
 import type { ClusterReply } from "../../../wire/native/member-commands.ts";
 import {

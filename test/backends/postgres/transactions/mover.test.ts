@@ -7,6 +7,8 @@ import { sleep } from "../../../../src/base/ports/clock.ts";
 import { procedureSet } from "../../../../src/contract/procedure.ts";
 import { VirtualServers } from "../../../server/virtual-servers.ts";
 
+const status = () => ({ epoch: 0 });
+
 for (const [attemptMs, pauseMs] of [
   [10, 500],
   [200, 2_000],
@@ -26,7 +28,7 @@ for (const [attemptMs, pauseMs] of [
       throw fail("KEY_NOT_FOUND", { object: "row 1", what: "is gone", remedy: "Read again." });
     };
     const options = { clock, entropy, procedures: procedureSet([]) };
-    const mover = new Mover({ label: "x", schema: "x", query, run }, options);
+    const mover = new Mover({ label: "x", schema: "x", query, run, status }, options);
     void mover.run(new AbortController().signal, () => {});
     const periodMs = attemptMs + pauseMs;
     await time.advance(2.5 * periodMs);
@@ -44,7 +46,7 @@ test("[UTX-26] slow commits get fewer rows, fast ones more, and the rows keep th
     return (await sleep(clock, commits.length <= 4 ? 600 : 10)) as never;
   };
   const options = { clock, entropy, procedures: procedureSet([]) };
-  const mover = new Mover({ label: "x", schema: "x", query, run }, options);
+  const mover = new Mover({ label: "x", schema: "x", query, run, status }, options);
   void mover.run(new AbortController().signal, () => {});
   await time.advance(3_000);
   assert.deepEqual(

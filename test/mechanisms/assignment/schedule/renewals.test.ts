@@ -1,9 +1,9 @@
-/** Renewals can arrive out of order, because a blocked connection sends them on two clients. */
+/** Renewals can arrive out of order, because one that has timed out may still be on its way. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CLAIM_MS, ScheduleStore } from "./fixture.ts";
 
-test("[PROC-SPARE] a late renewal of a scheduled run does not shorten a long one", async () => {
+test("[WRK-24] a late renewal of a scheduled run does not shorten a long one", async () => {
   const schedule = new ScheduleStore(0);
   schedule.define({ everyMs: 5 });
   schedule.store.now = 5;

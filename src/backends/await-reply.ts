@@ -6,9 +6,10 @@
  * request may have taken effect. In all other cases, the error is definite.
  */
 import { fail, QuorateError } from "../base/errors.ts";
-import { findInvalidCallOption } from "./call-options.ts";
-import { TIMEOUT_MS, type CallOptions } from "./keyspace.ts";
-import type { Reply, Request, ResponseOf } from "./requests.ts";
+import { findInvalidCallOption } from "../contract/call-options.ts";
+import { causeSuffix, connectAbortedError } from "../contract/connection-errors.ts";
+import { TIMEOUT_MS, type CallOptions } from "../contract/keyspace.ts";
+import { changesState, type Reply, type Request, type ResponseOf } from "../contract/requests.ts";
 import type { Clock } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 
@@ -19,22 +20,6 @@ import { onAbort } from "../base/ports/on-abort.ts";
 export interface CallState {
   /** True if the request may have reached the backend. */
   sent: boolean;
-}
-
-const READS: ReadonlySet<Request["kind"]> = new Set([
-  "range",
-  "hash",
-  "status",
-  "leases",
-  "leaseTimeToLive",
-  "authShow",
-]);
-
-/** Reports whether `request` may change the backend's state. */
-export function changesState(request: Request): boolean {
-  if (request.kind === "move") return request.step.kind !== "show" && request.step.kind !== "read";
-  if (request.kind !== "txn") return !READS.has(request.kind);
-  return [...request.success, ...request.failure].some(changesState);
 }
 
 /**
@@ -105,26 +90,6 @@ export function awaitReply<R extends Request>(
       else reject(new QuorateError(reply.failure));
     });
   });
-}
-
-/**
- * Formats `cause` as a suffix for a timeout message. Returns "" unless `cause` is a `QuorateError`.
- */
-export function causeSuffix(cause: unknown): string {
-  return QuorateError.is(cause) ? `; ${cause.object} ${cause.failure.what}` : "";
-}
-
-/** Returns the error for a call or watch on a connection to `label` that has been closed. */
-export function closedError(label: string): QuorateError {
-  const remedy = "Connect again, or close it later.";
-  return fail("CLOSED", { object: label, what: "this connection has been closed", remedy });
-}
-
-/** Returns the error for an aborted attempt to connect to `label`. */
-export function connectAbortedError(label: string, reason: unknown): QuorateError {
-  const what = "connecting was aborted";
-  const remedy = "Nothing happened.";
-  return fail("ABORTED", { object: label, what, remedy, outcome: "definite" }, reason);
 }
 
 /** Runs one step of connecting to `label`. Stops waiting and throws ABORTED if `signal` aborts. */

@@ -10,9 +10,9 @@
 import { fail, type QuorateError } from "../base/errors.ts";
 import type { Cancel, Clock } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
-import { causeSuffix } from "./await-reply.ts";
-import { type CallOptions, type Keyspace, TIMEOUT_MS } from "./keyspace.ts";
-import type { JoinOptions, Scope } from "./sql.ts";
+import { causeSuffix } from "../contract/connection-errors.ts";
+import { type CallOptions, type Keyspace, TIMEOUT_MS } from "../contract/keyspace.ts";
+import type { JoinOptions, Scope } from "../contract/sql.ts";
 
 /** Resolves when the calls that are staged now have run, or when no waiter is left. */
 type Poll = (of: JoinOptions | undefined, isWanted: () => boolean) => Promise<void>;
@@ -29,7 +29,7 @@ const LONG_BACKLOG =
   "To wait for a large transaction, omit timeoutMs, or raise --timeout-ms (CLI) or waitMs (HTTP).";
 
 export class StagedWaiters {
-  readonly #keyspace: Pick<Keyspace, "label" | "connectionError">;
+  readonly #keyspace: Pick<Keyspace, "label" | "status">;
   readonly #clock: Clock;
   readonly #remedy: string;
   readonly #poll: Poll;
@@ -116,7 +116,7 @@ export class StagedWaiters {
 
   #giveUp(code: "ABORTED" | "TIMEOUT", signal?: AbortSignal): QuorateError {
     const keyspace = this.#keyspace;
-    const cause = keyspace.connectionError?.();
+    const cause = keyspace.status().error;
     const isStuck = code === "TIMEOUT" && cause === undefined;
     const what = `was not sent, because it had to see the calls of committed transactions first${causeSuffix(cause)}`;
     const remedy = isStuck ? `${LONG_BACKLOG} ${this.#remedy}` : "Try again.";
