@@ -93,7 +93,7 @@ export class Load {
     const { commitment, user, tenant } = given;
     if (user !== undefined && !users.has(user)) users.set(user, {});
     const key = `protocol ${tenant ? "tenant" : "caller"} ${commitment.prefix}`;
-    const slot = users.get(user ?? "") ?? lru<{ caller?: Caller }>(commitment.keyspace, key, {});
+    const slot = users.get(user ?? "") ?? lru<{ caller?: Caller }>(commitment, key, {});
     this.#caller = slot.caller ??= new Caller(commitment);
     this.grant = tenant
       ? { ...given, commitment: { ...commitment, ...this.#caller.paced } }

@@ -92,7 +92,11 @@ export function withoutAddress(failed: Failure, { keyspace }: CommitmentLayer): 
 /** The details that tell a caller how to continue. They say nothing about the backend. */
 const OF_THE_CALL = new Set(["added", "unknown", "retryAfterMs"]);
 const LOG_PAUSE_MS = 60_000;
-const loggedAt = new WeakMap<object, number>();
+
+/** When a tenant's error was last logged. */
+class TenantErrors {
+  loggedAt = -Infinity;
+}
 
 /**
  * Returns an error as this caller may see it. A driver's message can contain an address in any
@@ -108,8 +112,9 @@ export function failureFor(
   const { keyspace, clock } = commitment;
   const shown = withoutAddress(failed, commitment);
   if (tenant === undefined || !isOfBackend(shown, keyspace.label)) return shown;
-  if (clock.monotonicMs() >= (loggedAt.get(keyspace) ?? -Infinity) + LOG_PAUSE_MS) {
-    loggedAt.set(keyspace, clock.monotonicMs());
+  const errors = commitment.state.of(TenantErrors);
+  if (clock.monotonicMs() >= errors.loggedAt + LOG_PAUSE_MS) {
+    errors.loggedAt = clock.monotonicMs();
     logger?.warn(`protocol: a tenant got ${new QuorateError(failed).message}`);
   }
   const { code, outcome, retry } = failed;

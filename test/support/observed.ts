@@ -1,4 +1,5 @@
 /** A view of a connection that records its requests, and can hold back the events of its watches. */
+import { ConnectionState } from "../../src/contract/connection-state.ts";
 import type { Keyspace, WatchBatch } from "../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 import { wrapped } from "./wrapped.ts";
@@ -39,7 +40,7 @@ export function observed({ commitment }: OnCommitment): Observed {
     }),
   };
   const view: Observed = {
-    commitment: { ...commitment, keyspace },
+    commitment: { ...commitment, keyspace, state: new ConnectionState() },
     requests: [],
     woken: 0,
     delay: undefined,

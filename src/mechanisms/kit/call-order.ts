@@ -28,8 +28,16 @@ export interface OrderedCall<P, R> {
   ) => Promise<R>;
 }
 
-/** Keyed by transaction or connection, then by object. Each resolves once its calls are sent. */
-const UNSENT = new WeakMap<object, Map<string, Promise<void>>>();
+/** The calls of a connection or a transaction, by object. Each promise resolves once its calls are sent. */
+class Unsent extends Map<string, Promise<void>> {}
+
+const UNSENT_IN_TX = new WeakMap<object, Unsent>();
+
+function unsentIn(tx: object): Unsent {
+  const unsent = UNSENT_IN_TX.get(tx) ?? new Unsent();
+  UNSENT_IN_TX.set(tx, unsent);
+  return unsent;
+}
 
 export async function inCallOrder<P, R>(
   on: PrimitiveObject,
@@ -37,18 +45,18 @@ export async function inCallOrder<P, R>(
   { hasSchema, prepare, send }: OrderedCall<P, R>,
 ): Promise<R> {
   const { tx, signal, timeoutMs } = options;
-  const [{ keyspace }, isInTx] = [on.layer, tx !== undefined];
-  const owner: object = isInTx ? Object(tx) : keyspace;
+  const { keyspace, state } = on.layer;
+  const isInTx = tx !== undefined;
+  const unsent = isInTx ? unsentIn(Object(tx)) : state.of(Unsent);
   const name = isInTx ? "" : on.withNamespace(on.prefix);
-  const before = UNSENT.get(owner)?.get(name);
+  const before = unsent.get(name);
   let onSent = (): void => {};
   if (!isInTx && (keyspace.spansRequests === true || (!hasSchema && before === undefined)))
     return await send(await prepare(), onSent, { signal, timeoutMs });
-  const unsent = UNSENT.get(owner) ?? new Map<string, Promise<void>>();
   const own = Promise.all([before, new Promise<void>((sent) => (onSent = sent))]).then(() => {
     if (unsent.get(name) === own) unsent.delete(name);
   });
-  UNSENT.set(owner, unsent.set(name, own));
+  unsent.set(name, own);
   try {
     const prepared = prepare();
     const ready = isInTx

@@ -6,7 +6,6 @@ import { Backoff } from "../../base/ports/backoff.ts";
 import { type Clock, idle, sleep } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import type { Keyspace } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, Session } from "../../contract/layer.ts";
 
 const WAIT_MS_MAX = 1_000;
@@ -20,8 +19,11 @@ const UNDO_PAUSES_MS = [10_000, 10_000, 20_000, 40_000, 80_000, 160_000, 320_000
  * overloaded backend would get eight more requests for each call that times out.
  */
 const LONG_UNDOS_MAX = 1_000;
-/** How many unanswered requests each connection has begun to undo. */
-const UNDO_COUNTS = new WeakMap<Keyspace, { count: number }>();
+
+/** Counts the unanswered requests that a connection has begun to undo. */
+class Undos {
+  count = 0;
+}
 
 export interface RetryPolicy {
   readonly clock: Clock;
@@ -76,7 +78,8 @@ export function waitBounded(
       stopListening();
       resolve();
     };
-    const [cancel, stopListening] = [clock.after(waitMs, end), onAbort(signal, end)];
+    const cancel = clock.after(waitMs, end);
+    const stopListening = onAbort(signal, end);
     promise.then(end, end);
   });
 }
@@ -90,7 +93,7 @@ export function undoLateJoin(
   session: Session,
   attempt: () => Promise<unknown>,
 ): void {
-  void undoLateRequest(layer.keyspace, sessionPolicy(layer, session), attempt).then(() => {
+  void undoLateRequest(layer, sessionPolicy(layer, session), attempt).then(() => {
     if (session.signal.aborted) session.removeLater(attempt);
   });
 }
@@ -101,13 +104,12 @@ export function undoLateJoin(
  * the policy's signal aborts. Never rejects.
  */
 export async function undoLateRequest(
-  keyspace: Keyspace,
+  layer: Pick<CommitmentLayer, "state">,
   policy: RetryPolicy,
   attempt: () => Promise<unknown>,
 ): Promise<void> {
   const { clock, signal } = policy;
-  const undos = UNDO_COUNTS.get(keyspace) ?? { count: 0 };
-  UNDO_COUNTS.set(keyspace, undos);
+  const undos = layer.state.of(Undos);
   const own = ++undos.count;
   const first = repeatUntilConfirmed(policy, attempt);
   for (const pauseMs of UNDO_PAUSES_MS) {

@@ -211,8 +211,8 @@ export class StoredPolicy<P extends object> {
 export function warnOfOtherPolicy(on: PrimitiveObject, own?: object, inForce?: object): void {
   if (own === undefined || inForce === undefined) return;
   const key = `policy ${on.withNamespace(on.prefix)} ${JSON.stringify(own)}`;
-  const [first, { keyspace }] = [{}, on.layer];
-  if (lru(keyspace, key, first) !== first) return;
+  const first = {};
+  if (lru(on.layer, key, first) !== first) return;
   const both = `${JSON.stringify(inForce)} applies, and not ${JSON.stringify(own)}`;
   const remedy = "That is normal during a deployment. If it stays so, call setPolicy.";
   warn(on, "the stored policy differs from this definition", `${both}. ${remedy}`);

@@ -3,6 +3,7 @@ import type { QuorateError } from "../../base/errors.ts";
 import { isStoreGone } from "../../contract/gone.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { subjectOf } from "./diagnostics.ts";
+import { lru } from "./lru.ts";
 import { namespaceOf } from "./name.ts";
 import type { PrimitiveObject } from "./object.ts";
 import { withoutUndefined } from "./results.ts";
@@ -30,7 +31,6 @@ export function warn(
 }
 
 const FULL_REPEAT_MS = 600_000;
-const fullWarnedAt = new WeakMap<PrimitiveObject, Map<string, number>>();
 
 /**
  * Warns that the store has no room for the work of `who`, at most every 10 minutes. Without a logger
@@ -38,9 +38,12 @@ const fullWarnedAt = new WeakMap<PrimitiveObject, Map<string, number>>();
  */
 export function warnOfFullStore(on: PrimitiveObject, who: string, error: QuorateError): void {
   const { clock, logger = on.layer.standardError } = on.layer;
-  const [warnedAt, now] = [fullWarnedAt.get(on) ?? new Map<string, number>(), clock.monotonicMs()];
-  if (now < (warnedAt.get(who) ?? -Infinity) + FULL_REPEAT_MS) return;
-  fullWarnedAt.set(on, warnedAt.set(who, now));
+  const now = clock.monotonicMs();
+  const warned = lru(on.layer, `full store ${on.withNamespace(on.prefix)} ${who}`, {
+    at: -Infinity,
+  });
+  if (now < warned.at + FULL_REPEAT_MS) return;
+  warned.at = now;
   warn(on, `${who} is waiting for room in the store`, error.message, logger);
 }
 

@@ -1,5 +1,6 @@
 /** Lets a test observe and disturb the calls of one connection. */
 import { fail } from "../../../src/base/errors.ts";
+import { ConnectionState } from "../../../src/contract/connection-state.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../../src/contract/layer.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
@@ -33,6 +34,8 @@ export function observed(
   };
   const keyspace = withMethods(commitment.keyspace, { run });
   const log = { warn: (line: string) => void state.lines.push(line) };
-  const on: OnCommitment = { commitment: { ...commitment, keyspace, [logTo]: log } };
+  const on: OnCommitment = {
+    commitment: { ...commitment, keyspace, state: new ConnectionState(), [logTo]: log },
+  };
   return { on, state };
 }

@@ -86,11 +86,11 @@ for (const [primitive, { join, present }] of Object.entries(PRIMITIVES))
 
 test("[SEL-34] only the latest 1,000 requests of a connection are undone more than twice", async () => {
   await using world = await virtual();
-  const { keyspace, clock, entropy } = world.q.commitment;
+  const { clock, entropy } = world.q.commitment;
   const stop = new AbortController();
   const undos = Array.from({ length: 1_002 }, () => ({ runs: 0 }));
   const ended = undos.map((undo) =>
-    undoLateRequest(keyspace, { clock, entropy, signal: stop.signal }, () =>
+    undoLateRequest(world.q.commitment, { clock, entropy, signal: stop.signal }, () =>
       Promise.resolve(undo.runs++),
     ),
   );

@@ -11,7 +11,7 @@ const OUTAGE_RETRY_MS = 1_000;
 
 /** Applies the `onOutage` policy to a call. */
 export function decideLocally(
-  { keyspace, prefix, clock }: CommitmentLayer,
+  layer: CommitmentLayer,
   onOutage: LimitOptions["onOutage"],
   step: TakeStep & TakeRequest,
 ): Reply {
@@ -21,9 +21,9 @@ export function decideLocally(
     const left = [{ free: 0, resetMs: 0, mark: [] }];
     return { ok, delayMs, refusedBy: 0, taken: 0, blockedMs: 0, left };
   }
-  const now = clock.monotonicMs();
+  const now = layer.clock.monotonicMs();
   const held = step.keys.map((key) =>
-    lru(keyspace, `limit outage ${prefix}${key}`, { state: [] as State, cost: 1 }),
+    lru(layer, `limit outage ${layer.prefix}${key}`, { state: [] as State, cost: 1 }),
   );
   // A call that costs more than the local burst raises the burst until the state expires. Lowering
   // the burst sooner would undercount that call.

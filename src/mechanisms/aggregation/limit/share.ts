@@ -113,5 +113,5 @@ class Share {
 /** Calls of any cost use the same share. */
 export function shareOf(layer: CommitmentLayer, { keys, policies }: TakeStep): Share {
   const name = `limit share ${layer.prefix}${JSON.stringify([keys, policies])}`;
-  return lru(layer.keyspace, name, new Share(layer));
+  return lru(layer, name, new Share(layer));
 }

@@ -2,7 +2,7 @@
  * Runs the member loop on numbered partitions. It also records what each connection holds, so that
  * a reader of a topic can find its group from a partition and a token.
  */
-import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../../contract/layer.ts";
 import { keyPart } from "../../kit/name.ts";
 import { type Kind, PrimitiveObject } from "../../kit/object.ts";
@@ -65,18 +65,19 @@ interface Entry {
   readonly owned: OwnedPartition;
 }
 
-const heldBy = new WeakMap<Keyspace, Set<Entry>>();
+/** The partitions that a connection owns, in all groups. */
+class HeldPartitions extends Set<Entry> {}
 
 /**
  * Returns the name of the group in which this connection owns a partition of `topic` with `token`.
  * Two groups can have the same token. `signal` then tells them apart, or the result is undefined.
  */
 export function groupHolding(
-  { keyspace, prefix }: CommitmentLayer,
+  { state, prefix }: CommitmentLayer,
   topic: string,
   { partition, token, signal }: { partition: number; token: number; signal?: unknown },
 ): string | undefined {
-  const found = [...(heldBy.get(keyspace) ?? [])]
+  const found = [...state.of(HeldPartitions)]
     .filter((entry) => entry.namespace === prefix && entry.topic === topic)
     .map(({ owned }) => owned)
     .filter((owned) => owned.partition === partition && owned.token === token);
@@ -91,9 +92,8 @@ export function workPartitions(
   options: GroupMemberOptions<OwnedPartition>,
 ): Work {
   const object = groupObject(on, group, topic);
-  const { keyspace, prefix: namespace } = object.layer;
-  const held = heldBy.get(keyspace) ?? new Set();
-  heldBy.set(keyspace, held);
+  const namespace = object.layer.prefix;
+  const held = object.layer.state.of(HeldPartitions);
   const overdueOf = new WeakMap<OwnedPartition, AbortSignal>();
   let partitions = 0;
   const source: UnitSource<OwnedPartition> = {

@@ -12,7 +12,7 @@ import { QuorateError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
-import { type CallOptions, type Keyspace, TIMEOUT_MS } from "../../../contract/keyspace.ts";
+import { type CallOptions, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import { isDuration } from "../../../contract/retry-options.ts";
 import { processName } from "../../kit/attempt-history.ts";
 import { exceedsLimit } from "../../kit/batch.ts";
@@ -73,8 +73,8 @@ const REPLY_MS_MAX = 250;
 /** A claim id is the name of the job and the token. */
 const CLAIM_ID = /^([a-k][0-9a-z]{1,11})-(\d{1,16})$/;
 
-/** For each connection, the end of all unfinished extensions, by queue prefix and claim id (I4). */
-const EXTENSIONS = new WeakMap<Keyspace, Map<string, Promise<unknown>>>();
+/** The end of a connection's unfinished extensions, by queue prefix and claim id (I4). */
+class Extensions extends Map<string, Promise<unknown>> {}
 
 type ClaimStep = CallerStep & { readonly do: "claim" };
 type RenewStep = CallerStep & { readonly do: "renew" };
@@ -168,16 +168,16 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
   }
 
   #extensionsOf(claimId: string): Promise<unknown> | undefined {
-    return EXTENSIONS.get(this.#on.layer.keyspace)?.get(this.#extensionKey(claimId));
+    return this.#on.layer.state.of(Extensions).get(this.#extensionKey(claimId));
   }
 
   #trackExtension(claimId: string, sending: Promise<unknown>): void {
-    const [{ keyspace }, key] = [this.#on.layer, this.#extensionKey(claimId)];
-    const ends = EXTENSIONS.get(keyspace) ?? new Map<string, Promise<unknown>>();
+    const key = this.#extensionKey(claimId);
+    const ends = this.#on.layer.state.of(Extensions);
     const end: Promise<unknown> = Promise.allSettled([ends.get(key), sending]).then(
       () => ends.get(key) === end && ends.delete(key),
     );
-    EXTENSIONS.set(keyspace, ends.set(key, end));
+    ends.set(key, end);
   }
 
   #extensionKey(claimId: string): string {

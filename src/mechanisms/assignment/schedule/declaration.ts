@@ -12,7 +12,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { idle, sleep } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
-import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { retryRelease } from "../../kit/retry-release.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
@@ -27,8 +27,12 @@ const POLL_MS = 5_000;
 const GRACE_MS = 20_000;
 const INSTALLED_MAX = 1_000;
 
-/** The id of each connection, and the changed schedules that it has installed, by their prefix. */
-const INSTALLERS = new WeakMap<Keyspace, { by: string; installed: Map<string, Declaration> }>();
+/** A connection, in its role of installing schedules. */
+class Installer {
+  id: string | undefined;
+  /** The changed schedules that it has installed, by their prefix. */
+  readonly installed = new Map<string, Declaration>();
+}
 
 export class Declaration {
   readonly plan: Plan;
@@ -49,19 +53,19 @@ export class Declaration {
 
   /** Call it when the schedule was deleted. It frees the schedule's place among the installed ones. */
   static forget(on: PrimitiveObject): void {
-    const own = INSTALLERS.get(on.layer.keyspace)?.installed.get(on.withNamespace(on.prefix));
+    const own = on.layer.state.of(Installer).installed.get(on.withNamespace(on.prefix));
     if (own !== undefined) own.#stop.abort();
   }
 
   /** Sends the definition for the first time. A worker must also run `keep`. */
   async store(replace = false, call?: CallOptions): Promise<ScheduleReply> {
-    const [on, { layer }, isWorker] = [this.#on, this.#on, this.plan.target === undefined];
+    const on = this.#on;
+    const { layer } = on;
+    const isWorker = this.plan.target === undefined;
     await requireCron(on, this.plan.times);
-    const { by, installed } = INSTALLERS.get(layer.keyspace) ?? {
-      by: id63(layer.entropy).toString(36),
-      installed: new Map<string, Declaration>(),
-    };
-    INSTALLERS.set(layer.keyspace, { by, installed });
+    const installer = layer.state.of(Installer);
+    installer.id ??= id63(layer.entropy).toString(36);
+    const { id: by, installed } = installer;
     const name = on.withNamespace(on.prefix);
     const how = replace ? "set" : layer.keyspace.spansRequests && "unheld";
     const reply = await this.#send({ how, by }, call);

@@ -90,7 +90,7 @@ export function blockSequence(
   };
   let shared: Block | undefined;
   const blockOf = (): Block =>
-    (shared ??= lru(object.layer.keyspace, `block-sequence ${object.withNamespace(key)}`, {
+    (shared ??= lru(object.layer, `block-sequence ${object.withNamespace(key)}`, {
       next: 1,
       last: 0,
       epoch: 0,

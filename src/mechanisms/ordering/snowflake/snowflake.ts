@@ -91,10 +91,11 @@ export function leasedSnowflake(
   const object = objectOf(on, SNOWFLAKE, name);
   const settings = readSettings(object, options);
   const { epochMs, machines } = settings;
-  const { keyspace, clock, entropy } = object.layer;
+  const { clock, entropy } = object.layer;
   const cacheKey = `snowflake ${epochMs} ${machines} ${object.withNamespace(object.prefix)}`;
   let shared: Generator | undefined;
-  const generatorOf = (): Generator => (shared ??= lru(keyspace, cacheKey, new Generator(epochMs)));
+  const generatorOf = (): Generator =>
+    (shared ??= lru(object.layer, cacheKey, new Generator(epochMs)));
   const take = (): bigint | undefined =>
     generatorOf().storeEpoch === epochOf(object.layer)
       ? generatorOf().take(clock.monotonicMs())

@@ -7,7 +7,7 @@ import {
   requireCallOptions,
   requireKnownOptions,
 } from "../../../contract/call-options.ts";
-import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
 import { deferCall, type JoinedTransaction } from "../../../contract/sql.ts";
 import { requireId } from "../../kit/arguments.ts";
 import { inCallOrder } from "../../kit/call-order.ts";
@@ -185,33 +185,29 @@ export class Producer {
     events: readonly EventLines[],
     joined: JoinedTransaction,
   ): Promise<void> {
-    const [publisher, topic, now] = [
-      this.#publisher(),
-      this.#topic,
-      this.#on.layer.clock.monotonicMs(),
-    ];
+    const publisher = this.#publisher();
+    const topic = this.#topic;
+    const now = this.#on.layer.clock.monotonicMs();
     const check = (stored: Settings | undefined): unknown => {
       const settings = withDefinition(stored, topic);
       warnOfRetention(this.#on, topic, settings.retention);
       return refusalOf(topic, settings, events);
     };
-    const known = SETTINGS.get(publisher);
+    const known = publisher.lastRead;
     if (known?.stored && now < known.until && check(known.stored) === undefined) return;
     const key = settingsKey(this.#on.prefix);
     const [value] = (await joined.read([key], true)).values;
     const stored = value === undefined ? undefined : settingsRecord.decode({ key, value });
-    SETTINGS.set(publisher, { stored, until: now + SETTINGS_MS });
+    publisher.lastRead = { stored, until: now + SETTINGS_MS };
     const refusal = check(stored);
     if (refusal !== undefined) throw refusal;
   }
 }
 
-/** The settings that a connection has last read for a topic. */
-const SETTINGS = new WeakMap<Publisher, { stored: Settings | undefined; until: number }>();
 const SETTINGS_MS = 60_000;
 
-/** The publishers of each connection, by the topic's prefix with its namespace. */
-const PUBLISHERS = new WeakMap<Keyspace, Map<string, Publisher>>();
+/** The publishers of a connection, by the topic's prefix with its namespace. */
+class Publishers extends Map<string, Publisher> {}
 const IDLE_PUBLISHERS_MAX = 1_000;
 
 /**
@@ -221,7 +217,7 @@ const IDLE_PUBLISHERS_MAX = 1_000;
 function sharedPublisher(on: PrimitiveObject): Publisher {
   const { keyspace, entropy } = on.layer;
   const key = on.withNamespace(on.prefix);
-  const all = PUBLISHERS.get(keyspace) ?? new Map<string, Publisher>();
+  const all = on.layer.state.of(Publishers);
   const known = all.get(key);
   if (known !== undefined) return known;
   const fresh = new Publisher(on, { id: randomId(entropy) });
@@ -230,6 +226,6 @@ function sharedPublisher(on: PrimitiveObject): Publisher {
     if (all.size < IDLE_PUBLISHERS_MAX) break;
     if (!publisher.isBusy) all.delete(oldest);
   }
-  PUBLISHERS.set(keyspace, all.set(key, fresh));
+  all.set(key, fresh);
   return fresh;
 }

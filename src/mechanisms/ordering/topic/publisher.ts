@@ -18,7 +18,7 @@ import { Batcher, type Call } from "../../kit/batcher.ts";
 import type { BatchDelivery } from "../../kit/batch-delivery.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { joinEvents } from "./events.ts";
-import type { TopicRef } from "./layout.ts";
+import type { Settings, TopicRef } from "./layout.ts";
 import type { Appended, EventLines } from "./log.ts";
 import { warnOfRetention } from "./policy.ts";
 import { KEEP_PRODUCER_MS, publish, type PublishArgs, type Stamp } from "./procedures.ts";
@@ -52,6 +52,8 @@ interface Request {
 }
 
 export class Publisher extends Batcher<Item, Published[]> {
+  /** The settings that a call with `tx` has last read, and until when such calls trust them. */
+  lastRead: { readonly stored: Settings | undefined; readonly until: number } | undefined;
   protected override readonly remedy: string =
     "The events may have been appended. If you publish them again, readers may get them twice.";
   readonly #on: PrimitiveObject;

@@ -25,12 +25,7 @@ import {
 } from "../../kit/object.ts";
 import { toSessionError } from "../../membership/session/session-error.ts";
 import { CallTime } from "../../kit/call-time.ts";
-import type {
-  CallOptions,
-  Keyspace,
-  ProcedureResult,
-  WatchEvent,
-} from "../../../contract/keyspace.ts";
+import type { CallOptions, ProcedureResult, WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { contenderKey, decodeRecord, describe } from "../contention/layout.ts";
 import { retryAcrossSessions, type QueueingOptions } from "../../kit/sessions.ts";
@@ -128,20 +123,22 @@ export interface Arrival {
   readonly session: Session;
 }
 
-/** The latest arrivals that each connection has given up without a confirmed withdrawal (I4). */
-const ABANDONED = new WeakMap<Keyspace, readonly { barrier: string; id: string }[]>();
+/** The latest arrivals that a connection has given up without a confirmed withdrawal (I4). */
+class Abandoned {
+  readonly arrivals: { readonly barrier: string; readonly id: string }[] = [];
+}
 const ABANDONED_MAX = 1_000;
 
 function abandon({ layer, prefix }: BarrierObject, id: string): void {
-  const all = [...(ABANDONED.get(layer.keyspace) ?? []), { barrier: layer.prefix + prefix, id }];
-  ABANDONED.set(layer.keyspace, all.slice(-ABANDONED_MAX));
+  const { arrivals } = layer.state.of(Abandoned);
+  arrivals.push({ barrier: layer.prefix + prefix, id });
+  if (arrivals.length > ABANDONED_MAX) arrivals.shift();
 }
 
 function abandonedAt({ layer, prefix }: BarrierObject): string[] | undefined {
-  const own = ABANDONED.get(layer.keyspace)?.filter(
-    (each) => each.barrier === layer.prefix + prefix,
-  );
-  return own?.slice(-PARTIES_MAX).map(({ id }) => id);
+  const { arrivals } = layer.state.of(Abandoned);
+  const own = arrivals.filter((each) => each.barrier === layer.prefix + prefix);
+  return own.length > 0 ? own.slice(-PARTIES_MAX).map(({ id }) => id) : undefined;
 }
 
 export function barrierObject(

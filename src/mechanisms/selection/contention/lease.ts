@@ -250,7 +250,7 @@ async function releaseOrphan(on: Queues, id: string, ttlMs: number): Promise<voi
   const leave = (call: CallOptions): Promise<unknown> =>
     new Ticket(on, utf8(id)).leave("lease", call);
   const release = (): Promise<void> => releaseUntilConfirmed(on, id, ttlMs, leave);
-  await undoLateRequest(on.layer.keyspace, { clock, entropy: on.layer.entropy, signal }, release);
+  await undoLateRequest(on.layer, { clock, entropy: on.layer.entropy, signal }, release);
   stop();
 }
 

@@ -11,7 +11,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
-import type { Keyspace, WatchEvent } from "../../../contract/keyspace.ts";
+import type { WatchEvent } from "../../../contract/keyspace.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { isTemporary } from "../../kit/retry-waiting.ts";
 import type { Stored } from "./contenders.ts";
@@ -41,7 +41,8 @@ export interface Seat {
   notify(news: "seen" | "owns" | "defers" | "check"): void;
 }
 
-const LINES = new WeakMap<Keyspace, Map<string, Line>>();
+/** The lines in which a connection has waiters, by `idOf`. */
+class Lines extends Map<string, Line> {}
 
 function idOf({ layer, prefix, rule }: QueueName): string {
   return `${rule.kind} ${layer.prefix.length} ${layer.prefix}${prefix}`;
@@ -65,7 +66,7 @@ export class Line {
 
   /** Returns the line of a queue, if the connection has waiters in it. */
   static of(name: QueueName): Line | undefined {
-    return LINES.get(name.layer.keyspace)?.get(idOf(name));
+    return name.layer.state.of(Lines).get(idOf(name));
   }
 
   /** Adds a waiter. `kvs` are the keys of the queue when it joined, if it knows them. */
@@ -73,9 +74,8 @@ export class Line {
     const known = Line.of(name);
     const line = known ?? new Line(name);
     if (known === undefined) {
-      const { keyspace } = name.layer;
       line.copy = kvs && new QueueCopy(name, kvs, seat.created);
-      LINES.set(keyspace, (LINES.get(keyspace) ?? new Map()).set(idOf(name), line));
+      name.layer.state.of(Lines).set(idOf(name), line);
     }
     line.#add(seat);
     if (known === undefined) void line.#run();
@@ -101,7 +101,7 @@ export class Line {
   leave(key: string): void {
     if (!this.#seats.delete(key)) return;
     if (this.#seats.size > 0) return this.#reconsider();
-    LINES.get(this.#name.layer.keyspace)?.delete(idOf(this.#name));
+    this.#name.layer.state.of(Lines).delete(idOf(this.#name));
     this.#step.abort(FINISHED);
   }
 

@@ -4,7 +4,7 @@
  * A place belongs to a visitor's id, not to a process or connection. Any process can look it up.
  */
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
-import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { assert } from "../../../base/assert.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
@@ -116,8 +116,8 @@ const AWAY_MS = 120_000;
 const POLL_MS_MIN = 1_000;
 const POLL_MS_MAX = 30_000;
 
-/** For each connection, the unfinished calls, by room prefix and visitor. */
-const UNFINISHED = new WeakMap<Keyspace, Map<string, Promise<unknown>>>();
+/** A connection's unfinished calls, by room prefix and visitor. */
+class Unfinished extends Map<string, Promise<unknown>> {}
 
 /**
  * Returns a handle for the waiting room `name`, without I/O. Throws INVALID for an invalid name or
@@ -140,7 +140,7 @@ export function waitingRoom(
     requireCallOptions(object.object, call, {});
     requireId(object, "the visitor", visitor);
     const { keyspace, prefix: namespace } = object.layer;
-    const unfinished = UNFINISHED.get(keyspace) ?? new Map<string, Promise<unknown>>();
+    const unfinished = object.layer.state.of(Unfinished);
     const key = namespace + prefix + visitor;
     const last = unfinished.get(key);
     // If `leave` passed the visitor's own `enter`, that call would take a new place.
@@ -151,7 +151,7 @@ export function waitingRoom(
     const end: Promise<unknown> = Promise.allSettled([last, sending]).then(
       () => unfinished.get(key) === end && unfinished.delete(key),
     );
-    UNFINISHED.set(keyspace, unfinished.set(key, end));
+    unfinished.set(key, end);
     return await sending;
   };
 

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import * as z from "zod";
 import { fail } from "../../../../src/base/errors.ts";
 import { take } from "../../../support/shorthands.ts";
+import { ConnectionState } from "../../../../src/contract/connection-state.ts";
 import type { Keyspace } from "../../../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../../../src/contract/layer.ts";
 import { TOPIC } from "../../../../src/mechanisms/ordering/topic/definition.ts";
@@ -25,7 +26,13 @@ function failingReads({ commitment }: Quorate, fails: (key: string) => boolean):
       return await commitment.keyspace.call(request, options);
     throw fail("UNAVAILABLE", { object: "test", what: "is away", remedy: "", outcome: "definite" });
   };
-  return { commitment: { ...commitment, keyspace: withMethods(commitment.keyspace, { call }) } };
+  return {
+    commitment: {
+      ...commitment,
+      keyspace: withMethods(commitment.keyspace, { call }),
+      state: new ConnectionState(),
+    },
+  };
 }
 
 test("[CON-7] consume returns the events before one that the schema refuses", async () => {

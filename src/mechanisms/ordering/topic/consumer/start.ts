@@ -1,5 +1,5 @@
 /** Starts a group at the beginning, the end or a time, and opens its partitions. */
-import type { CallOptions, Keyspace } from "../../../../contract/keyspace.ts";
+import type { CallOptions } from "../../../../contract/keyspace.ts";
 import { requireId } from "../../../kit/arguments.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import { instantMs } from "../../../kit/when.ts";
@@ -89,7 +89,8 @@ export async function startSubscription(
   return partitions;
 }
 
-const starting = new WeakMap<Keyspace, Map<string, Promise<unknown>>>();
+/** A connection's unfinished calls of `startSubscription`, by the key of their group. */
+class Starting extends Map<string, Promise<unknown>> {}
 
 /**
  * Like `startSubscription`, for the owners of many partitions, which share one call. Another owner's
@@ -97,8 +98,7 @@ const starting = new WeakMap<Keyspace, Map<string, Promise<unknown>>>();
  */
 async function startOnce(subscription: Subscription, call: CallOptions): Promise<void> {
   const { on, group } = subscription;
-  const calls = starting.get(on.layer.keyspace) ?? new Map<string, Promise<unknown>>();
-  starting.set(on.layer.keyspace, calls);
+  const calls = on.layer.state.of(Starting);
   const key = on.withNamespace(groupKey({ prefix: on.prefix, group }));
   const shared = calls.get(key);
   if (shared !== undefined) return void (await shared.catch(() => {}));
