@@ -32,7 +32,7 @@ export function channelOf(caller: string): string {
   return CHANNEL + caller;
 }
 
-/** Returns this module's tables in layout 1. */
+/** Returns this module's tables. */
 export function executorTablesSql(schema: string): string {
   return `
 -- Procedure calls that wait for the executor. Each client has at most one live row.

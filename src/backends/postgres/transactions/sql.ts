@@ -30,7 +30,7 @@ export function moveLockKeySql(schema: string): string {
   return `hashtextextended('quorate move ${schema}', 0)`;
 }
 
-/** Returns this module's tables in layout 1. */
+/** Returns this module's tables. */
 export function transactionTablesSql(schema: string): string {
   return `
 -- Calls staged by user transactions, to be run in the keyspace. A row with an error is set aside.

@@ -242,7 +242,7 @@ export const environmentErrors = {
       trigger: async (fixture) => {
         const directory = await createDataDirectory(fixture);
         rewriteFile(directory, /^identity\.json$/, (bytes) =>
-          Buffer.from(bytes.toString().replace('"format": 4', '"format": 5')),
+          Buffer.from(bytes.toString().replace('"format": 5', '"format": 6')),
         );
         return captureCliError(fixture.shell(), `quorate serve --data-dir ${directory}`);
       },
