@@ -67,6 +67,8 @@ export async function grpcClient(
  */
 const CHANNEL = {
   "grpc.max_receive_message_length": -1,
+  // HTTP/2 allows 64 KiB in each round trip by default. At 50 ms, a value of 1 MiB would take a second.
+  "grpc-node.flow_control_window": 1 << 20,
   "grpc.use_local_subchannel_pool": 1,
   "grpc.keepalive_time_ms": 10_000,
   "grpc.keepalive_timeout_ms": 5_000,
