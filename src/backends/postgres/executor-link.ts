@@ -67,6 +67,8 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   tokenBase: number;
   readonly keyBytesMax: number = KEY_BYTES_MAX;
   readonly #options: LinkOptions;
+  /** How long the latest `sync` took that did not wait for the lock, up to `TURN_MS`. */
+  #roundTripMs = 0;
 
   constructor(options: LinkOptions) {
     this.caller = options.caller;
@@ -107,13 +109,19 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   }
 
   async sync(request: port.SyncRequest, takesLock: boolean): Promise<port.Snapshot> {
-    const { connection, messages } = this.#options;
-    const limit = takesLock ? `set local idle_in_transaction_session_timeout = ${TURN_MS};` : "";
+    const { clock, connection, messages } = this.#options;
+    // PostgreSQL counts the round trip as idle time. Without that allowance, a distant client would
+    // lose its connection after a short pause.
+    const idleMs = TURN_MS + this.#roundTripMs;
+    const limit = takesLock ? `set local idle_in_transaction_session_timeout = ${idleMs};` : "";
     const data = { ...this.#encode(request), takesLock };
     connection.keepsTransaction ||= takesLock;
     const send = (limitMs: number): Promise<SyncReply> =>
       messages.send(connection, limit + messages.call("sync"), data, limitMs);
+    const sentAt = clock.monotonicMs();
     const reply = await this.#attempt(send, false);
+    const tookMs = Math.floor(clock.monotonicMs() - sentAt);
+    if (!reply.hasWaited) this.#roundTripMs = Math.min(tookMs, TURN_MS);
     this.tokenBase = reply.tokenBase;
     return snapshotOf(request, reply);
   }

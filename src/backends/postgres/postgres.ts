@@ -325,9 +325,12 @@ class Postgres extends CommandClient {
   }
 
   checkHealth(): Promise<boolean> {
+    // Behind several reads, a distant client's check would outlast the default timeout of a limit.
+    // The listener's connection is usually idle.
+    const reading = this.isNotified() ? this.listener.connection : this.#readConnection;
     return isHealthy({
       schema: this.schema,
-      reading: this.#readConnection,
+      reading,
       committing: this.#commitConnection,
       fault: this.commits.writeFault,
     });
