@@ -15,7 +15,7 @@
  */
 import type { Bytes } from "../base/bytes.ts";
 import type { Skips } from "./epoch.ts";
-import type { KeyValue, TxnRequest, TxnResponse } from "./requests.ts";
+import type { KeyValue } from "./requests.ts";
 
 /** The maximum number of reads in a procedure, and also the maximum number of writes. */
 export const PROCEDURE_KEYS_MAX = 96;
@@ -122,15 +122,6 @@ export interface Tx {
   useReserve(reserve: Reserve): void;
 }
 
-/** Returns the response to `request`, which it gets by one or more calls of `send`. */
-export type Transfer = (
-  request: TxnRequest,
-  send: (
-    request: TxnRequest,
-    options?: { readonly signal?: AbortSignal; readonly timeoutMs?: number },
-  ) => Promise<TxnResponse>,
-) => Promise<TxnResponse>;
-
 /** A named procedure. Any change in its behaviour requires a new version in its name. */
 export interface Procedure<A, R> {
   /** The name has the form `mechanism/primitive/verb@version`. */
@@ -161,8 +152,6 @@ export interface Procedure<A, R> {
    * that another call creates in the same commit.
    */
   readonly ignoresRevisions?: true | undefined;
-  /** Controls how a client on etcd sends its reads and commits. Calls that contend must share it. */
-  readonly transfer?: Transfer | undefined;
   /** Only a deadline may run this procedure. A server refuses calls from clients. */
   readonly isDeadline?: true | undefined;
   /** True for a deadline that starts new work. It fails once the user who set it is deleted. */

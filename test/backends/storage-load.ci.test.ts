@@ -1,4 +1,4 @@
-/** Tests in virtual time that the default leases outlast a dead connection or a slow storage. */
+/** Tests in virtual time that the default leases outlast a burst of calls on a storage of your own. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { openStorage } from "../../src/backends/storage/keyspace.ts";

@@ -1,0 +1,90 @@
+/** Inside the envelope, a process with default settings keeps all that it holds, on every backend. */
+import assert from "node:assert/strict";
+import { describe, test, type TestContext } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { connect, type Quorate } from "quorate";
+import { isLong } from "../../support/effort.ts";
+import { BACKENDS, withBackend } from "./backends.ts";
+import { Callers, Journal, ONCE, QUEUE, randomText, takeHolds } from "./load.ts";
+import { Relay } from "./relay.ts";
+
+/** The short form outlasts a session and a claim of `once`, and a worker renews its claims in it. */
+const LOAD_MS = isLong ? 60_000 : 12_000;
+const FLOOD_CALLERS = 64;
+
+async function checkFlood(t: TestContext, url: string, valueLength: number): Promise<void> {
+  using relay = await Relay.start(url, { mbitPerS: 50, roundTripMs: 50 });
+  await using q = await connect(relay.url);
+  const value = randomText(valueLength);
+  const journal = new Journal();
+  const holds = await takeHolds(q, "holder", journal, value);
+  const callers = new Callers();
+  const stop = new AbortController();
+  for (let caller = 0; caller < FLOOD_CALLERS; caller++)
+    callers.start("add", (id) => q.queue("jobs", QUEUE).add(value, { id, signal: stop.signal }));
+  await sleep(LOAD_MS);
+  const { results } = journal;
+  const stopped = callers.stop();
+  stop.abort();
+  await Promise.all([stopped, holds.release()]);
+
+  t.diagnostic(`${callers.summary}; ${results} results`);
+  assert.deepEqual(journal.faults, []);
+  assert.ok(callers.counts.has("add ok"), callers.summary);
+  for (const outcome of callers.counts.keys())
+    assert.match(outcome, / (ok|OVERLOADED|TIMEOUT|ABORTED)$/);
+  assert.ok(results > 0, "the worker has run no job during the flood");
+}
+
+function startSmallCalls(q: Quorate, callers: Callers, journal: Journal): void {
+  const limit = q.limit("limit", { rate: "1000/s", onOutage: "closed" });
+  const requireOk = (result: { readonly ok: boolean; readonly why?: string }): void =>
+    assert.ok(result.ok, result.why ?? "");
+  const work = (id: string) => (hold: { readonly signal: AbortSignal }) =>
+    journal.hold(id, hold.signal, () => null);
+  callers.start("add", (id) => q.queue("jobs", QUEUE).add("", { id }));
+  callers.start("once", (id) => q.once("once", ONCE).run(id, work(id)).then(requireOk));
+  callers.start("lock", (id) => q.lock(id).run(work(id)));
+  callers.start("limit", (id) => limit.allow(id).then(requireOk));
+  callers.start("counter", () => q.counter("counter").add(1));
+  callers.start("publish", (id) => q.topic("topic").publish(id));
+  callers.start("kv", (id) => q.kv.put(id, id).then(() => q.kv.get(id)));
+}
+
+async function checkLongRoundTrip(t: TestContext, url: string): Promise<void> {
+  const speed = { mbitPerS: 50, roundTripMs: 300 };
+  // Each process has its own relay, so that they share no socket.
+  using holderRelay = await Relay.start(url, speed);
+  using otherRelay = await Relay.start(url, speed);
+  const connecting = connect(otherRelay.url);
+  await using holder = await connect(holderRelay.url);
+  await using other = await connecting;
+  const journal = new Journal();
+  const holds = await takeHolds(holder, "holder", journal, "");
+  const callers = new Callers();
+  for (const q of [holder, other]) startSmallCalls(q, callers, journal);
+  await sleep(LOAD_MS);
+  await Promise.all([callers.stop(), holds.release()]);
+
+  t.diagnostic(callers.summary);
+  assert.deepEqual(journal.faults, []);
+  for (const outcome of callers.counts.keys()) assert.match(outcome, / ok$/, callers.summary);
+}
+
+describe("at 50 Mbit/s and 50 ms", { concurrency: true }, () => {
+  for (const backend of BACKENDS)
+    test(
+      `[SEND-ENVELOPE] on ${backend.name}, a flood of the largest jobs and results costs no hold`,
+      { skip: backend.skip },
+      (t) => withBackend(backend, (url) => checkFlood(t, url, backend.valueLength)),
+    );
+});
+
+describe("at a round trip of 300 ms", { concurrency: true }, () => {
+  for (const backend of BACKENDS)
+    test(
+      `[SEND-DISTANCE] on ${backend.name}, small calls succeed and holds are kept`,
+      { skip: backend.skip },
+      (t) => withBackend(backend, (url) => checkLongRoundTrip(t, url)),
+    );
+});
