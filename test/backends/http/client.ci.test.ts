@@ -119,12 +119,12 @@ test("[HTB-1] a write that a stopping handler refuses goes to the next instance"
   assert.equal(instances.length, 0);
 });
 
-test("[HTB-2] a write in flight is indefinite when it is aborted or its connection closes", async (t) => {
+test("[HTB-2] a write in flight is indefinite when it is aborted or its keyspace closes", async (t) => {
   const { q, faults } = await behindProxy(t);
   const abort = new AbortController();
   faults.push(() => abort.abort());
   await failsWith(q.kv.put("a", "", { signal: abort.signal }), "ABORTED", "indefinite");
-  faults.push(() => void q.close());
+  faults.push(() => void q.commitment.keyspace.close());
   await failsWith(q.kv.put("a", ""), "CLOSED", "indefinite");
   await failsWith(q.kv.put("a", ""), "CLOSED");
 });
