@@ -9,8 +9,8 @@ import { NAMESPACE, readRelease } from "./fixture.ts";
 import { DUE, RETIRED, WORK } from "./work.ts";
 
 const CHECKS = { ...SAMPLES, ...WORK, ...DUE, ...RETIRED };
-/** The checks run side by side, because some wait for the grace that claims get after an outage. */
-export const SIDE_BY_SIDE = { concurrency: true, timeout: 120_000 };
+/** A few checks run side by side, because some wait for the grace that claims get after an outage. */
+export const SIDE_BY_SIDE = { concurrency: 4, timeout: 180_000 };
 
 async function overdueDeadlines({ commitment: { keyspace } }: Quorate): Promise<string[]> {
   const { time } = await keyspace.call({ kind: "status" });
