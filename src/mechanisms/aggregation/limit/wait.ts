@@ -5,6 +5,7 @@
  * - Its process was paused and has missed the turn. Otherwise all overdue waits would run at once.
  */
 import { sleep } from "../../../base/ports/clock.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { interruptionError } from "../../kit/retry-waiting.ts";
@@ -34,7 +35,10 @@ export async function waitForTurn(
   const { waitMs = Infinity, signal } = call;
   const endsAt = clock.monotonicMs() + waitMs;
   const leftMs = (): number => Math.max(0, endsAt - clock.monotonicMs());
-  const interrupted = layer.anySignal([signal, layer.closing]);
+  if (signal?.aborted === true || layer.closing.aborted) throw interruptionError(on, signal);
+  // `anySignal` would add a listener for each wait, and Node compares it with all earlier ones.
+  const interrupted = new AbortController();
+  const stops = [signal, layer.closing].map((each) => onAbort(each, () => interrupted.abort()));
   // Makes `close()` wait for this call, so that its refund is still sent.
   const untrack = layer.trackCallback(on.object);
   let { blockMs } = step;
@@ -50,7 +54,6 @@ export async function waitForTurn(
   };
 
   try {
-    if (interrupted.signal.aborted) throw interruptionError(on, signal);
     for (;;) {
       const request = { ...step, blockMs, waitMs: Math.min(leftMs(), Number.MAX_SAFE_INTEGER) };
       const decision = await decider.book(request, call, { hasSlot: turn !== undefined });
@@ -83,7 +86,7 @@ export async function waitForTurn(
     giveUpTurn();
     throw error;
   } finally {
-    interrupted.stop();
+    for (const stop of stops) stop();
     untrack();
   }
 }
