@@ -19,7 +19,7 @@ export interface Backend {
   readonly skip: string | false;
   /** The length of the largest text that the envelope covers. */
   readonly valueLength: number;
-  start(): Promise<Running>;
+  readonly start: () => Promise<Running>;
 }
 
 const MIB = 1 << 20;
@@ -48,18 +48,23 @@ async function startEtcdAtUrl(): Promise<Running> {
   return { url: `etcd://${server.endpoint}`, stop: () => server.stop() };
 }
 
-export const BACKENDS: readonly Backend[] = [
-  { name: "a server", skip: false, valueLength: MIB, start: () => startServer("quorate") },
-  { name: "HTTP", skip: false, valueLength: MIB, start: () => startServer("http") },
-  { name: "PostgreSQL", skip: postgresMissing, valueLength: MIB, start: () => startPostgres() },
-  { name: "Redis", skip: redisMissing, valueLength: MIB, start: () => startRedis() },
+const USUAL = { skip: false, valueLength: MIB } as const;
+export const SERVER: Backend = { ...USUAL, name: "a server", start: () => startServer("quorate") };
+export const HTTP: Backend = { ...USUAL, name: "HTTP", start: () => startServer("http") };
+export const POSTGRES: Backend = { ...USUAL, name: "PostgreSQL", skip: postgresMissing, start: startPostgres };
+export const REDIS: Backend = { ...USUAL, name: "Redis", skip: redisMissing, start: startRedis };
+export const ETCD: Backend = {
+  name: "etcd",
+  skip: etcdMissing,
   // On etcd, a whole job has at most 1 MiB, so its payload must leave room for the rest.
-  { name: "etcd", skip: etcdMissing, valueLength: MIB - 4_096, start: startEtcdAtUrl },
-];
+  valueLength: MIB - 4_096,
+  start: startEtcdAtUrl,
+};
+export const BACKENDS: readonly Backend[] = [SERVER, HTTP, POSTGRES, REDIS, ETCD];
 
 /** Runs `check` with the URL of a new backend, which it then stops. */
 export async function withBackend(
-  backend: Backend,
+  backend: Pick<Backend, "start">,
   check: (url: string) => Promise<void>,
 ): Promise<void> {
   const running = await backend.start();

@@ -2,7 +2,10 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { type Quorate, QuorateError } from "quorate";
+import { isLong } from "../../support/effort.ts";
 
+/** The short form outlasts a session and a claim of `once`, and a worker renews its claims in it. */
+export const LOAD_MS: number = isLong ? 60_000 : 12_000;
 export const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
 export const QUEUE = { keepResultMs: 600_000 } as const;
 

@@ -1,40 +1,11 @@
-/** Inside the envelope, a process with default settings keeps all that it holds, on every backend. */
+/** At a round trip of 300 ms, two processes share the usual primitives, with default settings. */
 import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type Quorate } from "quorate";
-import { isLong } from "../../support/effort.ts";
 import { BACKENDS, withBackend } from "./backends.ts";
-import { Callers, Journal, ONCE, QUEUE, randomText, takeHolds } from "./load.ts";
+import { Callers, Journal, LOAD_MS, ONCE, QUEUE, takeHolds } from "./load.ts";
 import { Relay } from "./relay.ts";
-
-/** The short form outlasts a session and a claim of `once`, and a worker renews its claims in it. */
-const LOAD_MS = isLong ? 60_000 : 12_000;
-const FLOOD_CALLERS = 64;
-
-async function checkFlood(t: TestContext, url: string, valueLength: number): Promise<void> {
-  using relay = await Relay.start(url, { mbitPerS: 50, roundTripMs: 50 });
-  await using q = await connect(relay.url);
-  const value = randomText(valueLength);
-  const journal = new Journal();
-  const holds = await takeHolds(q, "holder", journal, value);
-  const callers = new Callers();
-  const stop = new AbortController();
-  for (let caller = 0; caller < FLOOD_CALLERS; caller++)
-    callers.start("add", (id) => q.queue("jobs", QUEUE).add(value, { id, signal: stop.signal }));
-  await sleep(LOAD_MS);
-  const { results } = journal;
-  const stopped = callers.stop();
-  stop.abort();
-  await Promise.all([stopped, holds.release()]);
-
-  t.diagnostic(`${callers.summary}; ${results} results`);
-  assert.deepEqual(journal.faults, []);
-  assert.ok(callers.counts.has("add ok"), callers.summary);
-  for (const outcome of callers.counts.keys())
-    assert.match(outcome, / (ok|OVERLOADED|TIMEOUT|ABORTED)$/);
-  assert.ok(results > 0, "the worker has run no job during the flood");
-}
 
 function startSmallCalls(q: Quorate, callers: Callers, journal: Journal): void {
   const limit = q.limit("limit", { rate: "1000/s", onOutage: "closed" });
@@ -70,15 +41,6 @@ async function checkLongRoundTrip(t: TestContext, url: string): Promise<void> {
   assert.deepEqual(journal.faults, []);
   for (const outcome of callers.counts.keys()) assert.match(outcome, / ok$/, callers.summary);
 }
-
-describe("at 50 Mbit/s and 50 ms", { concurrency: true }, () => {
-  for (const backend of BACKENDS)
-    test(
-      `[SEND-ENVELOPE] on ${backend.name}, a flood of the largest jobs and results costs no hold`,
-      { skip: backend.skip },
-      (t) => withBackend(backend, (url) => checkFlood(t, url, backend.valueLength)),
-    );
-});
 
 describe("at a round trip of 300 ms", { concurrency: true }, () => {
   for (const backend of BACKENDS)

@@ -1,0 +1,4 @@
+import { ETCD } from "./backends.ts";
+import { testFlood } from "./flood.ts";
+
+testFlood(ETCD);

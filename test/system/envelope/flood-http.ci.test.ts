@@ -1,0 +1,4 @@
+import { HTTP } from "./backends.ts";
+import { testFlood } from "./flood.ts";
+
+testFlood(HTTP);

@@ -1,0 +1,4 @@
+import { POSTGRES } from "./backends.ts";
+import { testFlood } from "./flood.ts";
+
+testFlood(POSTGRES);

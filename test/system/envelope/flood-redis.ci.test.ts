@@ -1,0 +1,4 @@
+import { REDIS } from "./backends.ts";
+import { testFlood } from "./flood.ts";
+
+testFlood(REDIS);

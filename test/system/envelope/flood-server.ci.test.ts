@@ -1,0 +1,4 @@
+import { SERVER } from "./backends.ts";
+import { testFlood } from "./flood.ts";
+
+testFlood(SERVER);
