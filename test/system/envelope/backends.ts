@@ -51,7 +51,12 @@ async function startEtcdAtUrl(): Promise<Running> {
 const USUAL = { skip: false, valueLength: MIB } as const;
 export const SERVER: Backend = { ...USUAL, name: "a server", start: () => startServer("quorate") };
 export const HTTP: Backend = { ...USUAL, name: "HTTP", start: () => startServer("http") };
-export const POSTGRES: Backend = { ...USUAL, name: "PostgreSQL", skip: postgresMissing, start: startPostgres };
+export const POSTGRES: Backend = {
+  ...USUAL,
+  name: "PostgreSQL",
+  skip: postgresMissing,
+  start: startPostgres,
+};
 export const REDIS: Backend = { ...USUAL, name: "Redis", skip: redisMissing, start: startRedis };
 export const ETCD: Backend = {
   name: "etcd",

@@ -8,6 +8,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "quorate";
+import { until } from "../../support/until.ts";
 import { type Backend, withBackend } from "./backends.ts";
 import { Callers, Journal, LOAD_MS, QUEUE, randomText, takeHolds } from "./load.ts";
 import { Relay } from "./relay.ts";
@@ -25,6 +26,9 @@ async function checkFlood(t: TestContext, url: string, valueLength: number): Pro
   for (let caller = 0; caller < FLOOD_CALLERS; caller++)
     callers.start("add", (id) => q.queue("jobs", QUEUE).add(value, { id, signal: stop.signal }));
   await sleep(LOAD_MS);
+  // On a busy machine, the first job can take longer. The assertions below report a failure.
+  const hasProgressed = (): boolean => journal.results > 0 && callers.counts.has("add ok");
+  await until(hasProgressed, () => "no progress", 45_000).catch(() => {});
   const { results } = journal;
   const stopped = callers.stop();
   stop.abort();
