@@ -43,9 +43,11 @@ async function delayedCommit({ q, clock }: Virtual, participants: ReturnType<typ
   const request = gate("commit");
   let onReply = (): void => {};
   const replied = new Promise<void>((resolve) => (onReply = resolve));
+  const timeout = fail("TIMEOUT", { object: "test", what: "got no reply", remedy: "" });
   const delaying = aroundCommit(async (send) => {
-    await request.hook("commit");
-    return await send().finally(onReply);
+    void request.hook("commit").then(() => send().then(onReply, onReply));
+    await clock.sleep(SECOND.timeoutMs);
+    throw timeout;
   });
   const running = twoPhase(wrapped(q, delaying), "bank", { participants }).run(WORK, SECOND);
   const ended = assert.rejects(running, { code: "TIMEOUT", outcome: "indefinite" });
