@@ -14,8 +14,6 @@ export function upgradeDeadline({ key, value }: Stored, change: Change): void {
   const record = parseFields(value);
   const procedure = RENAMED.get(record["procedure"]);
   if (procedure !== undefined) change.put(key, encodeFields({ ...record, procedure }));
-  // In format 2, this deadline applied an outcome for a worker. See `C` in `queue.ts`.
-  else if (fieldsOf(record["args"])["handedOver"] !== undefined) change.delete(key);
 }
 
 interface Call {

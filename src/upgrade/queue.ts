@@ -28,10 +28,6 @@ const TIME_MS_MIN = 1e12;
 const UNITS_MS = [86_400_000, 3_600_000, 60_000, 1_000];
 
 const BY_LETTER: Readonly<Record<string, Converter>> = {
-  // In format 2, an outcome that a worker had not been able to store yet. Its claim expires instead.
-  C: ({ key, value, rest }, change) => {
-    if (rest.includes("/") && value.startsWith('[{"job":')) change.delete(key);
-  },
   a: upgradeQueueRate,
   g: upgradeTenant,
   j: ({ prefix, rest, value }, change) => indexJob(change, prefix, rest.slice(1), value),

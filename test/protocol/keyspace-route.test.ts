@@ -242,7 +242,7 @@ test("[HTB-15] malformed requests and oversized responses are refused", async (t
   const hello = encodeBody({ kind: "hello" });
   for (const body of [
     "null",
-    hello.replace("1", "2"),
+    hello.replace(/\d+/, "999"),
     hello.replace("==", "AA"),
     hello.replace("AA", "!!"),
   ])

@@ -88,14 +88,9 @@ test("[UPG-6] several processes upgrade one store at once", async () => {
 });
 
 for (const format of fixture.frozenFormats().filter((each) => each > 1))
-  test(`[UPG-6] an upgrade changes nothing else in data format ${format}`, async () => {
+  test(`[UPG-6] an upgrade changes nothing in data format ${format}`, async () => {
     const before = await keysOf(format);
-    const isRetired = ({ key }: KeyValue): boolean =>
-      format < DATA_FORMAT && key.includes("outcome that was handed over/C");
-    assert.deepEqual(
-      valuesOf(await upgraded(before)),
-      valuesOf(before.filter((kv) => !isRetired(kv))),
-    );
+    assert.deepEqual(valuesOf(await upgraded(before)), valuesOf(before));
   });
 
 test("[UPG-6] a value that is no record of an earlier format stays as it is", async () => {

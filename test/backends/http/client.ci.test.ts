@@ -204,7 +204,7 @@ test("[HTB-7] a backlog of calls uses 64 connections, and does not delay a heart
   const { id } = await keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 60_000 });
   const backlog: (() => void)[] = (held = []);
   const options = { timeoutMs: 60_000 };
-  const calls = Array.from({ length: 80 }, () => q.kv.get("a", options));
+  const calls = Array.from({ length: 80 }, () => q.kv.put("backlog", "", options));
   await until(
     () => backlog.length >= 64,
     () => `${backlog.length} requests`,

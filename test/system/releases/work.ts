@@ -366,7 +366,7 @@ export const DUE: Readonly<Record<string, Sample>> = {
 export const RETIRED: Readonly<Record<string, Pick<Sample, "check">>> = {
   "outcome that was handed over": {
     async check(q, name) {
-      q.queue(name).work(ignore);
+      // No worker runs, so only the stored outcome can end the job.
       await eventually(async () => (await q.queue(name).get("job")) === undefined);
       assert.deepEqual((await q.kv.range({ prefix: `q/${name}/C` })).entries, []);
     },

@@ -36,6 +36,9 @@ const conflictingProcedure = (interfere: () => void) =>
     () => "disturbed",
   );
 
+/** The send queue holds other calls back, so one client would not reach the limits behind it. */
+const UNQUEUED = { priority: "renew" } as const;
+
 export const callErrors = {
   ABORTED: [
     {
@@ -60,7 +63,7 @@ export const callErrors = {
       outcome: "indefinite",
       object: /^put at quorate:\/\/127\.0\.0\.1:\d+$/,
       what: /^was aborted after it was sent$/,
-      remedy: /^Read the state before repeating it\.$/,
+      remedy: /^It may have happened\. Read the state before repeating it\.$/,
       exit: 4,
       trigger: async (fixture) => {
         const proxy = await fixture.proxy();
@@ -228,7 +231,7 @@ export const callErrors = {
         const { keyspace } = (await fixture.connect()).commitment;
         const big = utf8("v".repeat(MIB));
         const all = Array.from({ length: 80 }, (_, at) =>
-          keyspace.call({ kind: "put", key: utf8(`big/${at}`), value: big }),
+          keyspace.call({ kind: "put", key: utf8(`big/${at}`), value: big }, UNQUEUED),
         );
         return captureThrown(() => Promise.all(all));
       },
@@ -246,9 +249,9 @@ export const callErrors = {
         const { keyspace } = q.commitment;
         proxy.set("hung");
         const calling: Promise<unknown>[] = [];
-        for (let at = 0; at < 16_384; at++) calling.push(keyspace.call({ kind: "range", key }));
+        for (let at = 0; at < 16_384; at++) calling.push(keyspace.call({ kind: "range", key }, UNQUEUED));
         const settled = Promise.allSettled(calling);
-        const refused = await captureThrown(() => keyspace.call({ kind: "range", key }));
+        const refused = await captureThrown(() => keyspace.call({ kind: "range", key }, UNQUEUED));
         await q.close();
         await settled;
         return refused;
