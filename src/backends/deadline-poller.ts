@@ -43,7 +43,7 @@ import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import { procedure, procedureSet, type Procedure } from "../contract/procedure.ts";
 import type { KeyValue } from "../contract/requests.ts";
-import { exceedsLimit } from "../mechanisms/kit/batch.ts";
+import { exceedsLimit } from "../mechanisms/kit/records/batch.ts";
 import { allProcedures } from "../mechanisms/procedures.ts";
 
 const TAKEOVER_MS = 300;

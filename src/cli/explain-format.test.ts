@@ -4,7 +4,7 @@ import { after, before, describe, test } from "node:test";
 import { until } from "../../test/support/until.ts";
 import { descriptors } from "../mechanisms/descriptors.ts";
 import { EXPLAINABLE, type Primitive } from "../mechanisms/explain.ts";
-import { type Explanation, formatDuration } from "../mechanisms/kit/explanation.ts";
+import { type Explanation, formatDuration } from "../mechanisms/kit/methods/explanation.ts";
 import { connect, type Quorate } from "../sdk/index.ts";
 import { byUrgency, objectTable, partyTable, summarize } from "./explain-format.ts";
 

@@ -1,7 +1,11 @@
 /** Formats explanations for people. */
 import { utf8 } from "../base/bytes.ts";
-import type { Descriptor } from "../mechanisms/kit/descriptor.ts";
-import { type Explanation, formatDuration, type Party } from "../mechanisms/kit/explanation.ts";
+import type { Descriptor } from "../mechanisms/kit/methods/descriptor.ts";
+import {
+  type Explanation,
+  formatDuration,
+  type Party,
+} from "../mechanisms/kit/methods/explanation.ts";
 import { escapeBytes } from "./output.ts";
 
 /** An explanation with the path of its namespace. */

@@ -12,7 +12,7 @@ export type {
 } from "../protocol/index.ts";
 export type { NodeRequest, NodeResponse } from "../protocol/node.ts";
 export type { MeshExplanation } from "../mesh/explanation.ts";
-export type { Name } from "../mechanisms/kit/name.ts";
+export type { Name } from "../mechanisms/kit/values/name.ts";
 export type { OnCommitment } from "../contract/layer.ts";
 export type { MeshMember, MeshView } from "../mesh/member.ts";
 export type { MeshDropped } from "../mesh/net/wire.ts";

@@ -21,7 +21,7 @@ import { shardsDescriptor } from "./assignment/shards/descriptor.ts";
 import type { ShardsExplanation } from "./assignment/shards/explanation.ts";
 import { documentDescriptor } from "./convergence/document/descriptor.ts";
 import type { DocumentExplanation } from "./convergence/document/handle.ts";
-import type { Descriptor } from "./kit/descriptor.ts";
+import type { Descriptor } from "./kit/methods/descriptor.ts";
 import { registryDescriptor } from "./membership/registry/descriptor.ts";
 import type { RegistryExplanation } from "./membership/registry/views.ts";
 import type { BlockSequenceExplanation } from "./ordering/block-sequence/block-sequence.ts";

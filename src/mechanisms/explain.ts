@@ -9,10 +9,10 @@ import { TROUBLE_PREFIX } from "../contract/deadline.ts";
 import type { CallOptions } from "../contract/keyspace.ts";
 import type { OnCommitment } from "../contract/layer.ts";
 import { type AnyExplanation, descriptors } from "./descriptors.ts";
-import type { Descriptor } from "./kit/descriptor.ts";
-import { joinFacts } from "./kit/explanation.ts";
-import { type Name, prefixEnd } from "./kit/name.ts";
-import { objectOf, type PrimitiveObject, withObjectName } from "./kit/object.ts";
+import type { Descriptor } from "./kit/methods/descriptor.ts";
+import { joinFacts } from "./kit/methods/explanation.ts";
+import { type Name, prefixEnd } from "./kit/values/name.ts";
+import { objectOf, type PrimitiveObject, withObjectName } from "./kit/object/object.ts";
 
 /** The kind of an object, such as `queue`. */
 export type Primitive = AnyExplanation["kind"];

@@ -13,11 +13,11 @@ import { invalidValue, requireCallOptions } from "../contract/call-options.ts";
 import { type CallOptions, TIMEOUT_MS } from "../contract/keyspace.ts";
 import type { OnCommitment } from "../contract/layer.ts";
 import { EXPLAINABLE, type Primitive } from "./explain.ts";
-import type { Descriptor, Match } from "./kit/descriptor.ts";
-import { shorten } from "./kit/error-text.ts";
-import { isPart } from "./kit/name.ts";
-import { withObjectName } from "./kit/object.ts";
-import { withoutUndefined } from "./kit/results.ts";
+import type { Descriptor, Match } from "./kit/methods/descriptor.ts";
+import { shorten } from "./kit/values/error-text.ts";
+import { isPart } from "./kit/values/name.ts";
+import { withObjectName } from "./kit/object/object.ts";
+import { withoutUndefined } from "./kit/object/results.ts";
 import { scanNames, take } from "./list-objects.ts";
 
 /** A job, a message, a run, an idempotency key, a hold or a lock. */

@@ -20,11 +20,11 @@ import {
   type Primitive,
   selectKinds,
 } from "./explain.ts";
-import type { Descriptor } from "./kit/descriptor.ts";
-import { warn } from "./kit/warn.ts";
-import { decodeCursor, encodeCursor, type Listed } from "./kit/list.ts";
-import { decodeKeyPart, keyPart, NAMESPACES, prefixEnd, prefixOf } from "./kit/name.ts";
-import { objectOf, withObjectName } from "./kit/object.ts";
+import type { Descriptor } from "./kit/methods/descriptor.ts";
+import { warn } from "./kit/object/warn.ts";
+import { decodeCursor, encodeCursor, type Listed } from "./kit/object/list.ts";
+import { decodeKeyPart, keyPart, NAMESPACES, prefixEnd, prefixOf } from "./kit/values/name.ts";
+import { objectOf, withObjectName } from "./kit/object/object.ts";
 
 export interface ListNamesOptions extends CallOptions {
   /** Lists only names that start with this text. */

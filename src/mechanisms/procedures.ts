@@ -21,7 +21,7 @@ import * as group from "./assignment/group/procedures.ts";
 import * as queue from "./assignment/queue/procedures.ts";
 import * as shards from "./assignment/shards/procedures.ts";
 import * as document from "./convergence/document/procedures.ts";
-import { checkAwaited } from "./kit/idle-workers.ts";
+import { checkAwaited } from "./kit/worker/idle-workers.ts";
 import * as consumer from "./ordering/topic/consumer/procedures.ts";
 import * as topic from "./ordering/topic/procedures.ts";
 import * as topicUpkeep from "./ordering/topic/upkeep.ts";

@@ -3,13 +3,13 @@ import { fromBase64 } from "../base/base64.ts";
 import { EMPTY, toArray, utf8 } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";
 import { JSON_REMEDY, toJsonData } from "../contract/json-data.ts";
-import { errorText } from "../mechanisms/kit/error-text.ts";
-import { isPart } from "../mechanisms/kit/name.ts";
+import { errorText } from "../mechanisms/kit/values/error-text.ts";
+import { isPart } from "../mechanisms/kit/values/name.ts";
 import {
   issuesText,
   type StandardSchema,
   validateWithSchema,
-} from "../mechanisms/kit/standard-schema.ts";
+} from "../mechanisms/kit/values/standard-schema.ts";
 import { invalid, isByteArray } from "../structures/arguments.ts";
 import type { MeshMember } from "./member.ts";
 import { NAME_BYTES_MAX, TAGS_BYTES_MAX, TAGS_MAX, tagsFit } from "./swim/messages.ts";

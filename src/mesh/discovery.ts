@@ -12,8 +12,8 @@ import { must } from "../base/assert.ts";
 import { Backoff } from "../base/ports/backoff.ts";
 import { sleep } from "../base/ports/clock.ts";
 import { isLoopback } from "../base/ports/network.ts";
-import { errorText } from "../mechanisms/kit/error-text.ts";
-import type { Refused } from "../mechanisms/kit/object.ts";
+import { errorText } from "../mechanisms/kit/values/error-text.ts";
+import type { Refused } from "../mechanisms/kit/object/object.ts";
 import type { LocalMember } from "./local-member.ts";
 import { formatHostPort, parseHostPort } from "./transport.ts";
 

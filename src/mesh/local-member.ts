@@ -14,7 +14,7 @@ import { afterReading, type Cancel, type Clock, sleep } from "../base/ports/cloc
 import type { Entropy } from "../base/ports/entropy.ts";
 import type { Environment } from "../base/ports/environment.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
-import { errorText } from "../mechanisms/kit/error-text.ts";
+import { errorText } from "../mechanisms/kit/values/error-text.ts";
 import { type BroadcastListener, encodeBroadcast, Listeners } from "./listeners.ts";
 import type { MeshMember, MeshView } from "./member.ts";
 import { Losses } from "./losses.ts";

@@ -1,6 +1,6 @@
 /** The public interface of a member of a mesh. Rules: MESH-1 to MESH-22. */
 import type { CallOptions } from "../contract/keyspace.ts";
-import type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
+import type { StandardSchema } from "../mechanisms/kit/values/standard-schema.ts";
 import type { Key } from "../structures/hash.ts";
 import type { PhiAccrualOptions } from "../structures/membership/phi-accrual.ts";
 import type { MeshKey } from "./arguments.ts";

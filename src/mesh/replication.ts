@@ -3,9 +3,9 @@
  * that it stores and passes on data that its own program never opens.
  */
 import { fail } from "../base/errors.ts";
-import { ID_LENGTH_MAX } from "../mechanisms/kit/arguments.ts";
-import { nameText, type Name } from "../mechanisms/kit/name.ts";
-import type { Refused } from "../mechanisms/kit/object.ts";
+import { ID_LENGTH_MAX } from "../mechanisms/kit/values/arguments.ts";
+import { nameText, type Name } from "../mechanisms/kit/values/name.ts";
+import type { Refused } from "../mechanisms/kit/object/object.ts";
 import { invalid } from "../structures/arguments.ts";
 import type { Snapshots } from "./objects/snapshots.ts";
 import { ObjectTable } from "./objects/table.ts";

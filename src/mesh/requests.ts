@@ -10,7 +10,7 @@
 import { fail, type QuorateError } from "../base/errors.ts";
 import { afterReading, type Cancel, type Clock } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
-import { errorText } from "../mechanisms/kit/error-text.ts";
+import { errorText } from "../mechanisms/kit/values/error-text.ts";
 import { type Answer, failed, type FailureReason, FAILURES } from "./net/frames.ts";
 import type { Withdraw } from "./net/outbound.ts";
 import { REQUEST_BYTES_MAX, type Service } from "./peers.ts";

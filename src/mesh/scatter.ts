@@ -13,7 +13,7 @@ import { must } from "../base/assert.ts";
 import { fail, QuorateError } from "../base/errors.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import { requireCallOptions } from "../contract/call-options.ts";
-import { errorText } from "../mechanisms/kit/error-text.ts";
+import { errorText } from "../mechanisms/kit/values/error-text.ts";
 import { invalid, requireInteger } from "../structures/arguments.ts";
 import type { PolicyAttempt } from "../structures/resilience/call.ts";
 import type { Policy } from "../structures/resilience/policy.ts";

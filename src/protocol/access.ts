@@ -12,8 +12,8 @@ import type { Bytes } from "../base/bytes.ts";
 import { fail, type QuorateError } from "../base/errors.ts";
 import type { ClusterMember } from "../contract/cluster.ts";
 import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
-import * as is from "../mechanisms/kit/method-schemas.ts";
-import { type Name, nameText, prefixOf } from "../mechanisms/kit/name.ts";
+import * as is from "../mechanisms/kit/methods/method-schemas.ts";
+import { type Name, nameText, prefixOf } from "../mechanisms/kit/values/name.ts";
 import { validate } from "./input.ts";
 import type { MeshSource } from "./meshes.ts";
 

@@ -8,8 +8,8 @@
  * - I3 The log never changes the outcome of a call.
  */
 import { QuorateError } from "../base/errors.ts";
-import { namespaceOf } from "../mechanisms/kit/name.ts";
-import { withoutUndefined } from "../mechanisms/kit/results.ts";
+import { namespaceOf } from "../mechanisms/kit/values/name.ts";
+import { withoutUndefined } from "../mechanisms/kit/object/results.ts";
 import type { Exchange } from "./exchange.ts";
 import { maskKey } from "./redact.ts";
 

@@ -11,7 +11,7 @@ import { cors } from "hono/cors";
 import { fail, failure } from "../base/errors.ts";
 import { type Client, STRANGER_MESSAGE_BYTES_MAX } from "../base/ports/network.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
-import { WORD_LENGTH_MAX } from "../mechanisms/kit/method-schemas.ts";
+import { WORD_LENGTH_MAX } from "../mechanisms/kit/methods/method-schemas.ts";
 import { KEYSPACE_PATH } from "../wire/http/messages.ts";
 import { type Grant, inNamespace } from "./access.ts";
 import { parseBasePath } from "./base-path.ts";

@@ -1,7 +1,7 @@
 /** `GET /v1`: what this server is, what the caller may do, and the primitives with their methods. */
 import * as z from "zod";
 import { apis } from "../mechanisms/apis.ts";
-import * as is from "../mechanisms/kit/method-schemas.ts";
+import * as is from "../mechanisms/kit/methods/method-schemas.ts";
 import type { Grant } from "./access.ts";
 import { calls } from "./calls.ts";
 import { inputSchema, resultSchema } from "./json-schema.ts";

@@ -2,7 +2,7 @@
 import { TRACEPARENT_LENGTH } from "../contract/diagnostics.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import { scheduleState } from "../mechanisms/assignment/schedule/state.ts";
-import { prefixOf } from "../mechanisms/kit/name.ts";
+import { prefixOf } from "../mechanisms/kit/values/name.ts";
 
 /** The storage overhead of one key, in addition to its own bytes. */
 export const KEY_BYTES = 256;

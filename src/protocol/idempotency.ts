@@ -8,8 +8,8 @@
  */
 import { fail, QuorateError } from "../base/errors.ts";
 import type { OnCommitment } from "../contract/layer.ts";
-import type { Method } from "../mechanisms/kit/method.ts";
-import { objectOf } from "../mechanisms/kit/object.ts";
+import type { Method } from "../mechanisms/kit/methods/method.ts";
+import { objectOf } from "../mechanisms/kit/object/object.ts";
 import { newClaim } from "../mechanisms/suppression/once/begin.ts";
 import { sendStep } from "../mechanisms/suppression/once/beside-transactions.ts";
 import { claimAndRun, ONCE, once, type OnceAttempt } from "../mechanisms/suppression/once/once.ts";

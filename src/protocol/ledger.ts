@@ -17,7 +17,7 @@ import { DEADLINE_PREFIX, deadlineKey, deadlineTime } from "../contract/deadline
 import type { CommitmentLayer } from "../contract/layer.ts";
 import { dropHistory, isHistoryKey } from "../contract/object-history.ts";
 import type { KeyValue } from "../contract/requests.ts";
-import { prefixEnd } from "../mechanisms/kit/name.ts";
+import { prefixEnd } from "../mechanisms/kit/values/name.ts";
 import { KEY_BYTES, plannedBytesOf } from "./growth.ts";
 import { KEYS_NAME } from "./idempotency.ts";
 import { weigh } from "./input.ts";

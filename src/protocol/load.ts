@@ -15,7 +15,7 @@ import type { Clock } from "../base/ports/clock.ts";
 import { ConnectionState } from "../contract/connection-state.ts";
 import { type CallOptions, type Keyspace, TIMEOUT_MS } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
-import { lru } from "../mechanisms/kit/lru.ts";
+import { lru } from "../mechanisms/kit/object/lru.ts";
 import type { Grant } from "./access.ts";
 import { VALUE_BYTES, weigh } from "./input.ts";
 import { Ledger } from "./ledger.ts";

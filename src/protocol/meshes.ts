@@ -8,7 +8,7 @@
  */
 import * as z from "zod";
 import { asFailure } from "../base/errors.ts";
-import * as is from "../mechanisms/kit/method-schemas.ts";
+import * as is from "../mechanisms/kit/methods/method-schemas.ts";
 import type { MeshExplanation } from "../mesh/explanation.ts";
 import { invalid } from "../structures/arguments.ts";
 

@@ -1,7 +1,7 @@
 /** Hides named fields inside the values of users, such as payloads and results, and the keys of limits. */
 import type * as z from "zod";
-import { MASK } from "../mechanisms/kit/mask.ts";
-import { definitionId } from "../mechanisms/kit/stored-policy.ts";
+import { MASK } from "../mechanisms/kit/values/mask.ts";
+import { definitionId } from "../mechanisms/kit/records/stored-policy.ts";
 import { resultSchema } from "./json-schema.ts";
 
 /** Returns the JSON of a result that has this schema. */

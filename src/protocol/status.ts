@@ -14,7 +14,7 @@ import {
   OPEN_END,
   type StatusResponse,
 } from "../contract/requests.ts";
-import * as is from "../mechanisms/kit/method-schemas.ts";
+import * as is from "../mechanisms/kit/methods/method-schemas.ts";
 import type { Grant } from "./access.ts";
 import type { Ledger, Usage } from "./ledger.ts";
 import { largestParts, type Part } from "./usage.ts";

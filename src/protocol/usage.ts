@@ -9,7 +9,7 @@
 import type { Bytes } from "../base/bytes.ts";
 import type { OnCommitment } from "../contract/layer.ts";
 import { EXPLAINABLE } from "../mechanisms/explain.ts";
-import { NAMESPACES, prefixEnd, prefixOf } from "../mechanisms/kit/name.ts";
+import { NAMESPACES, prefixEnd, prefixOf } from "../mechanisms/kit/values/name.ts";
 import { scanNames } from "../mechanisms/list-objects.ts";
 
 /** An object or a namespace. A part without a name is the sum of the rest of its kind. */

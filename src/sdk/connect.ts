@@ -11,7 +11,7 @@ import { unmetRequirements, type Guarantee, type Requirement } from "../contract
 import type { Keyspace } from "../contract/keyspace.ts";
 import { hostChannels } from "../host/diagnostics.ts";
 import type { TlsConnectOptions } from "../host/tls-network.ts";
-import { requireGuarantee } from "../mechanisms/kit/object.ts";
+import { requireGuarantee } from "../mechanisms/kit/object/object.ts";
 import { acceptedIn, missingUrlError, type UserCredentials } from "./address.ts";
 import type { Backend } from "./backend.ts";
 import { requireUsed } from "./backend-options.ts";

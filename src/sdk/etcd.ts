@@ -8,7 +8,7 @@ import { hostClock, idleClock } from "../host/clock.ts";
 import { hostSha256 } from "../host/digest.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import type { EtcdTls } from "../host/grpc-client.ts";
-import { fingerprint } from "../mechanisms/kit/fingerprint.ts";
+import { fingerprint } from "../mechanisms/kit/values/fingerprint.ts";
 import { describeInvalidAddress, redactUrl } from "./address.ts";
 import type { Backend } from "./backend.ts";
 import { requireOptions } from "./options.ts";

@@ -16,7 +16,7 @@ import { hostEntropy } from "../host/entropy.ts";
 import { sleep, type Cancel, type Clock } from "../base/ports/clock.ts";
 import type { Entropy } from "../base/ports/entropy.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
-import { waitBounded } from "../mechanisms/kit/retry-release.ts";
+import { waitBounded } from "../mechanisms/kit/holds/retry-release.ts";
 import { openSession, type OwnedSession } from "../mechanisms/membership/session/session.ts";
 import { endWhenUnused } from "./unused-session.ts";
 import { safeLogger } from "./user-code.ts";

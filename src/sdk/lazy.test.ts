@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { MEMORY_GUARANTEE } from "../backends/embedded/embedded.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
-import { batchProcedure } from "../mechanisms/kit/batch.ts";
-import * as is from "../mechanisms/kit/schema.ts";
+import { batchProcedure } from "../mechanisms/kit/records/batch.ts";
+import * as is from "../mechanisms/kit/records/schema.ts";
 import { connect } from "./index.ts";
 import { lazyKeyspace } from "./lazy.ts";
 

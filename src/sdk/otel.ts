@@ -18,7 +18,7 @@ import {
 } from "@opentelemetry/api";
 import { QuorateError } from "../base/errors.ts";
 import { type DiagnosticSubject, TRACEPARENT, type Tracer } from "../contract/diagnostics.ts";
-import { errorText } from "../mechanisms/kit/error-text.ts";
+import { errorText } from "../mechanisms/kit/values/error-text.ts";
 
 export type { Tracer } from "../contract/diagnostics.ts";
 

@@ -4,7 +4,7 @@ import { requireKnownOptions, formatValue } from "../contract/call-options.ts";
 import { besidePool, fromUrl, isPool, type PgPool } from "../host/postgres.ts";
 import type { SqlConnect } from "../base/ports/sql.ts";
 import { hostSha256 } from "../host/digest.ts";
-import { fingerprint } from "../mechanisms/kit/fingerprint.ts";
+import { fingerprint } from "../mechanisms/kit/values/fingerprint.ts";
 import { redactUrl, requireEncodedPassword } from "./address.ts";
 
 /** Options for `postgres()`. Set either `pool` or `url`. */

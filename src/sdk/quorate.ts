@@ -76,7 +76,7 @@ import type { InventoryHandle } from "../mechanisms/selection/inventory/handle.t
 import { inventory } from "../mechanisms/selection/inventory/inventory.ts";
 import type { Explained, ExplainOptions, Primitive } from "../mechanisms/explain.ts";
 import type { FindResult } from "../mechanisms/find.ts";
-import type { Listed } from "../mechanisms/kit/list.ts";
+import type { Listed } from "../mechanisms/kit/object/list.ts";
 import type { ListObjectsOptions } from "../mechanisms/list-objects.ts";
 import { document } from "../mechanisms/convergence/document/document.ts";
 import type { DocumentHandle } from "../mechanisms/convergence/document/handle.ts";
@@ -153,10 +153,10 @@ import { loadExplain } from "./load-explain.ts";
 import { commitmentLayer, type OwnedLayer, type LayerOptions } from "./layer.ts";
 import { states, type ConnectionState } from "./states.ts";
 import { trackWrites } from "./writes.ts";
-import { finishBeforeClose } from "../mechanisms/kit/object.ts";
-import { NAMESPACES, nameText, prefixOf, type Name } from "../mechanisms/kit/name.ts";
-import type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
-import type { HasSchema } from "../mechanisms/kit/typed-values.ts";
+import { finishBeforeClose } from "../mechanisms/kit/object/object.ts";
+import { NAMESPACES, nameText, prefixOf, type Name } from "../mechanisms/kit/values/name.ts";
+import type { StandardSchema } from "../mechanisms/kit/values/standard-schema.ts";
+import type { HasSchema } from "../mechanisms/kit/values/typed-values.ts";
 
 /**
  * Creates primitives on a connection or in a namespace. A primitive has only the methods that its

@@ -10,7 +10,7 @@
  */
 import { must } from "../base/assert.ts";
 import type { OnCommitment } from "../contract/layer.ts";
-import { finishBeforeClose } from "../mechanisms/kit/object.ts";
+import { finishBeforeClose } from "../mechanisms/kit/object/object.ts";
 
 /** The methods that write, for each kind of handle. */
 export const WRITES = {

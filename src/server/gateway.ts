@@ -24,7 +24,7 @@ import { refuseForeignName } from "../protocol/browsers.ts";
 import type { RequestHead } from "../protocol/exchange.ts";
 import { serveNode } from "../protocol/node.ts";
 import { collectMetrics } from "../sdk/metrics/index.ts";
-import { requireGuarantee } from "../mechanisms/kit/object.ts";
+import { requireGuarantee } from "../mechanisms/kit/object/object.ts";
 import { DRAIN_MS } from "../store/service/acceptor.ts";
 import { FairScheduler } from "../store/service/fair-scheduler.ts";
 import { Http1Server } from "./http/http1.ts";

@@ -13,7 +13,7 @@ import { SYSTEM } from "../contract/auth.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import type { Driver } from "../store/driver/api.ts";
 import type { PeerAddress } from "../store/driver/peers.ts";
-import { fieldsOf, stringIn } from "../mechanisms/kit/fields.ts";
+import { fieldsOf, stringIn } from "../mechanisms/kit/records/fields.ts";
 import { locateKey } from "../mechanisms/list-objects.ts";
 import { decodeRecord, describe } from "../mechanisms/selection/contention/layout.ts";
 import { text, type Bytes } from "../base/bytes.ts";

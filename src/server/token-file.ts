@@ -10,7 +10,7 @@ import { createHash } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
 import * as z from "zod";
 import { fail } from "../base/errors.ts";
-import * as is from "../mechanisms/kit/method-schemas.ts";
+import * as is from "../mechanisms/kit/methods/method-schemas.ts";
 import { cannotAuthorize, type Permission, permissionSchema } from "../protocol/access.ts";
 import type { RequestHead } from "../protocol/exchange.ts";
 

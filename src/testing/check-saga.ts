@@ -4,7 +4,7 @@ import { requireCallback, requireKnownOptions } from "../contract/call-options.t
 import type { SagaDefinition, NamedSchemas } from "../mechanisms/agreement/saga/definition.ts";
 import type { SagaRunResult, StepResults } from "../mechanisms/agreement/saga/run-info.ts";
 import type { Steps } from "../mechanisms/agreement/saga/step-types.ts";
-import type { InputOf } from "../mechanisms/kit/standard-schema.ts";
+import type { InputOf } from "../mechanisms/kit/values/standard-schema.ts";
 import type { Quorate } from "../sdk/quorate.ts";
 import { type Fault, type Reached, scenariosOf, scenarioText } from "./saga-faults.ts";
 import { type Family, SagaTrial } from "./saga-trial.ts";

@@ -45,7 +45,7 @@ export type {
 } from "./checker/history/history.ts";
 export type { NamedSchemas, SagaDefinition } from "../mechanisms/agreement/saga/definition.ts";
 export type { StepResults } from "../mechanisms/agreement/saga/run-info.ts";
-export type { InputOf } from "../mechanisms/kit/standard-schema.ts";
+export type { InputOf } from "../mechanisms/kit/values/standard-schema.ts";
 export type { Quorate } from "../sdk/quorate.ts";
 export type { MeshEndpoint, MeshReceiver, MeshTransport } from "../mesh/transport.ts";
 export type {
@@ -91,7 +91,7 @@ export type {
 } from "../contract/requests.ts";
 export type { Steps } from "../mechanisms/agreement/saga/step-types.ts";
 export type { SagaRunResult } from "../mechanisms/agreement/saga/run-info.ts";
-export type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
+export type { StandardSchema } from "../mechanisms/kit/values/standard-schema.ts";
 export type { MeshOptions } from "../sdk/start-mesh.ts";
 export type {
   Mesh,
@@ -115,5 +115,5 @@ export type { PhiAccrualOptions } from "../structures/membership/phi-accrual.ts"
 export type { LinkState, MeshMonitor } from "../mesh/monitor.ts";
 export type { MeshExplanation } from "../mesh/explanation.ts";
 export type { KeyRange, Permission } from "../contract/auth.ts";
-export type { Refused } from "../mechanisms/kit/object.ts";
+export type { Refused } from "../mechanisms/kit/object/object.ts";
 export type { MeshDropped } from "../mesh/net/wire.ts";

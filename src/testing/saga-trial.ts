@@ -13,8 +13,8 @@ import type { SagaRunResult } from "../mechanisms/agreement/saga/run-info.ts";
 import type { SagaHandle } from "../mechanisms/agreement/saga/saga.ts";
 import type { StepContext, Steps } from "../mechanisms/agreement/saga/step-types.ts";
 import { type StepCode, StepList } from "../mechanisms/agreement/saga/steps.ts";
-import { errorText } from "../mechanisms/kit/error-text.ts";
-import { JobError } from "../mechanisms/kit/outcome.ts";
+import { errorText } from "../mechanisms/kit/values/error-text.ts";
+import { JobError } from "../mechanisms/kit/worker/outcome.ts";
 import { type Fault, type Reached, type Site, siteText } from "./saga-faults.ts";
 import type { Virtual, VirtualProcess } from "./virtual.ts";
 

@@ -15,7 +15,7 @@ import { SimNetwork } from "./simulator/network.ts";
 import { Runner } from "./simulator/runner.ts";
 import { Trace } from "./simulator/trace.ts";
 import { loadCron } from "../mechanisms/assignment/schedule/times.ts";
-import { instantMs } from "../mechanisms/kit/when.ts";
+import { instantMs } from "../mechanisms/kit/values/when.ts";
 import { openReplica } from "../sdk/embedded.ts";
 import { loadExplain } from "../sdk/load-explain.ts";
 import { Quorate } from "../sdk/quorate.ts";

@@ -9,7 +9,7 @@ import type { Keyspace } from "../../src/contract/keyspace.ts";
 import { procedure, procedureSet } from "../../src/contract/procedure.ts";
 import { hostClock as clock } from "../../src/host/clock.ts";
 import { hostEntropy as entropy } from "../../src/host/entropy.ts";
-import { sweepLater } from "../../src/mechanisms/kit/sweep.ts";
+import { sweepLater } from "../../src/mechanisms/kit/records/sweep.ts";
 import { sweep } from "../../src/mechanisms/suppression/once/procedures.ts";
 import { pollDeadlines } from "../../src/backends/deadline-poller.ts";
 import { openDriver } from "../../src/store/driver/driver.ts";

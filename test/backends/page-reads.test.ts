@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
 import { ProcedureTx } from "../../src/contract/procedure-tx.ts";
-import { rangeByBytes } from "../../src/mechanisms/kit/procedure.ts";
+import { rangeByBytes } from "../../src/mechanisms/kit/records/procedure.ts";
 
 for (const [valueBytesMax, expected] of [
   [131_072, { reads: 1, keys: 64 }],

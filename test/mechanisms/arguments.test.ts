@@ -5,7 +5,7 @@ import { utf8 } from "../../src/base/bytes.ts";
 import type { Tx } from "../../src/contract/procedure.ts";
 import { queueSteps } from "../../src/mechanisms/assignment/queue/procedures.ts";
 import { latestTime } from "../../src/mechanisms/assignment/schedule/times.ts";
-import { unwrapStep } from "../../src/mechanisms/kit/batch.ts";
+import { unwrapStep } from "../../src/mechanisms/kit/records/batch.ts";
 import { allProcedures } from "../../src/mechanisms/procedures.ts";
 import { check } from "../../src/mechanisms/selection/contention/procedures.ts";
 import { resizeRule } from "../../src/mechanisms/selection/contention/rules.ts";

@@ -7,7 +7,7 @@ import { after, before, describe, test } from "node:test";
 import type { ErrorCode } from "../../src/base/errors.ts";
 import type { OnCommitment } from "../../src/contract/layer.ts";
 import type { LockExplanation } from "../../src/mechanisms/selection/contention/explain.ts";
-import type { Held } from "../../src/mechanisms/kit/session-hold.ts";
+import type { Held } from "../../src/mechanisms/kit/holds/session-hold.ts";
 import type { NotHeld } from "../../src/mechanisms/selection/contention/api.ts";
 import type { Quorate } from "../../src/sdk/index.ts";
 import { wrapped } from "../support/wrapped.ts";

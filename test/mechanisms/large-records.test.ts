@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { Procedure } from "../../src/contract/procedure.ts";
 import { queueSteps } from "../../src/mechanisms/assignment/queue/procedures.ts";
 import { scheduleSteps } from "../../src/mechanisms/assignment/schedule/procedures.ts";
-import { PAGE_BYTES } from "../../src/mechanisms/kit/procedure.ts";
+import { PAGE_BYTES } from "../../src/mechanisms/kit/records/procedure.ts";
 import { inventorySteps } from "../../src/mechanisms/selection/inventory/procedures.ts";
 import { onceSteps } from "../../src/mechanisms/suppression/once/procedures.ts";
 import { ProcedureStore } from "../support/procedure-store.ts";

@@ -1,7 +1,7 @@
 /** Compares the parser of stored numbers with `split` and `Number`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseNumbers } from "../../src/mechanisms/kit/numbers.ts";
+import { parseNumbers } from "../../src/mechanisms/kit/records/numbers.ts";
 import { fc } from "../support/properties.ts";
 
 test("[INPUT-4] stored numbers are read exactly, and a value with anything else is refused", async () => {

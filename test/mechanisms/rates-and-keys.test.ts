@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
-import { parseRate } from "../../src/mechanisms/kit/rate.ts";
+import { parseRate } from "../../src/mechanisms/kit/values/rate.ts";
 import { define } from "../../src/sdk/index.ts";
 import { virtual } from "../../src/testing/index.ts";
 

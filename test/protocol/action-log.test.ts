@@ -1,7 +1,7 @@
 /** Tests the log of operators' actions in a mounted handler. `cases.ci.test.ts` covers every method. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { definitionId } from "../../src/mechanisms/kit/stored-policy.ts";
+import { definitionId } from "../../src/mechanisms/kit/records/stored-policy.ts";
 import { TRAFFIC } from "../../src/protocol/action-log.ts";
 import { calls } from "../../src/protocol/calls.ts";
 import { protocolHandler } from "../../src/protocol/index.ts";

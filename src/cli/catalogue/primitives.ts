@@ -3,7 +3,7 @@
  * command that needs a session, such as `quorate lock`, must be written by hand.
  */
 import { apis } from "../../mechanisms/apis.ts";
-import type { Api } from "../../mechanisms/kit/method.ts";
+import type { Api } from "../../mechanisms/kit/methods/method.ts";
 import {
   accepts,
   callsOf,

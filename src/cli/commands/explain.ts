@@ -9,9 +9,9 @@ import {
   type Primitive,
   selectKinds,
 } from "../../mechanisms/explain.ts";
-import type { Descriptor } from "../../mechanisms/kit/descriptor.ts";
-import { type Explanation, joinFacts } from "../../mechanisms/kit/explanation.ts";
-import type { Listed } from "../../mechanisms/kit/list.ts";
+import type { Descriptor } from "../../mechanisms/kit/methods/descriptor.ts";
+import { type Explanation, joinFacts } from "../../mechanisms/kit/methods/explanation.ts";
+import type { Listed } from "../../mechanisms/kit/object/list.ts";
 import { type ListNamesOptions, listNamespaces, scanNames } from "../../mechanisms/list-objects.ts";
 import { waitGraph } from "../../mechanisms/selection/contention/wait-graph.ts";
 import type { Primitives } from "../../sdk/quorate.ts";

@@ -12,7 +12,7 @@ import type {
   ContenderOptions,
   NotHeld,
 } from "../../mechanisms/selection/contention/api.ts";
-import type { Held as Acquired } from "../../mechanisms/kit/session-hold.ts";
+import type { Held as Acquired } from "../../mechanisms/kit/holds/session-hold.ts";
 import { withPrimitives, type Context, holderOptions } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";

@@ -11,9 +11,9 @@
 import { must } from "../../base/assert.ts";
 import { plural } from "../../base/plural.ts";
 import type { Primitive } from "../../mechanisms/explain.ts";
-import { PAGE_ITEMS, type Page } from "../../mechanisms/kit/method-pages.ts";
-import type { Api, Method, Stream, Target } from "../../mechanisms/kit/method.ts";
-import { notFound } from "../../mechanisms/kit/results.ts";
+import { PAGE_ITEMS, type Page } from "../../mechanisms/kit/methods/method-pages.ts";
+import type { Api, Method, Stream, Target } from "../../mechanisms/kit/methods/method.ts";
+import { notFound } from "../../mechanisms/kit/object/results.ts";
 import type { Primitives } from "../../sdk/quorate.ts";
 import { askToConfirm, requireTerminal } from "../confirm.ts";
 import { callOptions, type CommandHandler, type Context, withPrimitives } from "../context.ts";

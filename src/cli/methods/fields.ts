@@ -1,8 +1,8 @@
 /** Maps the methods of a primitive to the words of a command line: operands and flags. */
 import * as z from "zod";
-import type { Descriptor } from "../../mechanisms/kit/descriptor.ts";
-import { paging } from "../../mechanisms/kit/method-pages.ts";
-import type { Api, Method, Stream } from "../../mechanisms/kit/method.ts";
+import type { Descriptor } from "../../mechanisms/kit/methods/descriptor.ts";
+import { paging } from "../../mechanisms/kit/methods/method-pages.ts";
+import type { Api, Method, Stream } from "../../mechanisms/kit/methods/method.ts";
 import { GLOBAL_FLAGS } from "../global-flags.ts";
 
 /** What a command line needs to know about a method or a stream. */

@@ -1,9 +1,9 @@
 /** Prints the result of a method. The JSON output is the same as in the HTTP protocol. */
 import type { StepInfo } from "../../mechanisms/agreement/saga/run-info.ts";
-import type { AttemptInfo } from "../../mechanisms/kit/attempt-history.ts";
-import { type Explanation, formatDuration } from "../../mechanisms/kit/explanation.ts";
-import type { Page } from "../../mechanisms/kit/method-pages.ts";
-import type { Refused } from "../../mechanisms/kit/object.ts";
+import type { AttemptInfo } from "../../mechanisms/kit/worker/attempt-history.ts";
+import { type Explanation, formatDuration } from "../../mechanisms/kit/methods/explanation.ts";
+import type { Page } from "../../mechanisms/kit/methods/method-pages.ts";
+import type { Refused } from "../../mechanisms/kit/object/object.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { escapeText, formatFacts, formatValue, summarize } from "../explain-format.ts";
 import { table, type Terminal } from "../output.ts";

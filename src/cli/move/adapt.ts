@@ -11,7 +11,7 @@ import {
 } from "../../mechanisms/aggregation/limit/entry.ts";
 import { sweep } from "../../mechanisms/aggregation/limit/procedures.ts";
 import { endEpoch } from "../../mechanisms/agreement/two-phase/procedures.ts";
-import { sweepLater } from "../../mechanisms/kit/sweep.ts";
+import { sweepLater } from "../../mechanisms/kit/records/sweep.ts";
 import type { Batch, Source } from "./side.ts";
 
 const EMPTY_STORE = { tokenBase: 0, get: () => undefined, range: () => [], byAge: () => [] };

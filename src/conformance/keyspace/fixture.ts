@@ -9,7 +9,7 @@ import { QuorateError, type ErrorCode, type Outcome } from "../../base/errors.ts
 import type { Keyspace, WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import type { RangeRequest } from "../../contract/requests.ts";
 import type { Variant, OpenVariant } from "../variant.ts";
-import { prefixEnd } from "../../mechanisms/kit/name.ts";
+import { prefixEnd } from "../../mechanisms/kit/values/name.ts";
 
 /** Long enough for a busy machine. A missing event then fails one test, and the others still run. */
 const EVENTS_MS = 60_000;

@@ -1,6 +1,6 @@
 /** The messages of the protocol, as the console reads them. */
-import type { Explanation } from "../../mechanisms/kit/explanation.ts";
-import type { Method as Described } from "../../mechanisms/kit/method.ts";
+import type { Explanation } from "../../mechanisms/kit/methods/explanation.ts";
+import type { Method as Described } from "../../mechanisms/kit/methods/method.ts";
 
 /** The JSON form of a type of the SDK. */
 export type Wire<T> = unknown extends T

@@ -7,7 +7,7 @@
 import { fail, QuorateError } from "../../base/errors.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { TIMEOUT_MS, type CallOptions } from "../../contract/keyspace.ts";
-import type { PrimitiveObject } from "../kit/object.ts";
+import type { PrimitiveObject } from "../kit/object/object.ts";
 
 type Named = Pick<PrimitiveObject, "layer" | "object">;
 

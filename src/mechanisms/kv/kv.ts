@@ -26,10 +26,10 @@ import {
   type TxnRequest,
   type TxnResponse,
 } from "../../contract/requests.ts";
-import { keepingAlive } from "../kit/follow.ts";
-import { withObjectName } from "../kit/object.ts";
-import { nameText, prefixEnd, type Name } from "../kit/name.ts";
-import { type Deleted, deleteResult } from "../kit/results.ts";
+import { keepingAlive } from "../kit/object/follow.ts";
+import { withObjectName } from "../kit/object/object.ts";
+import { nameText, prefixEnd, type Name } from "../kit/values/name.ts";
+import { type Deleted, deleteResult } from "../kit/object/results.ts";
 
 /** A key with its value. */
 export interface KvEntry {

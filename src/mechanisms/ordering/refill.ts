@@ -8,7 +8,7 @@
 import { QuorateError } from "../../base/errors.ts";
 import { TIMEOUT_MS, type CallOptions } from "../../contract/keyspace.ts";
 import { asDefinite, TimeLimit } from "../agreement/time-limit.ts";
-import type { PrimitiveObject } from "../kit/object.ts";
+import type { PrimitiveObject } from "../kit/object/object.ts";
 
 type Fill = (call: CallOptions) => Promise<void>;
 

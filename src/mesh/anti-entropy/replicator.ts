@@ -17,7 +17,7 @@ import { Backoff } from "../../base/ports/backoff.ts";
 import { sleep, type Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
-import type { Refused } from "../../mechanisms/kit/object.ts";
+import type { Refused } from "../../mechanisms/kit/object/object.ts";
 import type { Peers } from "../peers.ts";
 import type { Entry, Receipt } from "./messages.ts";
 import { give, reconcile, requestsToGive, serveReconcile, type Reconcilable } from "./reconcile.ts";

@@ -9,7 +9,7 @@
  *   for minutes, and stay silent long after the network is back.
  * - I4 Time is counted in ticks, so a pause of this process does not count as silence.
  */
-import { errorText } from "../../mechanisms/kit/error-text.ts";
+import { errorText } from "../../mechanisms/kit/values/error-text.ts";
 import type { MeshEndpoint } from "../transport.ts";
 import { Channel, type Identity } from "./channel.ts";
 import { type Answer, failed, type Frame } from "./frames.ts";

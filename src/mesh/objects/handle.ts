@@ -10,10 +10,14 @@ import { plural } from "../../base/plural.ts";
 import { requireCallOptions, requireKnownOptions } from "../../contract/call-options.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
-import { YEAR_MS } from "../../mechanisms/kit/arguments.ts";
-import { explanationOf, joinFacts, type Explanation } from "../../mechanisms/kit/explanation.ts";
-import type { Name } from "../../mechanisms/kit/name.ts";
-import type { Accepted } from "../../mechanisms/kit/results.ts";
+import { YEAR_MS } from "../../mechanisms/kit/values/arguments.ts";
+import {
+  explanationOf,
+  joinFacts,
+  type Explanation,
+} from "../../mechanisms/kit/methods/explanation.ts";
+import type { Name } from "../../mechanisms/kit/values/name.ts";
+import type { Accepted } from "../../mechanisms/kit/object/results.ts";
 import { invalid, requireInteger } from "../../structures/arguments.ts";
 import type { Crdt } from "../../structures/convergence/crdt.ts";
 import type { Synced, SyncOptions } from "../anti-entropy/replicator.ts";

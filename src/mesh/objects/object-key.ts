@@ -1,6 +1,6 @@
 /** The types of replicated objects, and the key that names an object on all members. */
 import { Malformed } from "../../base/codec.ts";
-import { ID_LENGTH_MAX } from "../../mechanisms/kit/arguments.ts";
+import { ID_LENGTH_MAX } from "../../mechanisms/kit/values/arguments.ts";
 import { GCounter, PNCounter } from "../../structures/convergence/counters.ts";
 import type { Crdt, Replica } from "../../structures/convergence/crdt.ts";
 import type { DotStore } from "../../structures/convergence/dot-store.ts";

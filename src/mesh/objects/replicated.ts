@@ -1,6 +1,6 @@
 /** The handle of each type of replicated object. Its methods are those of the CRDT, without deltas. */
 import type { JsonOf } from "../../contract/json-data.ts";
-import type { Name } from "../../mechanisms/kit/name.ts";
+import type { Name } from "../../mechanisms/kit/values/name.ts";
 import { invalid } from "../../structures/arguments.ts";
 import type { GCounter, PNCounter } from "../../structures/convergence/counters.ts";
 import type { Crdt } from "../../structures/convergence/crdt.ts";

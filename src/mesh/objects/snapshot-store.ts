@@ -17,10 +17,14 @@ import { id63 } from "../../base/ports/entropy.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
 import type { Compare, TxnOperation } from "../../contract/requests.ts";
-import { prefixEnd } from "../../mechanisms/kit/name.ts";
-import { objectOf, withObjectName, type PrimitiveObject } from "../../mechanisms/kit/object.ts";
-import { record, type RecordOf } from "../../mechanisms/kit/record.ts";
-import * as is from "../../mechanisms/kit/schema.ts";
+import { prefixEnd } from "../../mechanisms/kit/values/name.ts";
+import {
+  objectOf,
+  withObjectName,
+  type PrimitiveObject,
+} from "../../mechanisms/kit/object/object.ts";
+import { record, type RecordOf } from "../../mechanisms/kit/records/record.ts";
+import * as is from "../../mechanisms/kit/records/schema.ts";
 import type { TypeName } from "./object-key.ts";
 
 const KIND = "replicated";

@@ -13,7 +13,7 @@ import { Backoff } from "../../base/ports/backoff.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
-import { errorText } from "../../mechanisms/kit/error-text.ts";
+import { errorText } from "../../mechanisms/kit/values/error-text.ts";
 import type { Peers } from "../peers.ts";
 import type { Head, SnapshotStore } from "./snapshot-store.ts";
 import { conflictText, DESTROYED, type ObjectTable } from "./table.ts";

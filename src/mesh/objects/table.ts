@@ -16,7 +16,7 @@
 import { must } from "../../base/assert.ts";
 import { fail } from "../../base/errors.ts";
 import { id63 } from "../../base/ports/entropy.ts";
-import { errorText } from "../../mechanisms/kit/error-text.ts";
+import { errorText } from "../../mechanisms/kit/values/error-text.ts";
 import type { Crdt, Replica } from "../../structures/convergence/crdt.ts";
 import { MerkleTree } from "../anti-entropy/merkle-tree.ts";
 import type { Entry } from "../anti-entropy/messages.ts";

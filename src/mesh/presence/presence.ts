@@ -12,11 +12,18 @@ import type { Cancel } from "../../base/ports/clock.ts";
 import { plural } from "../../base/plural.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { JSON_REMEDY, toJsonData, type JsonOf } from "../../contract/json-data.ts";
-import { explanationOf, joinFacts, type Explanation } from "../../mechanisms/kit/explanation.ts";
-import type { Name } from "../../mechanisms/kit/name.ts";
-import type { Refused } from "../../mechanisms/kit/object.ts";
-import { notFound, type Accepted } from "../../mechanisms/kit/results.ts";
-import { validateAtOnce, type StandardSchema } from "../../mechanisms/kit/standard-schema.ts";
+import {
+  explanationOf,
+  joinFacts,
+  type Explanation,
+} from "../../mechanisms/kit/methods/explanation.ts";
+import type { Name } from "../../mechanisms/kit/values/name.ts";
+import type { Refused } from "../../mechanisms/kit/object/object.ts";
+import { notFound, type Accepted } from "../../mechanisms/kit/object/results.ts";
+import {
+  validateAtOnce,
+  type StandardSchema,
+} from "../../mechanisms/kit/values/standard-schema.ts";
 import { invalid } from "../../structures/arguments.ts";
 import type { Synced, SyncOptions } from "../anti-entropy/replicator.ts";
 import { requireSchema } from "../arguments.ts";

@@ -9,7 +9,7 @@ import {
   requireKnownOptions,
 } from "../../contract/call-options.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
-import { dateOf } from "../../mechanisms/kit/date-of.ts";
+import { dateOf } from "../../mechanisms/kit/values/date-of.ts";
 import { invalid } from "../../structures/arguments.ts";
 import type { Vector } from "../../structures/ordering/logical.ts";
 import { serveReconcile } from "../anti-entropy/reconcile.ts";

@@ -6,8 +6,8 @@
  * al., "Dotted Version Vectors: Logical Clocks for Optimistic Replication" (2010).
  */
 import type { JsonOf } from "../../contract/json-data.ts";
-import { nameText, type Name } from "../../mechanisms/kit/name.ts";
-import type { StandardSchema } from "../../mechanisms/kit/standard-schema.ts";
+import { nameText, type Name } from "../../mechanisms/kit/values/name.ts";
+import type { StandardSchema } from "../../mechanisms/kit/values/standard-schema.ts";
 import { invalid } from "../../structures/arguments.ts";
 import type { Crdt } from "../../structures/convergence/crdt.ts";
 import { PEERS, type HasPeers } from "../peers.ts";

@@ -3,7 +3,7 @@ import { fail } from "../../base/errors.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { TIMEOUT_MS, type CallOptions } from "../../contract/keyspace.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
-import { YEAR_MS } from "../../mechanisms/kit/arguments.ts";
+import { YEAR_MS } from "../../mechanisms/kit/values/arguments.ts";
 import { invalid, requireInteger } from "../../structures/arguments.ts";
 import { parseNames } from "../../structures/assignment/nodes.ts";
 import type { QuorumOptions, QuorumStoreOptions } from "./api.ts";

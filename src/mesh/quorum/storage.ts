@@ -14,8 +14,8 @@ import { listOf, struct, textCodec, uintCodec } from "../../base/codec.ts";
 import { fail } from "../../base/errors.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
 import type { KeyValue, TxnOperation } from "../../contract/requests.ts";
-import { objectOf, type PrimitiveObject } from "../../mechanisms/kit/object.ts";
-import { readPages } from "../../mechanisms/kit/pages.ts";
+import { objectOf, type PrimitiveObject } from "../../mechanisms/kit/object/object.ts";
+import { readPages } from "../../mechanisms/kit/object/pages.ts";
 import { decode, encode } from "../codec.ts";
 import type { Peers } from "../peers.ts";
 import {

@@ -9,7 +9,10 @@ import { fromArray, text, toArray, utf8, type Bytes } from "../../base/bytes.ts"
 import { fail } from "../../base/errors.ts";
 import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import { JSON_REMEDY, toJsonData } from "../../contract/json-data.ts";
-import { validateWithSchema, type StandardSchema } from "../../mechanisms/kit/standard-schema.ts";
+import {
+  validateWithSchema,
+  type StandardSchema,
+} from "../../mechanisms/kit/values/standard-schema.ts";
 import { invalid } from "../../structures/arguments.ts";
 import type { Crdt } from "../../structures/convergence/crdt.ts";
 import { requireSchema } from "../arguments.ts";

@@ -18,7 +18,7 @@ import type { CallOptions } from "../../contract/keyspace.ts";
 import { procedureSet, type Procedure } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
 import { validateRequest } from "../../contract/validate.ts";
-import { leaseId } from "../../mechanisms/kit/schema.ts";
+import { leaseId } from "../../mechanisms/kit/records/schema.ts";
 import { allProcedures } from "../../mechanisms/procedures.ts";
 import { RESPONSE_BYTES_MAX, SQL_CALL } from "../../wire/http/messages.ts";
 import { type Grant, requireWrite } from "../access.ts";

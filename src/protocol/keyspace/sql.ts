@@ -3,9 +3,9 @@ import type { Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { JoinOptions } from "../../contract/sql.ts";
-import { idOfNamespace } from "../../mechanisms/kit/fingerprint.ts";
-import { readArguments } from "../../mechanisms/kit/procedure.ts";
-import * as is from "../../mechanisms/kit/schema.ts";
+import { idOfNamespace } from "../../mechanisms/kit/values/fingerprint.ts";
+import { readArguments } from "../../mechanisms/kit/records/procedure.ts";
+import * as is from "../../mechanisms/kit/records/schema.ts";
 import { SQL_CALL, type SqlCall } from "../../wire/http/messages.ts";
 import { type Grant, requireWrite } from "../access.ts";
 

@@ -10,7 +10,7 @@
 import { fail } from "../../base/errors.ts";
 import { idle, sleep } from "../../base/ports/clock.ts";
 import type { LoadedDocument } from "../../mechanisms/convergence/document/handle.ts";
-import { warn } from "../../mechanisms/kit/warn.ts";
+import { warn } from "../../mechanisms/kit/object/warn.ts";
 import { type DocOptions, mergeLog, type StoredLog } from "./updates.ts";
 import { deletedError, type Log } from "./writer.ts";
 

@@ -17,8 +17,8 @@ import {
 import { Backoff } from "../../base/ports/backoff.ts";
 import { idle, sleep } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import { warn } from "../../mechanisms/kit/warn.ts";
-import { isTemporaryForMember } from "../../mechanisms/kit/retry-waiting.ts";
+import { warn } from "../../mechanisms/kit/object/warn.ts";
+import { isTemporaryForMember } from "../../mechanisms/kit/object/retry-waiting.ts";
 import type { Replica } from "./replica.ts";
 import { FROM_LOG } from "./updates.ts";
 

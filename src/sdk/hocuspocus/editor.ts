@@ -22,7 +22,7 @@ import {
 } from "@hocuspocus/server";
 import { messageYjsSyncStep2, messageYjsUpdate } from "y-protocols/sync";
 import { QuorateError } from "../../base/errors.ts";
-import { warn } from "../../mechanisms/kit/warn.ts";
+import { warn } from "../../mechanisms/kit/object/warn.ts";
 import { CursorClock } from "./cursor-clock.ts";
 import type { Replica } from "./replica.ts";
 import { decodeValidUpdate, hasNews } from "./updates.ts";

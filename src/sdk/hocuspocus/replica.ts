@@ -10,8 +10,8 @@
 import type { ConnectionTransactionOrigin, Document } from "@hocuspocus/server";
 import * as Y from "yjs";
 import type { LoadedDocument } from "../../mechanisms/convergence/document/handle.ts";
-import { warn } from "../../mechanisms/kit/warn.ts";
-import { asIndefinite } from "../../mechanisms/kit/retry-waiting.ts";
+import { warn } from "../../mechanisms/kit/object/warn.ts";
+import { asIndefinite } from "../../mechanisms/kit/object/retry-waiting.ts";
 import { Compactor } from "./compactor.ts";
 import { Gate } from "./gate.ts";
 import { applyLog, applyStored, FROM_LOG } from "./updates.ts";

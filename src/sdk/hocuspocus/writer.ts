@@ -12,9 +12,9 @@
 import { fail, QuorateError } from "../../base/errors.ts";
 import { retry } from "../../base/ports/backoff.ts";
 import type { DocumentHandle } from "../../mechanisms/convergence/document/handle.ts";
-import { warn } from "../../mechanisms/kit/warn.ts";
-import type { PrimitiveObject } from "../../mechanisms/kit/object.ts";
-import { asIndefinite, isTemporaryForMember } from "../../mechanisms/kit/retry-waiting.ts";
+import { warn } from "../../mechanisms/kit/object/warn.ts";
+import type { PrimitiveObject } from "../../mechanisms/kit/object/object.ts";
+import { asIndefinite, isTemporaryForMember } from "../../mechanisms/kit/object/retry-waiting.ts";
 
 const DELETED = "was deleted while it was open";
 /** With its lengths, a batch fits into one entry of the log, which takes one round trip. */

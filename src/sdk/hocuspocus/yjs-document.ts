@@ -3,10 +3,14 @@ import * as Y from "yjs";
 import { requireCallback, requireCallOptions } from "../../contract/call-options.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { AppendOptions, VersionSaved } from "../../mechanisms/convergence/document/handle.ts";
-import { warn } from "../../mechanisms/kit/warn.ts";
-import type { Name } from "../../mechanisms/kit/name.ts";
-import { objectOf, type PrimitiveObject, type Refused } from "../../mechanisms/kit/object.ts";
-import { notFound } from "../../mechanisms/kit/results.ts";
+import { warn } from "../../mechanisms/kit/object/warn.ts";
+import type { Name } from "../../mechanisms/kit/values/name.ts";
+import {
+  objectOf,
+  type PrimitiveObject,
+  type Refused,
+} from "../../mechanisms/kit/object/object.ts";
+import { notFound } from "../../mechanisms/kit/object/results.ts";
 import type { Quorate } from "../quorate.ts";
 import { restoringUpdate } from "./restore.ts";
 import { applyLog, mergeLog } from "./updates.ts";

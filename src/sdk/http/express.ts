@@ -36,7 +36,7 @@ export type { OnceAttempt, OnceHandle } from "../../mechanisms/suppression/once/
 export type { IdempotentOptions } from "./idempotency.ts";
 export type { FencedOptions, Guard } from "./fencing.ts";
 export type { Limit, RateLimitOptions } from "./rate-limit.ts";
-export type { Name } from "../../mechanisms/kit/name.ts";
+export type { Name } from "../../mechanisms/kit/values/name.ts";
 export type { NodeResponse } from "./node-response.ts";
 export type {
   PlaceInLine,

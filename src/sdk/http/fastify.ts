@@ -34,7 +34,7 @@ export type { IdempotentOptions } from "./idempotency.ts";
 export type { FencedOptions, Guard } from "./fencing.ts";
 export type { Limit, RateLimitOptions } from "./rate-limit.ts";
 export type { NodeRequest, NodeResponse } from "./node-response.ts";
-export type { Name } from "../../mechanisms/kit/name.ts";
+export type { Name } from "../../mechanisms/kit/values/name.ts";
 export type {
   PlaceInLine,
   WaitingRoomHandle,

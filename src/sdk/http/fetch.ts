@@ -29,7 +29,7 @@ export type { IdempotentFetchOptions } from "./idempotent-fetch.ts";
 export type { Guarded, Owner } from "../../mechanisms/selection/guard/guard.ts";
 export type { JsonOf } from "../../contract/json-data.ts";
 export type { RetryOptions } from "../../contract/retry-options.ts";
-export type { Name } from "../../mechanisms/kit/name.ts";
+export type { Name } from "../../mechanisms/kit/values/name.ts";
 export type {
   PlaceInLine,
   WaitingRoomHandle,

@@ -15,8 +15,8 @@
 import { fromArray, toArray, type Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { formatSeconds } from "../../mechanisms/aggregation/limit/result.ts";
-import { nameText } from "../../mechanisms/kit/name.ts";
-import { isTemporary } from "../../mechanisms/kit/retry-waiting.ts";
+import { nameText } from "../../mechanisms/kit/values/name.ts";
+import { isTemporary } from "../../mechanisms/kit/object/retry-waiting.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import type { Resolvable } from "../../mechanisms/suppression/once/attempt.ts";
 import { fromBase64, toBase64 } from "../../base/base64.ts";

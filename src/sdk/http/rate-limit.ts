@@ -1,7 +1,7 @@
 /** Applies a rate limit to HTTP requests, independently of any framework. */
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { httpOf } from "../../mechanisms/aggregation/limit/result.ts";
-import type { Name } from "../../mechanisms/kit/name.ts";
+import type { Name } from "../../mechanisms/kit/values/name.ts";
 import { problem, type HttpResponse } from "./idempotency.ts";
 
 type Fields = Readonly<Record<string, string>>;

@@ -5,7 +5,7 @@
 import { Gauge, Registry } from "prom-client";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { EXPLAINABLE } from "../../mechanisms/explain.ts";
-import type { Metric } from "../../mechanisms/kit/metric.ts";
+import type { Metric } from "../../mechanisms/kit/methods/metric.ts";
 import { metricsOf, Survey } from "./survey.ts";
 import { type Sample, Tally } from "./tally.ts";
 

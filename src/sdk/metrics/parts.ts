@@ -6,7 +6,7 @@
 import type { Bytes } from "../../base/bytes.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { EXPLAINABLE, type Explained, type Primitive } from "../../mechanisms/explain.ts";
-import { NAMESPACES, prefixEnd, prefixOf } from "../../mechanisms/kit/name.ts";
+import { NAMESPACES, prefixEnd, prefixOf } from "../../mechanisms/kit/values/name.ts";
 import { listNamespaces, listObjects } from "../../mechanisms/list-objects.ts";
 
 /** How many levels of namespaces are read inside an outermost one. */

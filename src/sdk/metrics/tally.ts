@@ -1,5 +1,5 @@
 /** Combines the values of objects that share their labels. */
-import type { Metric } from "../../mechanisms/kit/metric.ts";
+import type { Metric } from "../../mechanisms/kit/methods/metric.ts";
 
 export type Labels = Readonly<{ kind: string; name: string; state?: string }>;
 export interface Sample {

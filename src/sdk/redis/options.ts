@@ -14,7 +14,7 @@ import type { Guarantee } from "../../contract/guarantee.ts";
 import { hostSha256 } from "../../host/digest.ts";
 import type { NodeOptions } from "../../host/redis-sharing.ts";
 import { loadTlsOptions } from "../../host/tls-network.ts";
-import { fingerprint } from "../../mechanisms/kit/fingerprint.ts";
+import { fingerprint } from "../../mechanisms/kit/values/fingerprint.ts";
 import { acceptedIn, redactUrl } from "../address.ts";
 import type { ConnectOptions } from "../connect.ts";
 import { loginOf } from "./credentials.ts";

@@ -12,7 +12,7 @@
  */
 import { fail } from "../../base/errors.ts";
 import { prng, type Prng } from "../../base/prng.ts";
-import { WORKER_CLAIM_MS } from "../../mechanisms/kit/claim.ts";
+import { WORKER_CLAIM_MS } from "../../mechanisms/kit/holds/claim.ts";
 
 /** Faults of clients and their connections. */
 export const CLIENT_FAULTS = [

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
-import { sweepProcedure } from "../../../src/mechanisms/kit/sweep.ts";
+import { sweepProcedure } from "../../../src/mechanisms/kit/records/sweep.ts";
 import { connect, define } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
 import { etcdMissing, startEtcd } from "./etcd-process.ts";

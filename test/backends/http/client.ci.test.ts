@@ -5,7 +5,7 @@ import { text as readText } from "node:stream/consumers";
 import { after, test, type TestContext } from "node:test";
 import { inspect } from "node:util";
 import { utf8 } from "../../../src/base/bytes.ts";
-import { asUrgent } from "../../../src/mechanisms/kit/object.ts";
+import { asUrgent } from "../../../src/mechanisms/kit/object/object.ts";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
 import { failsWith } from "../../../src/conformance/keyspace/fixture.ts";
 import { until } from "../../support/until.ts";

@@ -11,7 +11,7 @@ import { unpackReply } from "../../../src/mechanisms/aggregation/limit/admission
 import { encodeEntry } from "../../../src/mechanisms/aggregation/limit/entry.ts";
 import { take, type TakeStep } from "../../../src/mechanisms/aggregation/limit/procedures.ts";
 import type { Policy } from "../../../src/mechanisms/aggregation/limit/rules.ts";
-import { unwrapStep } from "../../../src/mechanisms/kit/batch.ts";
+import { unwrapStep } from "../../../src/mechanisms/kit/records/batch.ts";
 import { SERIES_POLICY, seriesAt } from "../../mechanisms/aggregation/limit/series.ts";
 import { seeds } from "../../support/effort.ts";
 import { ProcedureStore } from "../../support/procedure-store.ts";

@@ -8,8 +8,8 @@ import { type Bytes, utf8 } from "../../../src/base/bytes.ts";
 import { type ErrorCode, failure } from "../../../src/base/errors.ts";
 import type { RunOptions } from "../../../src/contract/keyspace.ts";
 import type { RunRequest } from "../../../src/contract/requests.ts";
-import { batchProcedure } from "../../../src/mechanisms/kit/batch.ts";
-import * as is from "../../../src/mechanisms/kit/schema.ts";
+import { batchProcedure } from "../../../src/mechanisms/kit/records/batch.ts";
+import * as is from "../../../src/mechanisms/kit/records/schema.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { VirtualServers } from "../../server/virtual-servers.ts";
 

@@ -10,7 +10,7 @@ import {
   type Step,
   type StepResult,
 } from "../../../src/mechanisms/agreement/two-phase/procedures.ts";
-import { unwrapStep } from "../../../src/mechanisms/kit/batch.ts";
+import { unwrapStep } from "../../../src/mechanisms/kit/records/batch.ts";
 import type { Wrap } from "../../support/wrapped.ts";
 
 /** Keeps only some compares of a commit. */

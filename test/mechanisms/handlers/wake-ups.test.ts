@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import { queueSteps } from "../../../src/mechanisms/assignment/queue/procedures.ts";
-import { WAKE_TIMEOUT_MS } from "../../../src/mechanisms/kit/idle-workers.ts";
+import { WAKE_TIMEOUT_MS } from "../../../src/mechanisms/kit/worker/idle-workers.ts";
 import { queue } from "../../../src/mechanisms/assignment/queue/queue.ts";
 import type { QueueOptions } from "../../../src/sdk/index.ts";
 import { type Virtual, virtual, type VirtualProcess } from "../../../src/testing/index.ts";

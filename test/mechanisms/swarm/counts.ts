@@ -1,6 +1,6 @@
 /** Compares the stored counts of a queue, an outbox or a saga with its open work. */
 import { utf8 } from "../../../src/base/bytes.ts";
-import { prefixEnd } from "../../../src/mechanisms/kit/name.ts";
+import { prefixEnd } from "../../../src/mechanisms/kit/values/name.ts";
 import type { Counts } from "../../../src/sdk/index.ts";
 import type { World } from "./world.ts";
 

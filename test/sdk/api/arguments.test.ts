@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fail } from "../../../src/base/errors.ts";
-import { pollChanges } from "../../../src/mechanisms/kit/follow.ts";
-import { objectOf } from "../../../src/mechanisms/kit/object.ts";
+import { pollChanges } from "../../../src/mechanisms/kit/object/follow.ts";
+import { objectOf } from "../../../src/mechanisms/kit/object/object.ts";
 import { connect, define } from "../../../src/sdk/index.ts";
 import { simulate, virtual } from "../../../src/testing/index.ts";
 

@@ -195,7 +195,7 @@ describe("the package", { timeout: 480_000 }, () => {
     assert.deepEqual([...new Set(others)].sort(), [
       "host/clock",
       "host/entropy",
-      "mechanisms/kit/error-text",
+      "mechanisms/kit/values/error-text",
       "mesh/scatter",
       "sdk/environment",
     ]);

@@ -19,7 +19,7 @@ import {
 import { PatroniMember, patroniMissing, SCOPE, type MemberRow } from "./patroni-member.ts";
 import { openFixture, type Fixture } from "./fixture.ts";
 import { pollUntil } from "./until.ts";
-import { prefixEnd } from "../../../src/mechanisms/kit/name.ts";
+import { prefixEnd } from "../../../src/mechanisms/kit/values/name.ts";
 
 const PREFIX = utf8(`/service/${SCOPE}/`);
 const STATE = ["config", "initialize", "leader", "members/one", "members/two", "status", "sync"];

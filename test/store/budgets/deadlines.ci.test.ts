@@ -10,8 +10,8 @@ import { inventory } from "../../../src/mechanisms/selection/inventory/inventory
 import { queue } from "../../../src/mechanisms/assignment/queue/queue.ts";
 import { schedule } from "../../../src/mechanisms/assignment/schedule/schedule.ts";
 import { explain } from "../../../src/mechanisms/explain.ts";
-import { readJson } from "../../../src/mechanisms/kit/record.ts";
-import { json } from "../../../src/mechanisms/kit/schema.ts";
+import { readJson } from "../../../src/mechanisms/kit/records/record.ts";
+import { json } from "../../../src/mechanisms/kit/records/schema.ts";
 import { allProcedures } from "../../../src/mechanisms/procedures.ts";
 import { DeadlineRunner } from "../../../src/store/replica/deadline-runner.ts";
 import type { ReplicaOutput } from "../../../src/store/replica/inputs.ts";

@@ -12,7 +12,7 @@ import type { OnCommitment } from "../../../src/contract/layer.ts";
 import type { Request } from "../../../src/contract/requests.ts";
 import { optimistic } from "../../support/optimistic-keyspace.ts";
 import { wrapped } from "../../support/wrapped.ts";
-import { undoLateRequest } from "../../../src/mechanisms/kit/retry-release.ts";
+import { undoLateRequest } from "../../../src/mechanisms/kit/holds/retry-release.ts";
 import { barrier } from "../../../src/mechanisms/selection/barrier/barrier.ts";
 import { doubleBarrier } from "../../../src/mechanisms/selection/double-barrier/double-barrier.ts";
 import { lock } from "../../../src/mechanisms/selection/lock/lock.ts";

@@ -13,7 +13,7 @@ import { REQUEST_BYTES_MAX } from "../../../contract/validate.ts";
 import { QUEUE } from "../../../mechanisms/assignment/queue/definition.ts";
 import { keys, PRIORITY_MAX } from "../../../mechanisms/assignment/queue/layout.ts";
 import { queueSteps } from "../../../mechanisms/assignment/queue/procedures.ts";
-import { NAMESPACES } from "../../../mechanisms/kit/name.ts";
+import { NAMESPACES } from "../../../mechanisms/kit/values/name.ts";
 import { NAME_BYTES_MAX } from "./sql.ts";
 
 /** A value costs at most 6 steps, so a payload stays within `RECORD_STEPS_MAX`. */

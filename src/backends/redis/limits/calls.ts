@@ -8,7 +8,7 @@ import {
   type take,
   takeStep,
 } from "../../../mechanisms/aggregation/limit/procedures.ts";
-import { list } from "../../../mechanisms/kit/schema.ts";
+import { list } from "../../../mechanisms/kit/records/schema.ts";
 import { Command, type Result } from "../../commands/commands.ts";
 import { noRoom } from "../errors.ts";
 import { NO_ROOM, TOO_MANY_KEYS } from "../lua/checks.ts";

@@ -1,6 +1,6 @@
 /** The stored counts of a queue, an outbox, a saga or a consumer group, and its present pace. */
 import { type ReactNode, useState } from "react";
-import type { Counts, PeriodStats } from "../../../mechanisms/kit/stats.ts";
+import type { Counts, PeriodStats } from "../../../mechanisms/kit/records/stats.ts";
 import { formatCount, formatMs } from "../format.ts";
 import { useLive } from "../live.ts";
 import type { AnyObject, Wire } from "../messages.ts";

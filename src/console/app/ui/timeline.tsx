@@ -1,6 +1,6 @@
 /** Shows what happened in order: as a list with marks, and as bars on a common time axis. */
 import { Fragment, type ReactNode } from "react";
-import type { AttemptInfo } from "../../../mechanisms/kit/attempt-history.ts";
+import type { AttemptInfo } from "../../../mechanisms/kit/worker/attempt-history.ts";
 import { formatMs, msBetween } from "../format.ts";
 import type { Wire } from "../messages.ts";
 import { Icon } from "./icon.tsx";

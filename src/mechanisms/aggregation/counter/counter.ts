@@ -9,10 +9,10 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
-import { type Explanation, explanationOf } from "../../kit/explanation.ts";
-import { watchKey } from "../../kit/follow.ts";
-import type { Name } from "../../kit/name.ts";
-import { objectOf, type Kind, type Refused } from "../../kit/object.ts";
+import { type Explanation, explanationOf } from "../../kit/methods/explanation.ts";
+import { watchKey } from "../../kit/object/follow.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { objectOf, type Kind, type Refused } from "../../kit/object/object.ts";
 import { add, counterState } from "./procedures.ts";
 
 export const COUNTER: Kind = { name: "counter", requires: { consistency: "linearizable" } };

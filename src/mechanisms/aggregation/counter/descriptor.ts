@@ -1,5 +1,5 @@
 /** Describes the counter for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { counter, COUNTER } from "./counter.ts";
 
 export const counterDescriptor: Descriptor = {

@@ -1,7 +1,7 @@
 /** The methods of the counter in the protocol and the CLI. */
 import * as z from "zod";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream, write } from "../../kit/method.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, explains, read, stream, write } from "../../kit/methods/method.ts";
 import { counter, type CounterExplanation } from "./counter.ts";
 import { counterDescriptor } from "./descriptor.ts";
 

@@ -1,8 +1,8 @@
 /** The counter's stored record and the procedure that updates it. */
 import type { Bytes } from "../../../base/bytes.ts";
-import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
-import { record } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/records/batch.ts";
+import { record } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 
 /** A counter at 0 has no record. */
 export const counterState = record("counter", is.shape({ value: is.integer }));

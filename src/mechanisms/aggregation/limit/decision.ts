@@ -2,10 +2,10 @@
 import { QuorateError } from "../../../base/errors.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import type { PrimitiveObject, Refused } from "../../kit/object.ts";
-import type { Accepted } from "../../kit/results.ts";
-import { interruptionError } from "../../kit/retry-waiting.ts";
-import { warn } from "../../kit/warn.ts";
+import type { PrimitiveObject, Refused } from "../../kit/object/object.ts";
+import type { Accepted } from "../../kit/object/results.ts";
+import { interruptionError } from "../../kit/object/retry-waiting.ts";
+import { warn } from "../../kit/object/warn.ts";
 import type { Reply } from "./admission.ts";
 import { decideLocally } from "./local.ts";
 import { type LastReply, OutageDetector, type Outcome } from "./outage.ts";

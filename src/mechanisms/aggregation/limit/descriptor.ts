@@ -1,5 +1,5 @@
 /** Describes the rate limit for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import type { LimitExplanation } from "./explanation.ts";
 import { limit, LIMIT } from "./limit.ts";
 

@@ -4,7 +4,7 @@
  */
 import { type Bytes, fromArray } from "../../../base/bytes.ts";
 import { OPEN_END } from "../../../contract/requests.ts";
-import { prefixEnd } from "../../kit/name.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
 import type { Policy, State } from "./rules.ts";
 
 export interface Entry {

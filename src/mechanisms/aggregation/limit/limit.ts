@@ -13,13 +13,18 @@ import { fail } from "../../../base/errors.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { boundedKey } from "../../kit/bounded-key.ts";
-import type { Listed, ListOptions } from "../../kit/list.ts";
-import { pollChanges, type WaitOptions } from "../../kit/follow.ts";
-import { isPart, keyPart, nameText, type Name } from "../../kit/name.ts";
-import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
-import { type Accepted, type Deleted, deleteResult } from "../../kit/results.ts";
-import { watchExplanation } from "../../kit/watch-explanation.ts";
+import { boundedKey } from "../../kit/values/bounded-key.ts";
+import type { Listed, ListOptions } from "../../kit/object/list.ts";
+import { pollChanges, type WaitOptions } from "../../kit/object/follow.ts";
+import { isPart, keyPart, nameText, type Name } from "../../kit/values/name.ts";
+import {
+  objectOf,
+  type Kind,
+  type PrimitiveObject,
+  type Refused,
+} from "../../kit/object/object.ts";
+import { type Accepted, type Deleted, deleteResult } from "../../kit/object/results.ts";
+import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
 import { isQueueFull, unpackReply } from "./admission.ts";
 import { Decider, type Decision } from "./decision.ts";
 import { explainLimit, type LimitExplanation, type LimitKey, listKeys } from "./explanation.ts";

@@ -1,6 +1,6 @@
 /** Admits calls without the backend during an outage. */
 import type { CommitmentLayer } from "../../../contract/layer.ts";
-import { lru } from "../../kit/lru.ts";
+import { lru } from "../../kit/object/lru.ts";
 import { decide, type Reply, type TakeRequest } from "./admission.ts";
 import type { State } from "./rules.ts";
 import type { LimitOptions } from "./policy.ts";

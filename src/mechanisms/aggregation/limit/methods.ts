@@ -7,12 +7,12 @@
 import * as z from "zod";
 import { fail } from "../../../base/errors.ts";
 import { TIMEOUT_MS } from "../../../contract/keyspace.ts";
-import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
-import type { Name } from "../../kit/name.ts";
-import type { Rate } from "../../kit/rate.ts";
-import type { Deleted } from "../../kit/results.ts";
+import { pageOf, paging, scanPage } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, explains, read, stream, type Target, write } from "../../kit/methods/method.ts";
+import type { Name } from "../../kit/values/name.ts";
+import type { Rate } from "../../kit/values/rate.ts";
+import type { Deleted } from "../../kit/object/results.ts";
 import { limitDescriptor } from "./descriptor.ts";
 import { ALGORITHMS, type LimitExplanation } from "./explanation.ts";
 import { limit, type LimitHandle } from "./limit.ts";

@@ -27,8 +27,8 @@ import { onAbort } from "../../../base/ports/on-abort.ts";
 import { isStoreGone } from "../../../contract/gone.ts";
 import type { Keyspace, ProcedureResult } from "../../../contract/keyspace.ts";
 import { wasShed } from "../../../contract/overload.ts";
-import { type StepResult, unwrapStep } from "../../kit/batch.ts";
-import { attachObjectName, type PrimitiveObject } from "../../kit/object.ts";
+import { type StepResult, unwrapStep } from "../../kit/records/batch.ts";
+import { attachObjectName, type PrimitiveObject } from "../../kit/object/object.ts";
 import { type PackedReply, type Reply, unpackReply } from "./admission.ts";
 import { take, type TakeStep } from "./procedures.ts";
 

@@ -1,8 +1,8 @@
 /** The options of a rate limit. They are validated before any request is sent. */
 import { requireKnownOptions, type OptionNames } from "../../../contract/call-options.ts";
-import { requireDuration } from "../../kit/arguments.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { parseRate, RATE_REMEDY, type Rate } from "../../kit/rate.ts";
+import { requireDuration } from "../../kit/values/arguments.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { parseRate, RATE_REMEDY, type Rate } from "../../kit/values/rate.ts";
 import { RULES } from "./algorithms.ts";
 import type { Algorithm, Policy } from "./rules.ts";
 

@@ -13,8 +13,8 @@ import { fail } from "../../../base/errors.ts";
 import { DEADLINE_BYTES_MAX } from "../../../contract/deadline.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { BATCH_KEYS_MAX, type Tx } from "../../../contract/procedure.ts";
-import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
-import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/records/batch.ts";
+import { sweepLater, sweepProcedure } from "../../kit/records/sweep.ts";
 import {
   decide,
   type Decided,
@@ -26,7 +26,7 @@ import {
 import { RULES } from "./algorithms.ts";
 import { encodeEntry, type Entry, entryKeyUnder, expiryOf, parseEntry } from "./entry.ts";
 import { type Policy, UNUSED } from "./rules.ts";
-import * as is from "../../kit/schema.ts";
+import * as is from "../../kit/records/schema.ts";
 
 /** A call has the policy of its key, and may have one for its group. */
 const POLICIES_MAX = 2;

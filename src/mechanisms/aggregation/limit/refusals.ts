@@ -5,7 +5,7 @@
  * have reset the key or cancelled a reservation.
  */
 import type { CommitmentLayer } from "../../../contract/layer.ts";
-import { boundedKey } from "../../kit/bounded-key.ts";
+import { boundedKey } from "../../kit/values/bounded-key.ts";
 import type { Reply } from "./admission.ts";
 import type { TakeStep } from "./procedures.ts";
 

@@ -3,7 +3,7 @@
  *
  * Source: draft-ietf-httpapi-ratelimit-headers-12, and RFC 9110 for `Retry-After`.
  */
-import { type Name, nameText } from "../../kit/name.ts";
+import { type Name, nameText } from "../../kit/values/name.ts";
 import type { Reply } from "./admission.ts";
 import type { RatedPolicy } from "./policy.ts";
 

@@ -10,7 +10,7 @@
  */
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
-import { lru } from "../../kit/lru.ts";
+import { lru } from "../../kit/object/lru.ts";
 import type { Reply } from "./admission.ts";
 import type { Decision } from "./decision.ts";
 import type { TakeStep } from "./procedures.ts";

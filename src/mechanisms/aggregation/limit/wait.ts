@@ -6,9 +6,9 @@
  */
 import { sleep } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
-import type { WaitOptions } from "../../kit/follow.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { interruptionError } from "../../kit/retry-waiting.ts";
+import type { WaitOptions } from "../../kit/object/follow.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { interruptionError } from "../../kit/object/retry-waiting.ts";
 import { isQueueFull } from "./admission.ts";
 import { ASK_AGAIN_MS, type Decider, type Decision } from "./decision.ts";
 import type { TakeStep } from "./procedures.ts";

@@ -14,7 +14,7 @@
  * - I6 An event moves the watermark no further than the time of its publishing. A failed event does
  *   not move it, and does not keep its partition from becoming idle.
  */
-import { dateOf } from "../../kit/date-of.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
 import type { Aggregate } from "./aggregates.ts";
 import { Changelog } from "./changelog.ts";
 import type { Checkpoint, Refusal } from "./layout.ts";

@@ -8,14 +8,14 @@ import {
   type OptionNames,
   requireKnownOptions,
 } from "../../../contract/call-options.ts";
-import { YEAR_MS } from "../../kit/arguments.ts";
-import { REFUSED_MS } from "../../kit/attempt-history.ts";
-import { type Name, nameText } from "../../kit/name.ts";
-import type { Kind } from "../../kit/object.ts";
-import * as is from "../../kit/schema.ts";
-import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { YEAR_MS } from "../../kit/values/arguments.ts";
+import { REFUSED_MS } from "../../kit/worker/attempt-history.ts";
+import { type Name, nameText } from "../../kit/values/name.ts";
+import type { Kind } from "../../kit/object/object.ts";
+import * as is from "../../kit/records/schema.ts";
+import type { StandardSchema } from "../../kit/values/standard-schema.ts";
 import { defineTopic, type TopicDefinition } from "../../ordering/topic/definition.ts";
-import { withSchemas } from "../../kit/typed-values.ts";
+import { withSchemas } from "../../kit/values/typed-values.ts";
 import { type Aggregate, type Aggregates, aggregatesOf, combine } from "./aggregates.ts";
 import type { Plan } from "./computation.ts";
 import type { Form } from "./layout.ts";

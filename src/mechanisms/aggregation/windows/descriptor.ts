@@ -1,6 +1,6 @@
 /** Describes windows for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
-import { ageSeconds, type Metric, WORKERS } from "../../kit/metric.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
+import { ageSeconds, type Metric, WORKERS } from "../../kit/methods/metric.ts";
 import { WINDOWS } from "./definition.ts";
 import type { WindowsExplanation } from "./explanation.ts";
 import { windows } from "./windows.ts";

@@ -4,15 +4,15 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { explainGroup } from "../../assignment/group/explanation.ts";
 import { groupObject } from "../../assignment/group/partitions.ts";
 import { survey as surveyGroup } from "../../assignment/group/procedures.ts";
-import { dateOf } from "../../kit/date-of.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
 import {
   type Explanation,
   explanationOf,
   formatDuration,
   joinFacts,
-} from "../../kit/explanation.ts";
-import { relatedObject, type PrimitiveObject } from "../../kit/object.ts";
-import { slowWaitMs, waitOf } from "../../kit/slowness.ts";
+} from "../../kit/methods/explanation.ts";
+import { relatedObject, type PrimitiveObject } from "../../kit/object/object.ts";
+import { slowWaitMs, waitOf } from "../../kit/methods/slowness.ts";
 import { findOldest } from "../../ordering/topic/consumer/lag.ts";
 import { TOPIC } from "../../ordering/topic/definition.ts";
 import { firstCheckpoint, groupName, type Refusal, type WindowsTotals } from "./layout.ts";

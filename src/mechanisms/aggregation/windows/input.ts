@@ -6,11 +6,11 @@
  */
 import { formatValue } from "../../../contract/call-options.ts";
 import { classOf } from "../../../contract/json-data.ts";
-import { ID_LENGTH_MAX } from "../../kit/arguments.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { errorText } from "../../kit/error-text.ts";
-import * as is from "../../kit/schema.ts";
-import { validateWithSchema } from "../../kit/standard-schema.ts";
+import { ID_LENGTH_MAX } from "../../kit/values/arguments.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { errorText } from "../../kit/values/error-text.ts";
+import * as is from "../../kit/records/schema.ts";
+import { validateWithSchema } from "../../kit/values/standard-schema.ts";
 import { decodeSegment, type StoredEvent } from "../../ordering/topic/segment.ts";
 import type { Input, InputBatch, InputEvent, Reading } from "./computation.ts";
 import type { ParsedDefinition, WindowsDefinition } from "./definition.ts";

@@ -11,9 +11,9 @@
  * was not completed, and the next commit overwrites it.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import { prefixOf } from "../../kit/name.ts";
-import { record, type RecordOf } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { prefixOf } from "../../kit/values/name.ts";
+import { record, type RecordOf } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 import { TOPIC } from "../../ordering/topic/definition.ts";
 import { PARTITIONS_MAX } from "../../ordering/topic/layout.ts";
 import type { PageRange } from "./changelog.ts";

@@ -1,7 +1,7 @@
 /** The methods of windows in the protocol and the CLI. */
 import * as z from "zod";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, stream, write } from "../../kit/method.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, explains, stream, write } from "../../kit/methods/method.ts";
 import { windowsDescriptor } from "./descriptor.ts";
 import type { WindowsExplanation } from "./explanation.ts";
 import { windows } from "./windows.ts";

@@ -1,8 +1,8 @@
 /** What a windows job publishes: results, late events, and what it could not compute. */
 import { utf8 } from "../../../base/bytes.ts";
-import { dateOf } from "../../kit/date-of.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
 import { encodeEvent } from "../../ordering/topic/segment.ts";
-import type { Mismatch } from "../../kit/typed-values.ts";
+import type { Mismatch } from "../../kit/values/typed-values.ts";
 import type { ClosedWindow } from "./operator.ts";
 import { Broken } from "./slices.ts";
 

@@ -5,9 +5,9 @@
 import { text } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import { byPrefix, procedure } from "../../kit/procedure.ts";
-import * as is from "../../kit/schema.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import { byPrefix, procedure } from "../../kit/records/procedure.ts";
+import * as is from "../../kit/records/schema.ts";
 import * as topic from "../../ordering/topic/layout.ts";
 import { readSegments } from "../../ordering/topic/partition.ts";
 import { SEGMENTS_PER_READ } from "../../ordering/topic/segment.ts";

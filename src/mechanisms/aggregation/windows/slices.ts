@@ -10,7 +10,7 @@
  * Source of I3: the Two-Stacks algorithm, in Tangwongsan, Hirzel and Schneider, "In-Order
  * Sliding-Window Aggregation in Worst-Case Constant Time" (2021).
  */
-import { errorText } from "../../kit/error-text.ts";
+import { errorText } from "../../kit/values/error-text.ts";
 import type { Aggregate } from "./aggregates.ts";
 import { indexAfter, type Span } from "./shapes.ts";
 

@@ -1,6 +1,6 @@
 /** Encodes slices as entries of the changelog. An entry is `"<start> <key>"` and `[length, state]`. */
 import { asciiJson } from "../../../contract/json-data.ts";
-import * as is from "../../kit/schema.ts";
+import * as is from "../../kit/records/schema.ts";
 import type { Aggregate } from "./aggregates.ts";
 import type { KeyedSlice } from "./operator.ts";
 import { Broken, guarded } from "./slices.ts";

@@ -7,10 +7,10 @@ import { requireCallOptions, requireKnownOptions } from "../../../contract/call-
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { workPartitions } from "../../assignment/group/partitions.ts";
-import { isDefinition } from "../../kit/definition.ts";
-import { warn } from "../../kit/warn.ts";
-import { waitForKey, type WaitOptions } from "../../kit/follow.ts";
-import type { Name } from "../../kit/name.ts";
+import { isDefinition } from "../../kit/object/definition.ts";
+import { warn } from "../../kit/object/warn.ts";
+import { waitForKey, type WaitOptions } from "../../kit/object/follow.ts";
+import type { Name } from "../../kit/values/name.ts";
 import {
   objectOf,
   relatedObject,
@@ -18,12 +18,12 @@ import {
   type Refused,
   runProcedure,
   waitForStaged,
-} from "../../kit/object.ts";
-import { deleteObject, deletePages, rangeOfPrefix } from "../../kit/delete-pages.ts";
-import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
-import { asIndefinite } from "../../kit/retry-waiting.ts";
-import { watchExplanation } from "../../kit/watch-explanation.ts";
-import type { Work } from "../../kit/worker.ts";
+} from "../../kit/object/object.ts";
+import { deleteObject, deletePages, rangeOfPrefix } from "../../kit/object/delete-pages.ts";
+import { type Deleted, deleteResult, notFound } from "../../kit/object/results.ts";
+import { asIndefinite } from "../../kit/object/retry-waiting.ts";
+import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
+import type { Work } from "../../kit/worker/worker.ts";
 import { groupKey } from "../../ordering/topic/consumer/positions.ts";
 import { countsBase } from "../../ordering/topic/layout.ts";
 import { TOPIC } from "../../ordering/topic/definition.ts";

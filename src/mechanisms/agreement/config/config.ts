@@ -11,14 +11,14 @@ import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { processName } from "../../kit/attempt-history.ts";
-import { isDefinition } from "../../kit/definition.ts";
-import { deleteObject } from "../../kit/delete-pages.ts";
-import { watchKey } from "../../kit/follow.ts";
-import type { Name } from "../../kit/name.ts";
-import { type Refused, requireGuarantee } from "../../kit/object.ts";
-import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
-import { count } from "../../kit/schema.ts";
+import { processName } from "../../kit/worker/attempt-history.ts";
+import { isDefinition } from "../../kit/object/definition.ts";
+import { deleteObject } from "../../kit/object/delete-pages.ts";
+import { watchKey } from "../../kit/object/follow.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { type Refused, requireGuarantee } from "../../kit/object/object.ts";
+import { type Deleted, deleteResult, notFound } from "../../kit/object/results.ts";
+import { count } from "../../kit/records/schema.ts";
 import {
   readDefinition,
   type ConfigDefinition,

@@ -2,8 +2,8 @@
 import { fail } from "../../../base/errors.ts";
 import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
 import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-data.ts";
-import { type Name, nameText } from "../../kit/name.ts";
-import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { type Name, nameText } from "../../kit/values/name.ts";
+import type { StandardSchema } from "../../kit/values/standard-schema.ts";
 
 /** `In` is the type that `set` accepts. `Out` is the type that readers receive. */
 export interface ConfigOptions<In, Out = In> {

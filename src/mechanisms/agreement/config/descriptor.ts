@@ -1,5 +1,5 @@
 /** Describes the config for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { CONFIG } from "./document.ts";
 import { withoutSchema } from "./without-schema.ts";
 

@@ -9,12 +9,12 @@ import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
-import { isReadable } from "../../kit/list.ts";
-import { type Kind, PrimitiveObject } from "../../kit/object.ts";
-import type { Checked } from "../../kit/standard-schema.ts";
-import { tryValidate } from "../../kit/typed-values.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { type Explanation, explanationOf, joinFacts } from "../../kit/methods/explanation.ts";
+import { isReadable } from "../../kit/object/list.ts";
+import { type Kind, PrimitiveObject } from "../../kit/object/object.ts";
+import type { Checked } from "../../kit/values/standard-schema.ts";
+import { tryValidate } from "../../kit/values/typed-values.ts";
 import type { ConfigDefinition } from "./definition.ts";
 import { currentKey, currentVersion, pastKey, pastVersion, type Version } from "./procedures.ts";
 

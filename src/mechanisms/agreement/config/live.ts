@@ -10,9 +10,9 @@ import { Backoff } from "../../../base/ports/backoff.ts";
 import { idle } from "../../../base/ports/clock.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { errorText } from "../../kit/error-text.ts";
-import { warn } from "../../kit/warn.ts";
-import { follow, keepingAlive } from "../../kit/follow.ts";
+import { errorText } from "../../kit/values/error-text.ts";
+import { warn } from "../../kit/object/warn.ts";
+import { follow, keepingAlive } from "../../kit/object/follow.ts";
 import { ConfigDocument, type ConfigValue } from "./document.ts";
 import { currentKey, VERSIONS_MAX } from "./procedures.ts";
 

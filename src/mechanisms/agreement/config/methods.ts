@@ -1,7 +1,7 @@
 /** The methods of the config in the protocol and the CLI. */
 import * as z from "zod";
-import { numberPaging, page, pageOf } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
+import { numberPaging, page, pageOf } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
 import {
   type Api,
   deletion,
@@ -10,10 +10,10 @@ import {
   stream,
   type Target,
   write,
-} from "../../kit/method.ts";
-import type { Listed } from "../../kit/list.ts";
-import { hasMask } from "../../kit/mask.ts";
-import { notFound } from "../../kit/results.ts";
+} from "../../kit/methods/method.ts";
+import type { Listed } from "../../kit/object/list.ts";
+import { hasMask } from "../../kit/values/mask.ts";
+import { notFound } from "../../kit/object/results.ts";
 import { config, type ConfigWriteOptions } from "./config.ts";
 import { configDescriptor } from "./descriptor.ts";
 import type { ConfigExplanation, ConfigVersion } from "./document.ts";

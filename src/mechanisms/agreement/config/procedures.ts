@@ -9,9 +9,9 @@
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import { byPrefix, procedure } from "../../kit/procedure.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { byPrefix, procedure } from "../../kit/records/procedure.ts";
+import { record, type StoredRecord } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 
 /** The number of versions that are kept, including the current one. */
 export const VERSIONS_MAX = 50;

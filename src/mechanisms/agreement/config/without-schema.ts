@@ -5,8 +5,8 @@
  */
 import { fail } from "../../../base/errors.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { hasMask, unmask } from "../../kit/mask.ts";
-import type { Name } from "../../kit/name.ts";
+import { hasMask, unmask } from "../../kit/values/mask.ts";
+import type { Name } from "../../kit/values/name.ts";
 import {
   config,
   type ConfigHandle,

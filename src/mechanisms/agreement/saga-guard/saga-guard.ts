@@ -20,10 +20,15 @@ import {
 } from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import type { Name } from "../../kit/name.ts";
-import { type Kind, objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
-import type { Accepted } from "../../kit/results.ts";
-import type { TxOptions } from "../../kit/sql-transaction.ts";
+import type { Name } from "../../kit/values/name.ts";
+import {
+  type Kind,
+  objectOf,
+  type PrimitiveObject,
+  type Refused,
+} from "../../kit/object/object.ts";
+import type { Accepted } from "../../kit/object/results.ts";
+import type { TxOptions } from "../../kit/object/sql-transaction.ts";
 import { ONCE, once, type OnceAttempt, type OnceHandle } from "../../suppression/once/once.ts";
 
 const SAGA_GUARD: Kind = { name: "saga guard", requires: ONCE.requires };

@@ -13,11 +13,11 @@ import { queueOf } from "../../assignment/queue/layout.ts";
 import { policyOf } from "../../assignment/queue/policy.ts";
 import { tenantFor } from "../../assignment/queue/producer.ts";
 import type { JobData } from "../../assignment/queue/running-job.ts";
-import { errorText } from "../../kit/error-text.ts";
-import { relatedObject, type PrimitiveObject } from "../../kit/object.ts";
-import { JobError, unstorableResult } from "../../kit/outcome.ts";
-import { type StandardSchema, validateWithSchema } from "../../kit/standard-schema.ts";
-import { storedResult, tryValidate } from "../../kit/typed-values.ts";
+import { errorText } from "../../kit/values/error-text.ts";
+import { relatedObject, type PrimitiveObject } from "../../kit/object/object.ts";
+import { JobError, unstorableResult } from "../../kit/worker/outcome.ts";
+import { type StandardSchema, validateWithSchema } from "../../kit/values/standard-schema.ts";
+import { storedResult, tryValidate } from "../../kit/values/typed-values.ts";
 import { conflictOf, conflictText } from "./conflicts.ts";
 import { SAGA, type SagaDefinition, schemaOf, stepSchemaOf } from "./definition.ts";
 import {

@@ -7,10 +7,10 @@ import { formatValue, requireKnownOptions } from "../../../contract/call-options
 import type { JsonOf } from "../../../contract/json-data.ts";
 import { isDuration, type RetryOptions } from "../../../contract/retry-options.ts";
 import { QUEUE, type QueueOptions, requirePolicy } from "../../assignment/queue/definition.ts";
-import { type Name, nameText } from "../../kit/name.ts";
-import type { Kind } from "../../kit/object.ts";
-import type { StandardSchema } from "../../kit/standard-schema.ts";
-import { type HasSchema, requireSchemas, type SchemaFor } from "../../kit/typed-values.ts";
+import { type Name, nameText } from "../../kit/values/name.ts";
+import type { Kind } from "../../kit/object/object.ts";
+import type { StandardSchema } from "../../kit/values/standard-schema.ts";
+import { type HasSchema, requireSchemas, type SchemaFor } from "../../kit/values/typed-values.ts";
 
 export const SAGA: Kind = {
   name: "saga",

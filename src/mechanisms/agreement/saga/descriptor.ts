@@ -1,9 +1,9 @@
 /** Describes the saga for the docs, the CLI and `explain`. */
 import { tenantTables } from "../../assignment/queue/tenant-views.ts";
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { SAGA } from "./definition.ts";
 import { saga } from "./saga.ts";
-import { WORKERS } from "../../kit/metric.ts";
+import { WORKERS } from "../../kit/methods/metric.ts";
 import type { SagaExplanation } from "./explanation.ts";
 
 export const sagaDescriptor: Descriptor = {

@@ -4,24 +4,24 @@ import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { findWorkersWithoutRoom } from "../../assignment/queue/no-room.ts";
-import { prefixEnd } from "../../kit/name.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
 import { ranges, STATE_LETTERS, WORKERS_MAX } from "../../assignment/queue/layout.ts";
 import {
   describeFull,
   largestTenants,
   type TenantInfo,
 } from "../../assignment/queue/tenant-views.ts";
-import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { readActivity } from "../../kit/stats.ts";
+import { type Explanation, explanationOf, joinFacts } from "../../kit/methods/explanation.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { readActivity } from "../../kit/records/stats.ts";
 import { handOverSchema, itemRefSchema, LOCK_WAITS, STATE_PARTS } from "./layout.ts";
 import { findLockWait } from "./lock-wait.ts";
 import { survey, type Survey } from "./procedures.ts";
 import type { WorkerVersion } from "./versions.ts";
 import type { PolicyInfo } from "../../assignment/queue/policy-calls.ts";
 import { describeWait, findLongestWait } from "../../assignment/queue/longest-wait.ts";
-import { withoutUndefined } from "../../kit/results.ts";
-import { slowestOf, slowWaitMs } from "../../kit/slowness.ts";
+import { withoutUndefined } from "../../kit/object/results.ts";
+import { slowestOf, slowWaitMs } from "../../kit/methods/slowness.ts";
 import type { SagaOptions } from "./definition.ts";
 
 /** The number of runs in each state, and the workers. */

@@ -10,7 +10,7 @@
  */
 import type { End } from "../../assignment/queue/jobs.ts";
 import type { Tries } from "../../assignment/queue/layout.ts";
-import { PAGE_BYTES } from "../../kit/procedure.ts";
+import { PAGE_BYTES } from "../../kit/records/procedure.ts";
 import { type FanOutRecord, type Item, itemActionOf, RESULTS_BYTES_MAX } from "./item-layout.ts";
 import type { Items } from "./items.ts";
 import {

@@ -12,9 +12,9 @@
  */
 import { utf8 } from "../../../base/bytes.ts";
 import { jobName, tenantFields } from "../../assignment/queue/layout.ts";
-import { traceparentField } from "../../kit/diagnostics.ts";
-import { record, type RecordOf } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { traceparentField } from "../../kit/object/diagnostics.ts";
+import { record, type RecordOf } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 import {
   CONCURRENCY_MAX,
   type FanOutRef,

@@ -8,8 +8,8 @@
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import type { Jobs } from "../../assignment/queue/jobs.ts";
 import { jobName, jobNumber } from "../../assignment/queue/layout.ts";
-import { readJson } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { readJson } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 import {
   fanOutPart,
   type FanOutRecord,

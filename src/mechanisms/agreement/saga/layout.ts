@@ -17,11 +17,11 @@ import { type Bytes, text as textOf, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { encodeInstant, queueOf, tenantFields } from "../../assignment/queue/layout.ts";
 import { policySchema } from "../../assignment/queue/policy.ts";
-import { attemptFields } from "../../kit/attempt-history.ts";
-import { traceparentField } from "../../kit/diagnostics.ts";
-import { shorten } from "../../kit/error-text.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { attemptFields } from "../../kit/worker/attempt-history.ts";
+import { traceparentField } from "../../kit/object/diagnostics.ts";
+import { shorten } from "../../kit/values/error-text.ts";
+import { record, type StoredRecord } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 
 /** The start of the index entries of each state. */
 export const STATE_PARTS = {

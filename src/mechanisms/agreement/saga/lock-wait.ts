@@ -4,11 +4,11 @@ import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { afterInstant, instantOf, jobName, partText } from "../../assignment/queue/layout.ts";
 import { read } from "../../assignment/queue/longest-wait.ts";
-import { formatDuration } from "../../kit/explanation.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { readJson } from "../../kit/record.ts";
-import { type Wait, waitOf } from "../../kit/slowness.ts";
+import { formatDuration } from "../../kit/methods/explanation.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { readJson } from "../../kit/records/record.ts";
+import { type Wait, waitOf } from "../../kit/methods/slowness.ts";
 import { LOCK_WAITS, locksSchema, runRefSchema, runText } from "./layout.ts";
 import { prefixOf } from "./locks.ts";
 

@@ -13,9 +13,9 @@ import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { encodeInstant, jobName, jobNumber } from "../../assignment/queue/layout.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import { readJson } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import { readJson } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 import {
   type Lock,
   LOCK_WAITS,

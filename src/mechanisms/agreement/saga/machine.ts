@@ -14,7 +14,7 @@
  */
 import type { End } from "../../assignment/queue/jobs.ts";
 import { partText, type Tries } from "../../assignment/queue/layout.ts";
-import { definitionId } from "../../kit/stored-policy.ts";
+import { definitionId } from "../../kit/records/stored-policy.ts";
 import type { FanOut } from "./fan-out.ts";
 import {
   actionOf,

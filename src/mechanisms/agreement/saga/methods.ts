@@ -1,8 +1,8 @@
 /** The methods of the saga in the protocol and the CLI. The steps need the SDK. */
 import * as z from "zod";
-import type { Listed } from "../../kit/list.ts";
-import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
+import type { Listed } from "../../kit/object/list.ts";
+import { pageOf, paging, scanPage } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
 import {
   type Api,
   bulkDeletion,
@@ -13,8 +13,8 @@ import {
   stream,
   type Target,
   write,
-} from "../../kit/method.ts";
-import { notFound } from "../../kit/results.ts";
+} from "../../kit/methods/method.ts";
+import { notFound } from "../../kit/object/results.ts";
 import { sagaDescriptor } from "./descriptor.ts";
 import type { SagaExplanation } from "./explanation.ts";
 import { ITEM_STATES } from "./item-layout.ts";

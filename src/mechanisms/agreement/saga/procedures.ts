@@ -18,10 +18,10 @@ import {
   workerStepFields,
 } from "../../assignment/queue/turn.ts";
 import { expireArgs, expireWorker } from "../../assignment/queue/worker-records.ts";
-import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
-import * as is from "../../kit/schema.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/records/batch.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/records/procedure.ts";
+import * as is from "../../kit/records/schema.ts";
 import { fanOutsPart } from "./item-layout.ts";
 import {
   entryOf,

@@ -7,7 +7,7 @@ export type {
   SagaSchemas,
   SchemasOf,
 } from "./definition.ts";
-export type { IfMatchOptions } from "../../kit/if-match.ts";
+export type { IfMatchOptions } from "../../kit/records/if-match.ts";
 export type { SagaExplanation } from "./explanation.ts";
 export type { ItemState } from "./item-layout.ts";
 export type { RunState, StepAction, StepKind, StepState } from "./layout.ts";

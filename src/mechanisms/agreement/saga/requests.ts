@@ -4,10 +4,10 @@ import { fail } from "../../../base/errors.ts";
 import type { FoundJob } from "../../assignment/queue/jobs.ts";
 import { keys, tenantFields } from "../../assignment/queue/layout.ts";
 import { type DefinedPolicy, policySchema } from "../../assignment/queue/policy.ts";
-import { traceparentField } from "../../kit/diagnostics.ts";
-import { canonicalJson } from "../../kit/fingerprint.ts";
-import { HAS_CHANGED } from "../../kit/if-match.ts";
-import * as is from "../../kit/schema.ts";
+import { traceparentField } from "../../kit/object/diagnostics.ts";
+import { canonicalJson } from "../../kit/values/fingerprint.ts";
+import { HAS_CHANGED } from "../../kit/records/if-match.ts";
+import * as is from "../../kit/records/schema.ts";
 import { type FanOut, hasFailedAgain } from "./fan-out.ts";
 import { type Item, OPEN_RANKS } from "./item-layout.ts";
 import {

@@ -3,12 +3,12 @@ import { type Bytes, text } from "../../../base/bytes.ts";
 import { plural } from "../../../base/plural.ts";
 import type { FoundJob } from "../../assignment/queue/jobs.ts";
 import { partText, queueOf } from "../../assignment/queue/layout.ts";
-import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
-import { dateOf, optionalDate } from "../../kit/date-of.ts";
-import type { Refused } from "../../kit/object.ts";
-import { withoutUndefined } from "../../kit/results.ts";
-import type { OutputOf } from "../../kit/standard-schema.ts";
-import type { Mismatch } from "../../kit/typed-values.ts";
+import { type AttemptInfo, attemptInfoOf } from "../../kit/worker/attempt-history.ts";
+import { dateOf, optionalDate } from "../../kit/values/date-of.ts";
+import type { Refused } from "../../kit/object/object.ts";
+import { withoutUndefined } from "../../kit/object/results.ts";
+import type { OutputOf } from "../../kit/values/standard-schema.ts";
+import type { Mismatch } from "../../kit/values/typed-values.ts";
 import {
   actionOf,
   actionText,

@@ -18,37 +18,37 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import { PAGING } from "../../assignment/queue/job-info.ts";
 import { afterInstant, ranges } from "../../assignment/queue/layout.ts";
 import { splitTenant, type TenantOptions } from "../../assignment/queue/tenant-views.ts";
-import type { Selection } from "../../kit/pages.ts";
+import type { Selection } from "../../kit/object/pages.ts";
 import { partOf, tenantFor } from "../../assignment/queue/producer.ts";
-import { exceedsLimit } from "../../kit/batch.ts";
-import { type BulkOptions, changeAll } from "../../kit/bulk.ts";
-import { isDefinition } from "../../kit/definition.ts";
-import { currentTraceparent, traceSend } from "../../kit/diagnostics.ts";
-import { errorText } from "../../kit/error-text.ts";
-import { warn } from "../../kit/warn.ts";
-import { canonicalJson } from "../../kit/fingerprint.ts";
-import { type IfMatchOptions, splitIfMatch } from "../../kit/if-match.ts";
-import { waitForKey, type WaitOptions, watchKey } from "../../kit/follow.ts";
+import { exceedsLimit } from "../../kit/records/batch.ts";
+import { type BulkOptions, changeAll } from "../../kit/object/bulk.ts";
+import { isDefinition } from "../../kit/object/definition.ts";
+import { currentTraceparent, traceSend } from "../../kit/object/diagnostics.ts";
+import { errorText } from "../../kit/values/error-text.ts";
+import { warn } from "../../kit/object/warn.ts";
+import { canonicalJson } from "../../kit/values/fingerprint.ts";
+import { type IfMatchOptions, splitIfMatch } from "../../kit/records/if-match.ts";
+import { waitForKey, type WaitOptions, watchKey } from "../../kit/object/follow.ts";
 import {
   isReadable,
   type Listed,
   listItems,
   type ListOptions,
   requireListOptions,
-} from "../../kit/list.ts";
-import type { Name } from "../../kit/name.ts";
-import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
-import { type Accepted, notFound, withoutUndefined } from "../../kit/results.ts";
-import { inCallOrder, type OrderedCall } from "../../kit/call-order.ts";
-import { type TxOptions, withRefusals } from "../../kit/sql-transaction.ts";
+} from "../../kit/object/list.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object/object.ts";
+import { type Accepted, notFound, withoutUndefined } from "../../kit/object/results.ts";
+import { inCallOrder, type OrderedCall } from "../../kit/object/call-order.ts";
+import { type TxOptions, withRefusals } from "../../kit/object/sql-transaction.ts";
 import {
   type InputOf,
   type StandardSchema,
   validateWithSchema,
-} from "../../kit/standard-schema.ts";
-import { watchExplanation } from "../../kit/watch-explanation.ts";
-import type { Work, WorkOptions } from "../../kit/worker.ts";
-import { readResult, tryValidate, withSchemas } from "../../kit/typed-values.ts";
+} from "../../kit/values/standard-schema.ts";
+import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
+import type { Work, WorkOptions } from "../../kit/worker/worker.ts";
+import { readResult, tryValidate, withSchemas } from "../../kit/values/typed-values.ts";
 import {
   defineSaga,
   SAGA,
@@ -93,8 +93,8 @@ import { itemRange, readResults } from "./stored-results.ts";
 import { startSagaWorker } from "./worker.ts";
 import { fromName, policyOf } from "../../assignment/queue/policy.ts";
 import { PolicyCalls, type PolicyMethods } from "../../assignment/queue/policy-calls.ts";
-import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
-import { type PeriodStats, readStats, type StatsOptions } from "../../kit/stats.ts";
+import { warnOfOtherPolicy } from "../../kit/records/stored-policy.ts";
+import { type PeriodStats, readStats, type StatsOptions } from "../../kit/records/stats.ts";
 
 /** A call waits this long for a worker that checks a refused step again. */
 const [CHECK_WAIT_MS, CHECK_POLL_MS] = [2_000, 250];

@@ -9,8 +9,8 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { Deadlines, Jobs } from "../../assignment/queue/jobs.ts";
-import * as is from "../../kit/schema.ts";
-import { definitionId } from "../../kit/stored-policy.ts";
+import * as is from "../../kit/records/schema.ts";
+import { definitionId } from "../../kit/records/stored-policy.ts";
 import { DEPTH_MAX, type ItemRef, type Run, runPart, type Target } from "./layout.ts";
 import { Runs } from "./runs.ts";
 

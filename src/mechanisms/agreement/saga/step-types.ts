@@ -1,9 +1,9 @@
 /** The types of the list of a saga's steps, and of the arguments of their functions. */
 import type { JsonOf } from "../../../contract/json-data.ts";
 import type { RetryOptions } from "../../../contract/retry-options.ts";
-import type { Name } from "../../kit/name.ts";
-import type { InputOf, OutputOf } from "../../kit/standard-schema.ts";
-import type { FencingToken } from "../../kit/token.ts";
+import type { Name } from "../../kit/values/name.ts";
+import type { InputOf, OutputOf } from "../../kit/values/standard-schema.ts";
+import type { FencingToken } from "../../kit/holds/token.ts";
 import type { NamedSchemas, SagaDefinition } from "./definition.ts";
 import type { StepAction } from "./layout.ts";
 

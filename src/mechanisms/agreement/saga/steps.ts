@@ -10,10 +10,10 @@ import {
 } from "../../../contract/retry-options.ts";
 import { RETRY } from "../../assignment/queue/policy.ts";
 import { partOf } from "../../assignment/queue/producer.ts";
-import { type Name, nameText } from "../../kit/name.ts";
-import { JobError } from "../../kit/outcome.ts";
-import { definitionId } from "../../kit/stored-policy.ts";
-import { parseWhen, type When } from "../../kit/when.ts";
+import { type Name, nameText } from "../../kit/values/name.ts";
+import { JobError } from "../../kit/worker/outcome.ts";
+import { definitionId } from "../../kit/records/stored-policy.ts";
+import { parseWhen, type When } from "../../kit/values/when.ts";
 import { type NamedSchemas, type SagaDefinition, stepSchemaOf } from "./definition.ts";
 import { ITEM_BYTES_MAX, LIST_BYTES_MAX } from "./item-layout.ts";
 import {

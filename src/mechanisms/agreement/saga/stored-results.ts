@@ -3,8 +3,8 @@ import { type Bytes, text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { readPages } from "../../kit/pages.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { readPages } from "../../kit/object/pages.ts";
 import { fanOutPart, type Item, itemRecord } from "./item-layout.ts";
 import { type Earlier, earlierOf, type Progress, type Run, runPart, runRecord } from "./layout.ts";
 

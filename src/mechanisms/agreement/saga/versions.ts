@@ -9,9 +9,9 @@
  */
 import type { Jobs } from "../../assignment/queue/jobs.ts";
 import { keys, workerOf } from "../../assignment/queue/layout.ts";
-import { OUTAGE_MS } from "../../kit/attempt-history.ts";
-import { WAKE_TIMEOUT_MS } from "../../kit/idle-workers.ts";
-import * as is from "../../kit/schema.ts";
+import { OUTAGE_MS } from "../../kit/worker/attempt-history.ts";
+import { WAKE_TIMEOUT_MS } from "../../kit/worker/idle-workers.ts";
+import * as is from "../../kit/records/schema.ts";
 import type { Release } from "./conflicts.ts";
 import type { PlannedStep } from "./layout.ts";
 import {
@@ -20,7 +20,7 @@ import {
   definitionId,
   Definitions,
   DEFINITIONS_MAX,
-} from "../../kit/stored-policy.ts";
+} from "../../kit/records/stored-policy.ts";
 
 interface Version extends Appeared {
   /** The names of the steps, separated by spaces. */

@@ -21,7 +21,7 @@ import {
   type Refused,
   requireGuarantee,
   withObjectName,
-} from "../../kit/object.ts";
+} from "../../kit/object/object.ts";
 import { asDefinite, TimeLimit } from "../time-limit.ts";
 import { Attempt, OBJECT, type Transaction } from "./transaction.ts";
 

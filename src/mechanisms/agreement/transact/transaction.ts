@@ -19,7 +19,7 @@ import type {
   RangeResponse,
   TxnOperation,
 } from "../../../contract/requests.ts";
-import type { Name } from "../../kit/name.ts";
+import type { Name } from "../../kit/values/name.ts";
 import { encodeKey, encodeValue, pageRequest, type KvRangeOptions } from "../../kv/kv.ts";
 
 /** A key with its value. It has no revision, because the commit checks every read by itself. */

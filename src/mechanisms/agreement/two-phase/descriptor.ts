@@ -1,5 +1,5 @@
 /** Describes two-phase commit for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { TWO_PHASE, twoPhase } from "./two-phase.ts";
 import type { TwoPhaseExplanation } from "./in-doubt.ts";
 

@@ -3,17 +3,17 @@ import { text } from "../../../base/bytes.ts";
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { dateOf } from "../../kit/date-of.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
 import {
   type Explanation,
   explanationOf,
   formatDuration,
   joinFacts,
-} from "../../kit/explanation.ts";
-import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { readPages } from "../../kit/pages.ts";
-import { SLOW_MS } from "../../kit/slowness.ts";
+} from "../../kit/methods/explanation.ts";
+import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/object/list.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { readPages } from "../../kit/object/pages.ts";
+import { SLOW_MS } from "../../kit/methods/slowness.ts";
 import { RECORDS, type State, STATES, transactionRecord, twoPhaseSteps } from "./procedures.ts";
 
 export interface InDoubt {

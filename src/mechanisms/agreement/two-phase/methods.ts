@@ -1,8 +1,8 @@
 /** The methods of two-phase commit in the protocol and the CLI. Participants need the SDK. */
 import * as z from "zod";
-import { page, pageOf, paging } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream } from "../../kit/method.ts";
+import { page, pageOf, paging } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, explains, read, stream } from "../../kit/methods/method.ts";
 import { twoPhaseDescriptor } from "./descriptor.ts";
 import type { TwoPhaseExplanation } from "./in-doubt.ts";
 import { STATES } from "./procedures.ts";

@@ -1,7 +1,7 @@
 /** The interface of a participant in two-phase commit, and the ids under which it prepares. */
 import { formatValue } from "../../../contract/call-options.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { type Schema, text, where } from "../../kit/schema.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { type Schema, text, where } from "../../kit/records/schema.ts";
 import type { TimeLimit } from "../time-limit.ts";
 
 export interface ParticipantCall {

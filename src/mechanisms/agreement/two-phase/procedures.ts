@@ -23,9 +23,9 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { latestReplacement, latestSkip } from "../../../contract/epoch.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { type BatchProcedure, batchProcedure } from "../../kit/batch.ts";
-import { record, type RecordOf } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { type BatchProcedure, batchProcedure } from "../../kit/records/batch.ts";
+import { record, type RecordOf } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 import { participantName, PARTICIPANTS_MAX } from "./participant.ts";
 
 export const STATES = ["preparing", "committing", "aborting", "unknown"] as const;

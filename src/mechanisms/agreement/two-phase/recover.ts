@@ -11,10 +11,10 @@ import { fail, QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { errorText } from "../../kit/error-text.ts";
-import { warn } from "../../kit/warn.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { asIndefinite } from "../../kit/retry-waiting.ts";
+import { errorText } from "../../kit/values/error-text.ts";
+import { warn } from "../../kit/object/warn.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { asIndefinite } from "../../kit/object/retry-waiting.ts";
 import { TimeLimit } from "../time-limit.ts";
 import { lostDecision, readInDoubt } from "./in-doubt.ts";
 import {

@@ -12,11 +12,11 @@ import {
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { requireHandlerTimeout } from "../../../contract/retry-options.ts";
-import { requireDuration } from "../../kit/arguments.ts";
-import type { Listed, ListOptions } from "../../kit/list.ts";
-import type { Name } from "../../kit/name.ts";
-import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object.ts";
-import { watchExplanation } from "../../kit/watch-explanation.ts";
+import { requireDuration } from "../../kit/values/arguments.ts";
+import type { Listed, ListOptions } from "../../kit/object/list.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object/object.ts";
+import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
 import { type Branch, coordinate, type TwoPhaseResult } from "./coordinate.ts";
 import {
   explainTwoPhase,

@@ -8,13 +8,13 @@
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { type Cancel, idle } from "../../../base/ports/clock.ts";
 import type { Session } from "../../../contract/layer.ts";
-import type { ErrorListener } from "../../kit/attempt.ts";
-import { errorText } from "../../kit/error-text.ts";
-import { warn } from "../../kit/warn.ts";
-import { liveSignal } from "../../kit/live-signal.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { isAbortBy } from "../../kit/outcome.ts";
-import type { FencingToken } from "../../kit/token.ts";
+import type { ErrorListener } from "../../kit/worker/attempt.ts";
+import { errorText } from "../../kit/values/error-text.ts";
+import { warn } from "../../kit/object/warn.ts";
+import { liveSignal } from "../../kit/holds/live-signal.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { isAbortBy } from "../../kit/worker/outcome.ts";
+import type { FencingToken } from "../../kit/holds/token.ts";
 import type { Hold } from "./members.ts";
 import type { Ownership, UnitSource } from "./unit-source.ts";
 

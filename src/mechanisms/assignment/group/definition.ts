@@ -1,7 +1,7 @@
 /** Defines a group as a plain value, without a connection. */
 import { fail } from "../../../base/errors.ts";
 import { invalidValue, requireKnownOptions } from "../../../contract/call-options.ts";
-import { type Name, nameText } from "../../kit/name.ts";
+import { type Name, nameText } from "../../kit/values/name.ts";
 import { UNITS_MAX } from "./members.ts";
 
 /** Give one of the two. A handle that only inspects the group needs neither. */

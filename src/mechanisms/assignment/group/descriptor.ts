@@ -1,6 +1,6 @@
 /** Describes the group for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
-import type { Metric } from "../../kit/metric.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
+import type { Metric } from "../../kit/methods/metric.ts";
 import type { GroupExplanation } from "./explanation.ts";
 import { group } from "./group.ts";
 import { GROUP } from "./partitions.ts";

@@ -1,13 +1,13 @@
 /** Explains a group: its members, the owner of each partition, and the moves in progress. */
 import { plural } from "../../../base/plural.ts";
-import { optionalDate } from "../../kit/date-of.ts";
+import { optionalDate } from "../../kit/values/date-of.ts";
 import {
   type Explanation,
   explanationOf,
   formatDuration,
   joinFacts,
-} from "../../kit/explanation.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+} from "../../kit/methods/explanation.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { assignPartitions, partitionsOf } from "./assignor.ts";
 import type { Hold, Member } from "./members.ts";
 import type { Survey } from "./procedures.ts";

@@ -14,11 +14,11 @@
 import { requireCallback } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { isDefinition } from "../../kit/definition.ts";
-import type { Name } from "../../kit/name.ts";
-import { requireGuarantee } from "../../kit/object.ts";
-import { watchExplanation } from "../../kit/watch-explanation.ts";
-import type { Work } from "../../kit/worker.ts";
+import { isDefinition } from "../../kit/object/definition.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { requireGuarantee } from "../../kit/object/object.ts";
+import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
+import type { Work } from "../../kit/worker/worker.ts";
 import { defineGroup, type GroupDefinition, type GroupOptions, topicNameOf } from "./definition.ts";
 import { explainGroup, type GroupExplanation } from "./explanation.ts";
 import { groupLeases, type GroupLeases } from "./lease.ts";

@@ -5,11 +5,11 @@
 import { id63 } from "../../../base/ports/entropy.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { requireDuration, requireId } from "../../kit/arguments.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import type { PrimitiveObject, Refused } from "../../kit/object.ts";
-import * as is from "../../kit/schema.ts";
-import type { FencingToken } from "../../kit/token.ts";
+import { requireDuration, requireId } from "../../kit/values/arguments.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import type { PrimitiveObject, Refused } from "../../kit/object/object.ts";
+import * as is from "../../kit/records/schema.ts";
+import type { FencingToken } from "../../kit/holds/token.ts";
 import { type Placement, profileOf } from "./member.ts";
 import { type Hold, UNITS_MAX } from "./members.ts";
 import type { Partitioning } from "./partitions.ts";

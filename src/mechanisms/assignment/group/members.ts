@@ -10,10 +10,10 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import { record, type RecordOf, type StoredRecord } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
-import { fencingToken } from "../../kit/token.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import { record, type RecordOf, type StoredRecord } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
+import { fencingToken } from "../../kit/holds/token.ts";
 
 /** The start of the members' keys, after the object's prefix. */
 export const MEMBERS = "members/";

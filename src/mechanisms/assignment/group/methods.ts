@@ -1,8 +1,8 @@
 /** The methods of the group in the protocol and the CLI. Without the SDK, a member has a deadline. */
 import * as z from "zod";
-import { ID_LENGTH_MAX, YEAR_MS } from "../../kit/arguments.ts";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, stream, type Target, write } from "../../kit/method.ts";
+import { ID_LENGTH_MAX, YEAR_MS } from "../../kit/values/arguments.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, explains, stream, type Target, write } from "../../kit/methods/method.ts";
 import { groupDescriptor } from "./descriptor.ts";
 import type { GroupExplanation } from "./explanation.ts";
 import { group, type GroupHandle } from "./group.ts";

@@ -4,10 +4,10 @@
  */
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../../contract/layer.ts";
-import { keyPart } from "../../kit/name.ts";
-import { type Kind, PrimitiveObject } from "../../kit/object.ts";
-import type { FencingToken } from "../../kit/token.ts";
-import type { Work } from "../../kit/worker.ts";
+import { keyPart } from "../../kit/values/name.ts";
+import { type Kind, PrimitiveObject } from "../../kit/object/object.ts";
+import type { FencingToken } from "../../kit/holds/token.ts";
+import type { Work } from "../../kit/worker/worker.ts";
 import { assignPartitions } from "./assignor.ts";
 import { type GroupMemberOptions, startMember } from "./member.ts";
 import { MEMBERS } from "./members.ts";

@@ -6,9 +6,14 @@
  * - I2 The calls of a lease never change a member that has a session.
  */
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { YEAR_MS } from "../../kit/arguments.ts";
-import { byPrefix, deadlineProcedure, lockProcedure, procedure } from "../../kit/procedure.ts";
-import * as is from "../../kit/schema.ts";
+import { YEAR_MS } from "../../kit/values/arguments.ts";
+import {
+  byPrefix,
+  deadlineProcedure,
+  lockProcedure,
+  procedure,
+} from "../../kit/records/procedure.ts";
+import * as is from "../../kit/records/schema.ts";
 import { assignPartitions } from "./assignor.ts";
 import { memberKey, memberRecord, readRoster, type Roster } from "./members.ts";
 import { type MemberStep, memberStepFields, stepMember, type Stepped } from "./step.ts";

@@ -12,7 +12,7 @@
  */
 import { fail } from "../../../base/errors.ts";
 import type { CommitRevision, Tx } from "../../../contract/procedure.ts";
-import * as is from "../../kit/schema.ts";
+import * as is from "../../kit/records/schema.ts";
 import type { Target } from "./assignor.ts";
 import {
   type Hold,

@@ -1,9 +1,9 @@
 /** Finds the number of partitions of a group's topic. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { follow } from "../../kit/follow.ts";
-import type { Name } from "../../kit/name.ts";
-import { relatedObject } from "../../kit/object.ts";
+import { follow } from "../../kit/object/follow.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { relatedObject } from "../../kit/object/object.ts";
 import { TOPIC, topicDefinitionOf, topicRefOf } from "../../ordering/topic/definition.ts";
 import { settingsKey, settingsRecord } from "../../ordering/topic/layout.ts";
 import { openTopic, waitForTopic } from "../../ordering/topic/open.ts";

@@ -4,7 +4,7 @@
  */
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import type { FencingToken } from "../../kit/token.ts";
+import type { FencingToken } from "../../kit/holds/token.ts";
 import type { Profile } from "./members.ts";
 import type { MemberStep, Planner, Stepped } from "./step.ts";
 

@@ -1,8 +1,8 @@
 /** The input fields that say how a job or a message is run. */
 import * as z from "zod";
 import { DURATION_MS_MAX, HANDLER_MS_MAX } from "../../../contract/retry-options.ts";
-import * as is from "../../kit/method-schemas.ts";
-import { parseRate, type Rate, RATE_REMEDY } from "../../kit/rate.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { parseRate, type Rate, RATE_REMEDY } from "../../kit/values/rate.ts";
 import type { JobPolicy } from "./producer.ts";
 
 type Fields<T> = { readonly [K in keyof T]-?: z.ZodOptional<z.ZodType<Exclude<T[K], undefined>>> };

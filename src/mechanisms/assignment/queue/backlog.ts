@@ -5,7 +5,7 @@
  * Invariant: the counter is the number of waiting jobs whose state entry sorts up to its cursor.
  */
 import { fail, type QuorateError } from "../../../base/errors.ts";
-import * as is from "../../kit/schema.ts";
+import * as is from "../../kit/records/schema.ts";
 import type { Jobs } from "./jobs.ts";
 import {
   type JobRequest,

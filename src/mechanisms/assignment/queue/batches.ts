@@ -1,5 +1,5 @@
 /** The public types of `workBatches`. Each job keeps its own claim, retries and result. */
-import type { WorkOptions } from "../../kit/worker.ts";
+import type { WorkOptions } from "../../kit/worker/worker.ts";
 import type { RunningJob } from "./running-job.ts";
 
 /**

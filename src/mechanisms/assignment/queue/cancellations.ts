@@ -1,7 +1,7 @@
 /** Follows the cancellations of a queue's running jobs, so that a worker can abort their handlers. */
 import { text } from "../../../base/bytes.ts";
-import { followRange } from "../../kit/follow.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import { followRange } from "../../kit/object/follow.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { ranges } from "./layout.ts";
 
 interface Listener {

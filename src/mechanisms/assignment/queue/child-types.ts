@@ -1,5 +1,5 @@
 /** Lets the compiler check the payload of each child in a flow against the child's own queue. */
-import type { StandardSchema } from "../../kit/standard-schema.ts";
+import type { StandardSchema } from "../../kit/values/standard-schema.ts";
 import type { ChildJob } from "./producer.ts";
 
 /**

@@ -1,7 +1,7 @@
 /** The methods of the protocol and the CLI that run jobs or messages by claim id. */
 import * as z from "zod";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, type Target, write } from "../../kit/method.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, type Target, write } from "../../kit/methods/method.ts";
 import { durationMs } from "./add-fields.ts";
 import type { ClaimMethods, JobClaim } from "./claim-types.ts";
 import { CLAIM_LIMIT_MAX } from "./claims.ts";

@@ -10,9 +10,9 @@
  */
 import { utf8 } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { type Failure, failureFields, outageGraceMs } from "../../kit/attempt-history.ts";
-import { keyPart } from "../../kit/name.ts";
-import * as is from "../../kit/schema.ts";
+import { type Failure, failureFields, outageGraceMs } from "../../kit/worker/attempt-history.ts";
+import { keyPart } from "../../kit/values/name.ts";
+import * as is from "../../kit/records/schema.ts";
 import type { Jobs } from "./jobs.ts";
 import {
   CALLER_SIGN,
@@ -30,12 +30,7 @@ import {
 import { type ClaimedJob, claimJobs } from "./claiming.ts";
 import { applyLateReport, applyReport, type Report, storeNotes } from "./reports.ts";
 import { goIdle, IDLE_MS, IDLE_TURN_MS, type Turn } from "./turn.ts";
-import {
-  arrive,
-  countWorker,
-  removeWorker,
-  storeWorker,
-} from "./worker-records.ts";
+import { arrive, countWorker, removeWorker, storeWorker } from "./worker-records.ts";
 import { policySchema } from "./policy.ts";
 
 interface ClaimStep extends Pick<Turn, "by" | "want" | "policy"> {

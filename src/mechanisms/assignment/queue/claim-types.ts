@@ -1,9 +1,9 @@
 /** The public types of claims with an id and a deadline. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import type { WaitOptions } from "../../kit/follow.ts";
-import type { Refused } from "../../kit/object.ts";
-import type { Accepted } from "../../kit/results.ts";
-import type { When } from "../../kit/when.ts";
+import type { WaitOptions } from "../../kit/object/follow.ts";
+import type { Refused } from "../../kit/object/object.ts";
+import type { Accepted } from "../../kit/object/results.ts";
+import type { When } from "../../kit/values/when.ts";
 import type { JobFacts, RunningJob } from "./running-job.ts";
 
 export interface QueueExtendOptions extends CallOptions {

@@ -14,24 +14,24 @@ import { id63 } from "../../../base/ports/entropy.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import { type CallOptions, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import { isDuration } from "../../../contract/retry-options.ts";
-import { processName } from "../../kit/attempt-history.ts";
-import { exceedsLimit } from "../../kit/batch.ts";
-import { attemptMs, CallTime } from "../../kit/call-time.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { errorText, shortStack } from "../../kit/error-text.ts";
-import { waitForKey } from "../../kit/follow.ts";
-import { type PrimitiveObject, type Refused, waitForStaged } from "../../kit/object.ts";
-import { waitBounded } from "../../kit/retry-release.ts";
+import { processName } from "../../kit/worker/attempt-history.ts";
+import { exceedsLimit } from "../../kit/records/batch.ts";
+import { attemptMs, CallTime } from "../../kit/object/call-time.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { errorText, shortStack } from "../../kit/values/error-text.ts";
+import { waitForKey } from "../../kit/object/follow.ts";
+import { type PrimitiveObject, type Refused, waitForStaged } from "../../kit/object/object.ts";
+import { waitBounded } from "../../kit/holds/retry-release.ts";
 import {
   asIndefinite,
   interruptionError,
   isTemporary,
   retryWhileWaiting,
-} from "../../kit/retry-waiting.ts";
-import { withoutUndefined } from "../../kit/results.ts";
-import { parseWhen } from "../../kit/when.ts";
-import { storedResult, tryValidate } from "../../kit/typed-values.ts";
-import { failureOf, unstorableResult } from "../../kit/outcome.ts";
+} from "../../kit/object/retry-waiting.ts";
+import { withoutUndefined } from "../../kit/object/results.ts";
+import { parseWhen } from "../../kit/values/when.ts";
+import { storedResult, tryValidate } from "../../kit/values/typed-values.ts";
+import { failureOf, unstorableResult } from "../../kit/worker/outcome.ts";
 import type {
   Claimed,
   ClaimMethods,
@@ -60,7 +60,7 @@ import { queueSteps, queueTurns } from "./procedures.ts";
 import { factsOf, progressOf } from "./running-job.ts";
 import { CLAIM_MS_MIN, policyOf } from "./policy.ts";
 import { type Define, PolicyCalls } from "./policy-calls.ts";
-import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
+import { warnOfOtherPolicy } from "../../kit/records/stored-policy.ts";
 
 /** The maximum number of jobs that one call claims. */
 export const CLAIM_LIMIT_MAX = 100;

@@ -9,19 +9,19 @@ import {
   type OptionNames,
 } from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
-import { parseRate, type Rate, RATE_REMEDY } from "../../kit/rate.ts";
-import { nameText, type Name } from "../../kit/name.ts";
-import type { Kind } from "../../kit/object.ts";
-import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { parseRate, type Rate, RATE_REMEDY } from "../../kit/values/rate.ts";
+import { nameText, type Name } from "../../kit/values/name.ts";
+import type { Kind } from "../../kit/object/object.ts";
+import type { StandardSchema } from "../../kit/values/standard-schema.ts";
 import {
   isDuration,
   parseRetry,
   requireHandlerTimeout,
   type RetryOptions,
 } from "../../../contract/retry-options.ts";
-import { isDefinition } from "../../kit/definition.ts";
-import { type HasSchema, requireSchemas, type SchemaFor } from "../../kit/typed-values.ts";
-import { requireSlowMs } from "../../kit/slowness.ts";
+import { isDefinition } from "../../kit/object/definition.ts";
+import { type HasSchema, requireSchemas, type SchemaFor } from "../../kit/values/typed-values.ts";
+import { requireSlowMs } from "../../kit/methods/slowness.ts";
 import { CLAIM_MS_MIN, fromName, FUNCTIONS, RETRY } from "./policy.ts";
 
 export const QUEUE: Kind & { readonly name: "queue" } = {

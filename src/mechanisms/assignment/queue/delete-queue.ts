@@ -2,10 +2,10 @@
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { readPages } from "../../kit/pages.ts";
-import { type Deleted, notFound } from "../../kit/results.ts";
-import { asIndefinite } from "../../kit/retry-waiting.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { readPages } from "../../kit/object/pages.ts";
+import { type Deleted, notFound } from "../../kit/object/results.ts";
+import { asIndefinite } from "../../kit/object/retry-waiting.ts";
 import { type SweepStep, type Swept, SWEPT_RANGES } from "./deletion.ts";
 import { keys } from "./layout.ts";
 import { queueSteps } from "./procedures.ts";

@@ -1,5 +1,5 @@
 /** Describes the queue for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { QUEUE } from "./definition.ts";
 import { keys } from "./layout.ts";
 import { queue } from "./queue.ts";

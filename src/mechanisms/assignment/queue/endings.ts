@@ -4,8 +4,8 @@
  * Invariant: for `ENDING_MS` after its end, a deleted job has an ending unless it is done, or
  * its queue was deleted.
  */
-import { shorten } from "../../kit/error-text.ts";
-import * as is from "../../kit/schema.ts";
+import { shorten } from "../../kit/values/error-text.ts";
+import * as is from "../../kit/records/schema.ts";
 import type { Jobs } from "./jobs.ts";
 import { type Job, keys } from "./layout.ts";
 

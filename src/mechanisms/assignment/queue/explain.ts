@@ -8,12 +8,17 @@
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue, RangeRequest } from "../../../contract/requests.ts";
-import { shorten } from "../../kit/error-text.ts";
-import { type Explanation, explanationOf, joinFacts, type Party } from "../../kit/explanation.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { count } from "../../kit/schema.ts";
-import { type Activity, activityIn, activityRanges, readRanges } from "../../kit/stats.ts";
+import { shorten } from "../../kit/values/error-text.ts";
+import {
+  type Explanation,
+  explanationOf,
+  joinFacts,
+  type Party,
+} from "../../kit/methods/explanation.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { count } from "../../kit/records/schema.ts";
+import { type Activity, activityIn, activityRanges, readRanges } from "../../kit/records/stats.ts";
 import type { JobInfo } from "./job-info.ts";
 import {
   isCaller,
@@ -31,9 +36,9 @@ import {
 } from "./layout.ts";
 import { LARGEST_AMONG } from "./tenants.ts";
 import { describeFull, largestTenants, tenantAt, type TenantInfo } from "./tenant-views.ts";
-import { policyRecord } from "../../kit/stored-policy.ts";
-import { withoutUndefined } from "../../kit/results.ts";
-import { slowWaitMs } from "../../kit/slowness.ts";
+import { policyRecord } from "../../kit/records/stored-policy.ts";
+import { withoutUndefined } from "../../kit/object/results.ts";
+import { slowWaitMs } from "../../kit/methods/slowness.ts";
 import type { PolicyInfo } from "./policy-calls.ts";
 import { overrideSchema, policySchema } from "./policy.ts";
 import { describeWait, findLongestWait } from "./longest-wait.ts";

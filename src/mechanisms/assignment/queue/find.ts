@@ -2,8 +2,8 @@
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { plural } from "../../../base/plural.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import type { Finder, Match } from "../../kit/descriptor.ts";
-import { type Kind, objectOf } from "../../kit/object.ts";
+import type { Finder, Match } from "../../kit/methods/descriptor.ts";
+import { type Kind, objectOf } from "../../kit/object/object.ts";
 import { keys } from "./layout.ts";
 import type { QueueHandle } from "./queue.ts";
 

@@ -31,8 +31,8 @@ import {
   type Job,
   type JobRef,
 } from "./layout.ts";
-import { shorten } from "../../kit/error-text.ts";
-import * as is from "../../kit/schema.ts";
+import { shorten } from "../../kit/values/error-text.ts";
+import * as is from "../../kit/records/schema.ts";
 
 /** The counts that a parent job keeps about its child jobs. */
 export interface Family {

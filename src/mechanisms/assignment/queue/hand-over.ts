@@ -2,7 +2,7 @@
  * Applies an outcome that a store of data format 2 can hold. A worker on etcd then stored the reports
  * of a job under a key of their own, with a deadline. Nothing writes such a key any more.
  */
-import * as is from "../../kit/schema.ts";
+import * as is from "../../kit/records/schema.ts";
 import type { Jobs } from "./jobs.ts";
 import { keys, workerOf } from "./layout.ts";
 import { applyReport, reportSchema } from "./reports.ts";

@@ -11,13 +11,13 @@
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { shorten } from "../../kit/error-text.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { readJson } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
-import { addCounts, type Counts, noteOf, rangesOf, readRanges } from "../../kit/stats.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { shorten } from "../../kit/values/error-text.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { readJson } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
+import { addCounts, type Counts, noteOf, rangesOf, readRanges } from "../../kit/records/stats.ts";
 import type { Jobs } from "./jobs.ts";
 import { formatJobId, jitterOf, type Job, ranges, type Tries } from "./layout.ts";
 

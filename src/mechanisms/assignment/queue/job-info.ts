@@ -1,10 +1,10 @@
 /** The public view of jobs. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { dateOf, optionalDate } from "../../kit/date-of.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { readPages, type Paging } from "../../kit/pages.ts";
+import { dateOf, optionalDate } from "../../kit/values/date-of.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { readPages, type Paging } from "../../kit/object/pages.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { withoutUndefined } from "../../kit/results.ts";
+import { withoutUndefined } from "../../kit/object/results.ts";
 import type { QueueDefinition } from "./definition.ts";
 import type { Ending } from "./endings.ts";
 import { childSchema, type Outcome } from "./flows.ts";
@@ -20,10 +20,10 @@ import {
 } from "./layout.ts";
 import { etagOf } from "./states.ts";
 import type { FoundJob } from "./jobs.ts";
-import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
-import type { Name } from "../../kit/name.ts";
-import { readJson } from "../../kit/record.ts";
-import type { Mismatch } from "../../kit/typed-values.ts";
+import { type AttemptInfo, attemptInfoOf } from "../../kit/worker/attempt-history.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { readJson } from "../../kit/records/record.ts";
+import type { Mismatch } from "../../kit/values/typed-values.ts";
 
 export const PAGING: Paging = { limit: 32, isSnapshot: false };
 

@@ -1,8 +1,8 @@
 /** The methods that the queue and the outbox share in the protocol and the CLI. */
 import * as z from "zod";
-import { hasMask, unmask } from "../../kit/mask.ts";
-import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
+import { hasMask, unmask } from "../../kit/values/mask.ts";
+import { pageOf, paging, scanPage } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
 import {
   type Api,
   deletion,
@@ -12,8 +12,8 @@ import {
   stream,
   type Target,
   write,
-} from "../../kit/method.ts";
-import type { Refused } from "../../kit/object.ts";
+} from "../../kit/methods/method.ts";
+import type { Refused } from "../../kit/object/object.ts";
 import type { QueueExplanation } from "./explain.ts";
 import { END_STATES } from "./history.ts";
 import type { JobInfo } from "./job-info.ts";

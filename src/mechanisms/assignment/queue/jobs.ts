@@ -16,13 +16,13 @@ import {
   type Tx,
 } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { IdleWorkers } from "../../kit/idle-workers.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import { PAGE_BYTES } from "../../kit/procedure.ts";
-import { readJson } from "../../kit/record.ts";
-import { count, type Schema } from "../../kit/schema.ts";
-import { StoredPolicy, definitionId } from "../../kit/stored-policy.ts";
-import type { Start } from "../../kit/when.ts";
+import { IdleWorkers } from "../../kit/worker/idle-workers.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import { PAGE_BYTES } from "../../kit/records/procedure.ts";
+import { readJson } from "../../kit/records/record.ts";
+import { count, type Schema } from "../../kit/records/schema.ts";
+import { StoredPolicy, definitionId } from "../../kit/records/stored-policy.ts";
+import type { Start } from "../../kit/values/when.ts";
 import { Backlog } from "./backlog.ts";
 import { endingOf, type HowEnded, storeEnding } from "./endings.ts";
 import { countFailed } from "./failed-ids.ts";

@@ -54,13 +54,17 @@ import { after, text, utf8, type Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { RECORD_STEPS_MAX, requireParsable } from "../../../contract/budget.ts";
 import { type Tx, WRITE_BYTES_MAX } from "../../../contract/procedure.ts";
-import { type AttemptRecord, historySchema, LOST_BEFORE_ALONE } from "../../kit/attempt-history.ts";
-import { traceparentField } from "../../kit/diagnostics.ts";
-import { decodeKeyPart, prefixEnd } from "../../kit/name.ts";
-import { readJson, record, type StoredRecord } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
-import type { Start } from "../../kit/when.ts";
-import { fieldsOf } from "../../kit/fields.ts";
+import {
+  type AttemptRecord,
+  historySchema,
+  LOST_BEFORE_ALONE,
+} from "../../kit/worker/attempt-history.ts";
+import { traceparentField } from "../../kit/object/diagnostics.ts";
+import { decodeKeyPart, prefixEnd } from "../../kit/values/name.ts";
+import { readJson, record, type StoredRecord } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
+import type { Start } from "../../kit/values/when.ts";
+import { fieldsOf } from "../../kit/records/fields.ts";
 import type { RetryOptions } from "../../../contract/retry-options.ts";
 import { type DefinedPolicy, policySchema, retrySchema } from "./policy.ts";
 

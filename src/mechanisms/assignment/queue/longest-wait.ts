@@ -8,10 +8,10 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue, RangeRequest } from "../../../contract/requests.ts";
-import { formatDuration, joinFacts } from "../../kit/explanation.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { slowestOf, type Wait, waitOf } from "../../kit/slowness.ts";
+import { formatDuration, joinFacts } from "../../kit/methods/explanation.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { slowestOf, type Wait, waitOf } from "../../kit/methods/slowness.ts";
 import {
   afterInstant,
   dueAtOf,

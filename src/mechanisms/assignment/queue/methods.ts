@@ -1,8 +1,8 @@
 /** The methods of the queue in the protocol and the CLI. */
 import * as z from "zod";
-import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, itemDeletion, read, type Target, write } from "../../kit/method.ts";
+import { pageOf, paging, scanPage } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, itemDeletion, read, type Target, write } from "../../kit/methods/method.ts";
 import { durationMs, policyFields } from "./add-fields.ts";
 import { CLAIM_COST, claimId, claimInput, claimMethods, claims, settled } from "./claim-methods.ts";
 import { queueDescriptor } from "./descriptor.ts";

@@ -1,5 +1,5 @@
 /** The metrics of a queue or an outbox. */
-import { ageSeconds, type Metric, PAUSED, WORKERS } from "../../kit/metric.ts";
+import { ageSeconds, type Metric, PAUSED, WORKERS } from "../../kit/methods/metric.ts";
 import type { QueueExplanation } from "./explain.ts";
 
 export const JOB_METRICS: readonly Metric<QueueExplanation>[] = [

@@ -1,8 +1,8 @@
 /** Finds out whether a full store has stopped the workers of a queue, an outbox or a saga. */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { describeNoRoom, findNoRoom, SUSPECT_MS } from "../../kit/full-store.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import { describeNoRoom, findNoRoom, SUSPECT_MS } from "../../kit/methods/full-store.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { workerOf } from "./layout.ts";
 
 /**

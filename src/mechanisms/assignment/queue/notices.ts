@@ -8,8 +8,8 @@
  * - I3 A notice never copies a job's payload, so a failure or a retry needs little room in a full store.
  *   If the job is gone or edited by the time a worker takes the notice, the logger gets the failure.
  */
-import { readJson } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { readJson } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 import type { ClaimedJob } from "./claiming.ts";
 import type { Jobs } from "./jobs.ts";
 import {

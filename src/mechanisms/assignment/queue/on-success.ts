@@ -2,11 +2,11 @@
 import { utf8 } from "../../../base/bytes.ts";
 import { idle, sleep } from "../../../base/ports/clock.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
-import { type Name, nameText } from "../../kit/name.ts";
-import { relatedObject, type PrimitiveObject, waitForStaged } from "../../kit/object.ts";
-import { errorText } from "../../kit/error-text.ts";
-import { unstorableResult } from "../../kit/outcome.ts";
-import { isTransient } from "../../kit/transient.ts";
+import { type Name, nameText } from "../../kit/values/name.ts";
+import { relatedObject, type PrimitiveObject, waitForStaged } from "../../kit/object/object.ts";
+import { errorText } from "../../kit/values/error-text.ts";
+import { unstorableResult } from "../../kit/worker/outcome.ts";
+import { isTransient } from "../../kit/object/transient.ts";
 import { definitionOf, QUEUE, type QueueDefinition } from "./definition.ts";
 import { JOB_OPTIONS, type JobOptions, prepareJob } from "./producer.ts";
 import { type Change, CHANGES_MAX } from "./reports.ts";

@@ -1,8 +1,8 @@
 /** The calls that change the stored policy of a queue, an outbox or a saga. */
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import type { Accepted } from "../../kit/results.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import type { Accepted } from "../../kit/object/results.ts";
 import {
   LIMIT_OPTIONS,
   type QueueOptions,

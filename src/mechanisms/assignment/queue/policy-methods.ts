@@ -1,7 +1,7 @@
 /** The stored policy of a queue, an outbox or a saga in the protocol and the CLI. */
 import * as z from "zod";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, type Target, write } from "../../kit/method.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, type Target, write } from "../../kit/methods/method.ts";
 import { durationMs, policyFields, rate } from "./add-fields.ts";
 import type { PolicyMethods } from "./policy-calls.ts";
 import { CLAIM_MS_MIN } from "./policy.ts";

@@ -1,8 +1,8 @@
 /** The policy of a queue, an outbox or a saga: as it is stored, and as it applies. */
 import type { RetryOptions } from "../../../contract/retry-options.ts";
-import { WORKER_CLAIM_MS } from "../../kit/claim.ts";
-import { parseRate, type Rate } from "../../kit/rate.ts";
-import * as is from "../../kit/schema.ts";
+import { WORKER_CLAIM_MS } from "../../kit/holds/claim.ts";
+import { parseRate, type Rate } from "../../kit/values/rate.ts";
+import * as is from "../../kit/records/schema.ts";
 import type { QueueOptions } from "./definition.ts";
 
 export const FUNCTIONS = ["key", "tenant", "weight"] as const;

@@ -5,7 +5,7 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/records/batch.ts";
 import { type FlowSize, flowSizeSchema } from "./backlog.ts";
 import {
   callerStepFields,
@@ -77,10 +77,10 @@ import {
   type Tries,
   triesOf,
 } from "./layout.ts";
-import * as is from "../../kit/schema.ts";
-import { readJson } from "../../kit/record.ts";
-import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
-import { prefixEnd } from "../../kit/name.ts";
+import * as is from "../../kit/records/schema.ts";
+import { readJson } from "../../kit/records/record.ts";
+import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/records/procedure.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
 import { deleteNotice, keepNotice } from "./notices.ts";
 import { ACTIONS, etagOf, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";

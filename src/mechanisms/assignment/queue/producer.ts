@@ -19,12 +19,12 @@ import {
   type RetryOptions,
 } from "../../../contract/retry-options.ts";
 import { type DeferredCall, type JoinOptions, scopeOf } from "../../../contract/sql.ts";
-import { exceedsLimit } from "../../kit/batch.ts";
-import { currentTraceparent } from "../../kit/diagnostics.ts";
-import { keyPart, type Name } from "../../kit/name.ts";
-import { relatedObject, type PrimitiveObject } from "../../kit/object.ts";
-import { validateWithSchema } from "../../kit/standard-schema.ts";
-import { parseWhen, type When } from "../../kit/when.ts";
+import { exceedsLimit } from "../../kit/records/batch.ts";
+import { currentTraceparent } from "../../kit/object/diagnostics.ts";
+import { keyPart, type Name } from "../../kit/values/name.ts";
+import { relatedObject, type PrimitiveObject } from "../../kit/object/object.ts";
+import { validateWithSchema } from "../../kit/values/standard-schema.ts";
+import { parseWhen, type When } from "../../kit/values/when.ts";
 import { sizesOf } from "./backlog.ts";
 import { definitionOf, QUEUE, type QueueDefinition, type QueueOptions } from "./definition.ts";
 import { policyOf, RETRY } from "./policy.ts";

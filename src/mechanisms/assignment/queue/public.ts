@@ -1,6 +1,6 @@
 /** The public types of `q.queue`. */
-export type { BulkOptions } from "../../kit/bulk.ts";
-export type { CheckedBatchHandler } from "../../kit/batch-results.ts";
+export type { BulkOptions } from "../../kit/object/bulk.ts";
+export type { CheckedBatchHandler } from "../../kit/worker/batch-results.ts";
 export type { BatchHandler, BatchOptions, BatchResults } from "./batches.ts";
 export type {
   ClaimOptions,

@@ -17,26 +17,31 @@ import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import type { CheckedBatchHandler } from "../../kit/batch-results.ts";
-import { pollChanges, waitForKey, type WaitOptions } from "../../kit/follow.ts";
-import { changed, type IfMatchOptions, splitIfMatch } from "../../kit/if-match.ts";
-import { withRefusals, type TxOptions } from "../../kit/sql-transaction.ts";
-import type { Name } from "../../kit/name.ts";
+import type { CheckedBatchHandler } from "../../kit/worker/batch-results.ts";
+import { pollChanges, waitForKey, type WaitOptions } from "../../kit/object/follow.ts";
+import { changed, type IfMatchOptions, splitIfMatch } from "../../kit/records/if-match.ts";
+import { withRefusals, type TxOptions } from "../../kit/object/sql-transaction.ts";
+import type { Name } from "../../kit/values/name.ts";
 import {
   objectOf,
   type Kind,
   type PrimitiveObject,
   type Refused,
   waitForStaged,
-} from "../../kit/object.ts";
+} from "../../kit/object/object.ts";
 import type { JoinedTransaction } from "../../../contract/sql.ts";
-import { inCallOrder } from "../../kit/call-order.ts";
-import { type BulkOptions, changeAll } from "../../kit/bulk.ts";
-import { traceSend } from "../../kit/diagnostics.ts";
-import { errorText } from "../../kit/error-text.ts";
-import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
-import { type Accepted, type Deleted, notFound, stillOpen } from "../../kit/results.ts";
-import { watchExplanation } from "../../kit/watch-explanation.ts";
+import { inCallOrder } from "../../kit/object/call-order.ts";
+import { type BulkOptions, changeAll } from "../../kit/object/bulk.ts";
+import { traceSend } from "../../kit/object/diagnostics.ts";
+import { errorText } from "../../kit/values/error-text.ts";
+import {
+  type Listed,
+  listItems,
+  type ListOptions,
+  requireListOptions,
+} from "../../kit/object/list.ts";
+import { type Accepted, type Deleted, notFound, stillOpen } from "../../kit/object/results.ts";
+import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
 import { addMany } from "./add-many.ts";
 import {
   addedOf,
@@ -91,17 +96,17 @@ import {
 } from "./job-info.ts";
 import type { Handler, JobTask, RunningJob } from "./running-job.ts";
 import { splitTenant, type TenantOptions } from "./tenant-views.ts";
-import type { Selection } from "../../kit/pages.ts";
+import type { Selection } from "../../kit/object/pages.ts";
 import { utf8 } from "../../../base/bytes.ts";
 import { QueueSource } from "./worker.ts";
-import type { WorkerEvents } from "../../kit/work-source.ts";
-import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
-import { dateOf } from "../../kit/date-of.ts";
+import type { WorkerEvents } from "../../kit/worker/work-source.ts";
+import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker/worker.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
-import { readResult, withSchemas } from "../../kit/typed-values.ts";
+import { readResult, withSchemas } from "../../kit/values/typed-values.ts";
 import type { Define, PolicyMethods } from "./policy-calls.ts";
-import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
-import { type PeriodStats, readStats, type StatsOptions } from "../../kit/stats.ts";
+import { warnOfOtherPolicy } from "../../kit/records/stored-policy.ts";
+import { type PeriodStats, readStats, type StatsOptions } from "../../kit/records/stats.ts";
 import { type EndedJob, readLastEnded } from "./history.ts";
 
 /**

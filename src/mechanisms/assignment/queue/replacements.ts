@@ -9,7 +9,7 @@
  *
  * Cost: none until the worker meets a job with an id. Then one read before each turn that claims.
  */
-import { type PrimitiveObject, waitForStaged } from "../../kit/object.ts";
+import { type PrimitiveObject, waitForStaged } from "../../kit/object/object.ts";
 import type { TurnResult } from "./turn.ts";
 
 const WAIT_MS_MAX = 2_000;

@@ -15,8 +15,8 @@ import {
   withAttempt,
   REFUSED_MS,
   REFUSED_RETRY_MS,
-} from "../../kit/attempt-history.ts";
-import * as is from "../../kit/schema.ts";
+} from "../../kit/worker/attempt-history.ts";
+import * as is from "../../kit/records/schema.ts";
 import { refundRates } from "./key-slots.ts";
 import {
   addFields,

@@ -2,14 +2,14 @@
 import { fail } from "../../../base/errors.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { WRITE_BYTES_MAX } from "../../../contract/procedure.ts";
-import { dateOf, optionalDate } from "../../kit/date-of.ts";
-import { errorText } from "../../kit/error-text.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { unstorableResult } from "../../kit/outcome.ts";
-import { type FencingToken, fencingToken } from "../../kit/token.ts";
-import type { Prepared, Task } from "../../kit/work-source.ts";
-import type { StandardSchema } from "../../kit/standard-schema.ts";
-import { readResult, storedResult } from "../../kit/typed-values.ts";
+import { dateOf, optionalDate } from "../../kit/values/date-of.ts";
+import { errorText } from "../../kit/values/error-text.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { unstorableResult } from "../../kit/worker/outcome.ts";
+import { type FencingToken, fencingToken } from "../../kit/holds/token.ts";
+import type { Prepared, Task } from "../../kit/worker/work-source.ts";
+import type { StandardSchema } from "../../kit/values/standard-schema.ts";
+import { readResult, storedResult } from "../../kit/values/typed-values.ts";
 import { definitionOf } from "./definition.ts";
 import { type ChildInfo, type ChildQueue, childrenOf } from "./job-info.ts";
 import {

@@ -1,8 +1,8 @@
 /** What the clients of queues and sagas read about tenants. */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { keyPart } from "../../kit/name.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import { keyPart } from "../../kit/values/name.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { keys, partText } from "./layout.ts";
 import type { DefinedPolicy } from "./policy.ts";
 import { partOf } from "./producer.ts";

@@ -8,9 +8,9 @@
  * Cost: a turn reads and writes about 6 keys for each job that it claims or ends.
  */
 import type { KeyValue } from "../../../contract/requests.ts";
-import { outageGraceMs } from "../../kit/attempt-history.ts";
-import { RENEW_SHARE } from "../../kit/claim.ts";
-import * as is from "../../kit/schema.ts";
+import { outageGraceMs } from "../../kit/worker/attempt-history.ts";
+import { RENEW_SHARE } from "../../kit/holds/claim.ts";
+import * as is from "../../kit/records/schema.ts";
 import { claimForWorker } from "./alone.ts";
 import { shareOfBurst } from "./bursts.ts";
 import { type ClaimedJob, claimedJob, type ClaimResult } from "./claiming.ts";

@@ -1,6 +1,6 @@
 /** Stores the workers of a queue, and ends the claims of one that has stopped reporting. */
-import { OUTAGE_MS, outageGraceMs } from "../../kit/attempt-history.ts";
-import * as is from "../../kit/schema.ts";
+import { OUTAGE_MS, outageGraceMs } from "../../kit/worker/attempt-history.ts";
+import * as is from "../../kit/records/schema.ts";
 import { keys, ranges, triesOf, workerId, workerOf, type WorkerRecord } from "./layout.ts";
 import { applyHandedOver } from "./hand-over.ts";
 import type { ExpireArgs, Jobs } from "./jobs.ts";

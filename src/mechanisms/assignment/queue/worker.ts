@@ -1,8 +1,8 @@
 /** A queue or outbox as the source of the kit's worker loop. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { validateWithSchema } from "../../kit/standard-schema.ts";
-import type * as kit from "../../kit/work-source.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { validateWithSchema } from "../../kit/values/standard-schema.ts";
+import type * as kit from "../../kit/worker/work-source.ts";
 import type { QueueDefinition } from "./definition.ts";
 import { JobSource } from "./job-source.ts";
 import { queueHeartbeats, queueTurns } from "./procedures.ts";

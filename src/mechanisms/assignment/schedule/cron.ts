@@ -3,7 +3,7 @@
  * schedule. Processes that fire the backend's deadlines load it at startup.
  */
 import { Cron, CronPattern } from "croner";
-import { dateOf } from "../../kit/date-of.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
 import type { NextTime } from "./times.ts";
 
 /**

@@ -12,10 +12,10 @@ import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import { lockProcedure } from "../../kit/procedure.ts";
-import * as is from "../../kit/schema.ts";
-import { Definitions, DEFINITIONS_MAX } from "../../kit/stored-policy.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import { lockProcedure } from "../../kit/records/procedure.ts";
+import * as is from "../../kit/records/schema.ts";
+import { Definitions, DEFINITIONS_MAX } from "../../kit/records/stored-policy.ts";
 import { requireRoom } from "../queue/layout.ts";
 import { idOfPlan, type Plan, planSchema, type ScheduleState } from "./state.ts";
 import {

@@ -1,7 +1,7 @@
 /** Describes the schedule for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { schedule, SCHEDULE } from "./schedule.ts";
-import { PAUSED } from "../../kit/metric.ts";
+import { PAUSED } from "../../kit/methods/metric.ts";
 
 export const scheduleDescriptor: Descriptor = {
   ...SCHEDULE,

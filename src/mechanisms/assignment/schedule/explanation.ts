@@ -1,14 +1,14 @@
 /** Explains a schedule: its times, its runs, and what needs a person. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { dateOf } from "../../kit/date-of.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
 import {
   type Explanation,
   explanationOf,
   formatDuration,
   joinFacts,
-} from "../../kit/explanation.ts";
-import { findNoRoom } from "../../kit/full-store.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+} from "../../kit/methods/explanation.ts";
+import { findNoRoom } from "../../kit/methods/full-store.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { policyOf, type SchedulePolicy } from "./plan.ts";
 import type { ScheduleReply } from "./procedures.ts";
 import type { ScheduleState } from "./state.ts";

@@ -12,7 +12,7 @@
 import { assert } from "../../../base/assert.ts";
 import { utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { unwrapStep } from "../../kit/batch.ts";
+import { unwrapStep } from "../../kit/records/batch.ts";
 import { jobsOf, queueSteps } from "../queue/procedures.ts";
 import { cronTimes } from "./cron.ts";
 import {
@@ -28,8 +28,8 @@ import {
 } from "./procedures.ts";
 import { type Added, type Plan, scheduleState, type ScheduleState, type Target } from "./state.ts";
 import { decide, jobId, markStarted, owedTimes, type OwedTimes } from "./times.ts";
-import * as is from "../../kit/schema.ts";
-import { PAGE_BYTES, procedure } from "../../kit/procedure.ts";
+import * as is from "../../kit/records/schema.ts";
+import { PAGE_BYTES, procedure } from "../../kit/records/procedure.ts";
 
 /** The maximum number of jobs added per transaction, which may read and write only 96 keys. */
 const PAGE = 6;

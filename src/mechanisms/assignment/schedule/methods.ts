@@ -1,9 +1,9 @@
 /** The methods of the schedule in the protocol and the CLI. Without the SDK, it adds jobs. */
 import * as z from "zod";
 import { fail } from "../../../base/errors.ts";
-import type { Listed } from "../../kit/list.ts";
-import { numberPaging, page, pageOf } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
+import type { Listed } from "../../kit/object/list.ts";
+import { numberPaging, page, pageOf } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
 import {
   type Api,
   deletion,
@@ -12,8 +12,8 @@ import {
   stream,
   type Target,
   write,
-} from "../../kit/method.ts";
-import type { Accepted } from "../../kit/results.ts";
+} from "../../kit/methods/method.ts";
+import type { Accepted } from "../../kit/object/results.ts";
 import { END_STATES } from "../queue/history.ts";
 import { scheduleDescriptor } from "./descriptor.ts";
 import type { ScheduleExplanation } from "./explanation.ts";

@@ -1,14 +1,14 @@
 /** The options of a schedule and their validation. */
 import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { warn } from "../../kit/warn.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { warn } from "../../kit/object/warn.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 import {
   parseRetry,
   requireHandlerTimeout,
   type RetryOptions,
 } from "../../../contract/retry-options.ts";
-import { parseWhen, type When } from "../../kit/when.ts";
+import { parseWhen, type When } from "../../kit/values/when.ts";
 import { type Plan, RETRY } from "./state.ts";
 import { type FormerTimes, latestTime, loadPlannedTimes, oneShotTime } from "./times.ts";
 

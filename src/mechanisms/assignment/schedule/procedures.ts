@@ -15,9 +15,9 @@
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { ProcedureName, Tx } from "../../../contract/procedure.ts";
-import { batchProcedure, type BatchProcedure, unwrapStep } from "../../kit/batch.ts";
-import { prefixOf } from "../../kit/name.ts";
-import { tokenBase } from "../../kit/token.ts";
+import { batchProcedure, type BatchProcedure, unwrapStep } from "../../kit/records/batch.ts";
+import { prefixOf } from "../../kit/values/name.ts";
+import { tokenBase } from "../../kit/holds/token.ts";
 import { QUEUE } from "../queue/definition.ts";
 import { hasWorkers, jobRecord, keys, ranges } from "../queue/layout.ts";
 import { type JobPart, missingParts } from "../queue/policy.ts";
@@ -28,7 +28,7 @@ import {
   hasLostTooMany,
   LOST_ERROR,
   withAttempt,
-} from "../../kit/attempt-history.ts";
+} from "../../kit/worker/attempt-history.ts";
 import { define, type Define, defineFields, type Later, readHolders } from "./define.ts";
 import { dropRuns, keepRun } from "./history.ts";
 import {
@@ -54,7 +54,7 @@ import {
   endTimes,
   type FormerTimes,
 } from "./times.ts";
-import * as is from "../../kit/schema.ts";
+import * as is from "../../kit/records/schema.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 
 export type ScheduleStep = { readonly key: string } & (

@@ -11,22 +11,22 @@ import { utf8 } from "../../../base/bytes.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { watchKey } from "../../kit/follow.ts";
-import type { Name } from "../../kit/name.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { watchKey } from "../../kit/object/follow.ts";
+import type { Name } from "../../kit/values/name.ts";
 import {
   objectOf,
   relatedObject,
   type Kind,
   type PrimitiveObject,
   type Refused,
-} from "../../kit/object.ts";
+} from "../../kit/object/object.ts";
 import { prepareJob } from "../queue/producer.ts";
 import { definitionOf, QUEUE, type QueueDefinition } from "../queue/definition.ts";
-import { type Accepted, type Deleted, deleteResult, notFound } from "../../kit/results.ts";
-import { instantMs } from "../../kit/when.ts";
-import type { WorkerEvents } from "../../kit/work-source.ts";
-import { startWorker, type Work, type WorkOptions } from "../../kit/worker.ts";
+import { type Accepted, type Deleted, deleteResult, notFound } from "../../kit/object/results.ts";
+import { instantMs } from "../../kit/values/when.ts";
+import type { WorkerEvents } from "../../kit/worker/work-source.ts";
+import { startWorker, type Work, type WorkOptions } from "../../kit/worker/worker.ts";
 import { Declaration } from "./declaration.ts";
 import { explainSchedule, type ScheduleExplanation } from "./explanation.ts";
 import { type EndedRun, readLastRuns } from "./history.ts";

@@ -1,13 +1,13 @@
 /** The stored record of a schedule. */
-import { historySchema } from "../../kit/attempt-history.ts";
-import { record, type RecordOf } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { historySchema } from "../../kit/worker/attempt-history.ts";
+import { record, type RecordOf } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 import {
   appearedFields,
   type Appeared,
   definitionId,
   DEFINITIONS_MAX,
-} from "../../kit/stored-policy.ts";
+} from "../../kit/records/stored-policy.ts";
 import { newJobSchema } from "../queue/layout.ts";
 
 /** The defaults of the option `retry`. */

@@ -1,6 +1,6 @@
 /** The public view of a schedule's runs. `watch` yields it, and `explain` includes it. */
-import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
-import { dateOf } from "../../kit/date-of.ts";
+import { type AttemptInfo, attemptInfoOf } from "../../kit/worker/attempt-history.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
 import type { ScheduleState } from "./state.ts";
 import { jobId } from "./times.ts";
 

@@ -5,7 +5,7 @@
  * search handles any number of missed times in about 20 lookups.
  */
 import { must } from "../../../base/assert.ts";
-import { dateOf } from "../../kit/date-of.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
 import {
   type Busy,
   FORMER_MAX,

@@ -11,17 +11,17 @@ import {
   OUTAGE_MS,
   outageGraceMs,
   processName,
-} from "../../kit/attempt-history.ts";
-import { WORKER_CLAIM_MS } from "../../kit/claim.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { errorText } from "../../kit/error-text.ts";
+} from "../../kit/worker/attempt-history.ts";
+import { WORKER_CLAIM_MS } from "../../kit/holds/claim.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { errorText } from "../../kit/values/error-text.ts";
 import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { follow } from "../../kit/follow.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { type FencingToken, fencingToken } from "../../kit/token.ts";
-import { isTransient } from "../../kit/transient.ts";
-import type * as kit from "../../kit/work-source.ts";
+import { follow } from "../../kit/object/follow.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { type FencingToken, fencingToken } from "../../kit/holds/token.ts";
+import { isTransient } from "../../kit/object/transient.ts";
+import type * as kit from "../../kit/worker/work-source.ts";
 import { Declaration } from "./declaration.ts";
 import type { ScheduleOptions } from "./plan.ts";
 import { POLL_MS_MAX, type ScheduleReply, type ScheduleStep, scheduleSteps } from "./procedures.ts";

@@ -5,8 +5,8 @@
 import { retry } from "../../../base/ports/backoff.ts";
 import { idle } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { isTemporaryForMember } from "../../kit/retry-waiting.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { isTemporaryForMember } from "../../kit/object/retry-waiting.ts";
 import { serve } from "./procedures.ts";
 
 interface Ready {

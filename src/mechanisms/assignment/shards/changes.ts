@@ -2,8 +2,8 @@
  * What an operator can do to a shard map, as pure functions. A change only rewrites the map. The
  * members then move the shards, so it does not matter if the process that asked for it dies.
  */
-import type { Refused } from "../../kit/object.ts";
-import { notFound } from "../../kit/results.ts";
+import type { Refused } from "../../kit/object/object.ts";
+import { notFound } from "../../kit/object/results.ts";
 import type { Member } from "../group/members.ts";
 import {
   addressOf,

@@ -1,7 +1,7 @@
 /** Defines the name and the first ranges of a shard map as a plain value, without a connection. */
 import { fail } from "../../../base/errors.ts";
 import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
-import { type Name, nameText } from "../../kit/name.ts";
+import { type Name, nameText } from "../../kit/values/name.ts";
 import { type ShardsLayout, SHARDS_MAX } from "./map.ts";
 import { BOUNDARY_FORMS, comparePositions, evenBoundaries, isBoundary } from "./ranges.ts";
 

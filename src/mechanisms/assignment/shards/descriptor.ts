@@ -1,6 +1,6 @@
 /** Describes shards for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
-import type { Metric } from "../../kit/metric.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
+import type { Metric } from "../../kit/methods/metric.ts";
 import type { ShardsExplanation } from "./explanation.ts";
 import { SHARDS } from "./map.ts";
 import { shards } from "./shards.ts";

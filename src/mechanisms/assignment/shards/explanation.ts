@@ -5,9 +5,9 @@ import {
   explanationOf,
   formatDuration,
   type Party,
-} from "../../kit/explanation.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { SLOW_MS } from "../../kit/slowness.ts";
+} from "../../kit/methods/explanation.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { SLOW_MS } from "../../kit/methods/slowness.ts";
 import type { Hold, Member } from "../group/members.ts";
 import { isFailing } from "../group/step.ts";
 import { addressOf } from "./map.ts";

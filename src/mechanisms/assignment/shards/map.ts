@@ -10,9 +10,9 @@
  * Source: Adya et al., Slicer (OSDI 2016); Chang et al., Bigtable (OSDI 2006) §5.2.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import type { Kind } from "../../kit/object.ts";
-import { record, type RecordOf } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import type { Kind } from "../../kit/object/object.ts";
+import { record, type RecordOf } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 import type { Member } from "../group/members.ts";
 import { byStart, gapsIn, isBoundary, type ShardedBy, type ShardRange } from "./ranges.ts";
 

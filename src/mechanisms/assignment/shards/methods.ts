@@ -1,10 +1,10 @@
 /** The methods of shards in the protocol and the CLI. */
 import * as z from "zod";
-import { ID_LENGTH_MAX } from "../../kit/arguments.ts";
-import { page, pageOf, paging } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
-import { notFound } from "../../kit/results.ts";
+import { ID_LENGTH_MAX } from "../../kit/values/arguments.ts";
+import { page, pageOf, paging } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, explains, read, stream, type Target, write } from "../../kit/methods/method.ts";
+import { notFound } from "../../kit/object/results.ts";
 import type { ShardsOptions } from "./definition.ts";
 import { shardsDescriptor } from "./descriptor.ts";
 import type { ShardsExplanation } from "./explanation.ts";

@@ -13,10 +13,10 @@ import {
   requireCallback,
   requireKnownOptions,
 } from "../../../contract/call-options.ts";
-import { requireId } from "../../kit/arguments.ts";
-import type { PrimitiveObject, Refused } from "../../kit/object.ts";
-import type { FencingToken } from "../../kit/token.ts";
-import type { Work } from "../../kit/worker.ts";
+import { requireId } from "../../kit/values/arguments.ts";
+import type { PrimitiveObject, Refused } from "../../kit/object/object.ts";
+import type { FencingToken } from "../../kit/holds/token.ts";
+import type { Work } from "../../kit/worker/worker.ts";
 import { MEMBER_OPTIONS, type GroupMemberOptions, startMember } from "../group/member.ts";
 import type { Ownership, UnitSource } from "../group/unit-source.ts";
 import { Announcer } from "./announcer.ts";

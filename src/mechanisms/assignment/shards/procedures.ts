@@ -9,10 +9,10 @@
  */
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
-import type { Refused } from "../../kit/object.ts";
-import { byPrefix, lockProcedure, procedure } from "../../kit/procedure.ts";
-import { type Accepted, type Deleted, notFound } from "../../kit/results.ts";
-import * as is from "../../kit/schema.ts";
+import type { Refused } from "../../kit/object/object.ts";
+import { byPrefix, lockProcedure, procedure } from "../../kit/records/procedure.ts";
+import { type Accepted, type Deleted, notFound } from "../../kit/object/results.ts";
+import * as is from "../../kit/records/schema.ts";
 import {
   type Hold,
   type Member,

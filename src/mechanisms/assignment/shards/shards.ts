@@ -6,24 +6,24 @@ import { utf8 } from "../../../base/bytes.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { requireId } from "../../kit/arguments.ts";
-import { isDefinition } from "../../kit/definition.ts";
-import { keepingAlive } from "../../kit/follow.ts";
+import { requireId } from "../../kit/values/arguments.ts";
+import { isDefinition } from "../../kit/object/definition.ts";
+import { keepingAlive } from "../../kit/object/follow.ts";
 import {
   decodeCursor,
   encodeCursor,
   type Listed,
   type ListOptions,
   requireListOptions,
-} from "../../kit/list.ts";
-import type { Name } from "../../kit/name.ts";
+} from "../../kit/object/list.ts";
+import type { Name } from "../../kit/values/name.ts";
 import {
   attachObjectName,
   objectOf,
   type PrimitiveObject,
   type Refused,
-} from "../../kit/object.ts";
-import type { Accepted, Deleted } from "../../kit/results.ts";
+} from "../../kit/object/object.ts";
+import type { Accepted, Deleted } from "../../kit/object/results.ts";
 import type { Change } from "./changes.ts";
 import { defineShards, type ShardsDefinition, type ShardsOptions } from "./definition.ts";
 import { explainShards, type ShardsExplanation } from "./explanation.ts";

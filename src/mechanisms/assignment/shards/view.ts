@@ -1,11 +1,11 @@
 /** Joins the map and the members' records into a view: each shard with its state and its owner. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { followRange } from "../../kit/follow.ts";
-import { latestOf } from "../../kit/latest.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { readPages } from "../../kit/pages.ts";
-import { withoutUndefined } from "../../kit/results.ts";
+import { followRange } from "../../kit/object/follow.ts";
+import { latestOf } from "../../kit/object/latest.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { readPages } from "../../kit/object/pages.ts";
+import { withoutUndefined } from "../../kit/object/results.ts";
 import { type Roster, rosterOf } from "../group/members.ts";
 import { addressOf, mapKey, mapRecord, type ShardMap, shardsOf } from "./map.ts";
 import { destinationsOf } from "./planner.ts";

@@ -12,8 +12,8 @@ import { formatValue, requireCallOptions } from "../../../contract/call-options.
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue, TxnOperation } from "../../../contract/requests.ts";
 import { isByteArray } from "../../../structures/arguments.ts";
-import { followRange } from "../../kit/follow.ts";
-import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
+import { followRange } from "../../kit/object/follow.ts";
+import { type PrimitiveObject, withObjectName } from "../../kit/object/object.ts";
 import { requireSize } from "./blobs.ts";
 import { ANNOUNCEMENTS } from "./layout.ts";
 import { commit, keyOf } from "./requests.ts";

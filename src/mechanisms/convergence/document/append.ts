@@ -14,8 +14,8 @@ import { formatValue, requireCallOptions } from "../../../contract/call-options.
 import { epochOf, latestSkip } from "../../../contract/epoch.ts";
 import { TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import { isByteArray } from "../../../structures/arguments.ts";
-import type { BatchDelivery } from "../../kit/batch-delivery.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import type { BatchDelivery } from "../../kit/object/batch-delivery.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { requireSize, withBlob } from "./blobs.ts";
 import type { Appended, AppendOptions } from "./handle.ts";
 import * as layout from "./layout.ts";

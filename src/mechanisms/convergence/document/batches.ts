@@ -4,9 +4,9 @@
  * Invariant: an idle document takes no memory.
  */
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { Batcher, type Call } from "../../kit/batcher.ts";
-import type { BatchDelivery } from "../../kit/batch-delivery.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import { Batcher, type Call } from "../../kit/object/batcher.ts";
+import type { BatchDelivery } from "../../kit/object/batch-delivery.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 
 export interface Sender<Item, Result> {
   /** Returns a function that says, for one item after another, whether it joins the batch. */

@@ -1,7 +1,7 @@
 /** Describes the document for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
-import type { Metric } from "../../kit/metric.ts";
-import { objectOf } from "../../kit/object.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
+import type { Metric } from "../../kit/methods/metric.ts";
+import { objectOf } from "../../kit/object/object.ts";
 import { document } from "./document.ts";
 import type { DocumentExplanation } from "./handle.ts";
 import { DOCUMENT, HEAD } from "./layout.ts";

@@ -1,9 +1,9 @@
 /** The public types of a document. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import type { Explanation } from "../../kit/explanation.ts";
-import type { Listed, ListOptions } from "../../kit/list.ts";
-import type { Refused } from "../../kit/object.ts";
-import type { Accepted, Deleted } from "../../kit/results.ts";
+import type { Explanation } from "../../kit/methods/explanation.ts";
+import type { Listed, ListOptions } from "../../kit/object/list.ts";
+import type { Refused } from "../../kit/object/object.ts";
+import type { Accepted, Deleted } from "../../kit/object/results.ts";
 
 /** A point in the life of a document. */
 export interface DocumentPosition {

@@ -15,9 +15,9 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import type { Kind } from "../../kit/object.ts";
-import { record, type RecordOf, type StoredRecord } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import type { Kind } from "../../kit/object/object.ts";
+import { record, type RecordOf, type StoredRecord } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 
 export const DOCUMENT: Kind = {
   name: "document",

@@ -2,8 +2,8 @@
 import * as z from "zod";
 import { fromBase64, toBase64 } from "../../../base/base64.ts";
 import { EMPTY, fromArray, toArray } from "../../../base/bytes.ts";
-import { page, pageOf, paging } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
+import { page, pageOf, paging } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
 import {
   type Api,
   deletion,
@@ -12,9 +12,9 @@ import {
   stream,
   type Target,
   write,
-} from "../../kit/method.ts";
-import { objectOf } from "../../kit/object.ts";
-import { notFound } from "../../kit/results.ts";
+} from "../../kit/methods/method.ts";
+import { objectOf } from "../../kit/object/object.ts";
+import { notFound } from "../../kit/object/results.ts";
 import { documentDescriptor } from "./descriptor.ts";
 import { document } from "./document.ts";
 import type { DocumentExplanation, DocumentHandle } from "./handle.ts";

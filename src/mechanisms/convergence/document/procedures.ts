@@ -14,11 +14,11 @@ import { type Bytes, toArray, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { latestSkip } from "../../../contract/epoch.ts";
 import type { Tx } from "../../../contract/procedure.ts";
-import { type BatchProcedure, batchProcedure } from "../../kit/batch.ts";
-import { byPrefix, deadlineProcedure, procedure } from "../../kit/procedure.ts";
-import { readJson, record } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
-import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
+import { type BatchProcedure, batchProcedure } from "../../kit/records/batch.ts";
+import { byPrefix, deadlineProcedure, procedure } from "../../kit/records/procedure.ts";
+import { readJson, record } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
+import { sweepLater, sweepProcedure } from "../../kit/records/sweep.ts";
 import * as layout from "./layout.ts";
 
 /** How long the record of an idle writer is kept. */

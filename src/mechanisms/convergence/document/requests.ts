@@ -3,8 +3,8 @@ import { fail, type QuorateError } from "../../../base/errors.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Compare, TxnRequest, TxnResponse } from "../../../contract/requests.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import { type PrimitiveObject, withObjectName } from "../../kit/object/object.ts";
 
 export function keyOf(on: PrimitiveObject, part: string): Bytes {
   return on.withNamespace(on.key(part));

@@ -15,10 +15,10 @@ import {
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue, TxnOperation } from "../../../contract/requests.ts";
 import { isByteArray } from "../../../structures/arguments.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { isReadable, type Listed, listItems } from "../../kit/list.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { isReadable, type Listed, listItems } from "../../kit/object/list.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { type Deleted, deleteResult, notFound } from "../../kit/object/results.ts";
 import { deletePages, readBlob, requireSize, withBlob } from "./blobs.ts";
 import type * as api from "./handle.ts";
 import * as layout from "./layout.ts";

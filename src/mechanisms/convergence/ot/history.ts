@@ -10,7 +10,7 @@ import { fromArray, text as textOf, toArray, utf8 } from "../../../base/bytes.ts
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import { type OtEntry, sizeOf } from "../../../structures/convergence/ot/client.ts";
 import { apply, isOperation, isText } from "../../../structures/convergence/ot/text.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 import type { DocumentSnapshot, LoadedDocument } from "../document/handle.ts";
 
 /** The limit of a text, and of the entries that are kept. */

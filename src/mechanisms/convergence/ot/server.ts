@@ -19,14 +19,14 @@ import { invalid, requireInteger } from "../../../structures/arguments.ts";
 import type * as ot from "../../../structures/convergence/ot/client.ts";
 import { sizeOf } from "../../../structures/convergence/ot/client.ts";
 import { apply, isText, transform } from "../../../structures/convergence/ot/text.ts";
-import { warn } from "../../kit/warn.ts";
-import type { Name } from "../../kit/name.ts";
+import { warn } from "../../kit/object/warn.ts";
+import type { Name } from "../../kit/values/name.ts";
 import {
   finishBeforeClose,
   objectOf,
   type PrimitiveObject,
   type Refused,
-} from "../../kit/object.ts";
+} from "../../kit/object/object.ts";
 import { epochOf } from "../../../contract/epoch.ts";
 import { document } from "../document/document.ts";
 import type { DocumentHandle, LoadedDocument } from "../document/handle.ts";

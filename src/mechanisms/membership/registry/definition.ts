@@ -1,8 +1,8 @@
 /** Defines the name of a registry and the schema of its metadata, without a connection. */
 import { invalidValue, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
-import { type Name, nameText } from "../../kit/name.ts";
-import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { type Name, nameText } from "../../kit/values/name.ts";
+import type { StandardSchema } from "../../kit/values/standard-schema.ts";
 
 /** `In` is the type of the metadata that a member gives. `Out` is the type in a view. */
 export interface RegistryOptions<In = unknown, Out = In> {

@@ -1,6 +1,6 @@
 /** Describes the registry for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
-import type { Metric } from "../../kit/metric.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
+import type { Metric } from "../../kit/methods/metric.ts";
 import { registry } from "./registry.ts";
 import { REGISTRY } from "./stored-registry.ts";
 import type { RegistryExplanation } from "./views.ts";

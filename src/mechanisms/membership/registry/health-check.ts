@@ -1,7 +1,7 @@
 /** Runs a member's health check. A check that throws or hangs counts as failed. */
 import { idle, sleep } from "../../../base/ports/clock.ts";
-import { errorText } from "../../kit/error-text.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import { errorText } from "../../kit/values/error-text.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 
 /** Fails by throwing, by returning false, or by running until `signal` aborts. */
 export type HealthCheck = (call: { readonly signal: AbortSignal }) => unknown;

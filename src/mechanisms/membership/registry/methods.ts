@@ -1,11 +1,11 @@
 /** The methods of the registry in the protocol and the CLI. */
 import * as z from "zod";
-import { YEAR_MS } from "../../kit/arguments.ts";
-import { limitWait } from "../../kit/follow.ts";
-import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
-import { interruptionError } from "../../kit/retry-waiting.ts";
+import { YEAR_MS } from "../../kit/values/arguments.ts";
+import { limitWait } from "../../kit/object/follow.ts";
+import { pageOf, paging, scanPage } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, explains, read, stream, type Target, write } from "../../kit/methods/method.ts";
+import { interruptionError } from "../../kit/object/retry-waiting.ts";
 import { registryDescriptor } from "./descriptor.ts";
 import { MEMBER_STATES, registry, type RegistryHandle } from "./registry.ts";
 import type { RegistryExplanation, View } from "./views.ts";

@@ -15,10 +15,10 @@
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { ID_LENGTH_MAX, YEAR_MS } from "../../kit/arguments.ts";
-import { byPrefix, deadlineProcedure, lockProcedure } from "../../kit/procedure.ts";
-import { record, type RecordOf } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { ID_LENGTH_MAX, YEAR_MS } from "../../kit/values/arguments.ts";
+import { byPrefix, deadlineProcedure, lockProcedure } from "../../kit/records/procedure.ts";
+import { record, type RecordOf } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 
 /** Every process that follows the registry holds the metadata of all members. */
 const META_BYTES_MAX = 4_096;

@@ -3,10 +3,10 @@ import { type Bytes, text } from "../../../base/bytes.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { type Kind, PrimitiveObject } from "../../kit/object.ts";
-import { validateWithSchema } from "../../kit/standard-schema.ts";
-import { tryValidate } from "../../kit/typed-values.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { type Kind, PrimitiveObject } from "../../kit/object/object.ts";
+import { validateWithSchema } from "../../kit/values/standard-schema.ts";
+import { tryValidate } from "../../kit/values/typed-values.ts";
 import type { RegistryDefinition } from "./definition.ts";
 import { memberRecord, MEMBERS, requireSmall } from "./procedures.ts";
 

@@ -10,11 +10,11 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { retry } from "../../../base/ports/backoff.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { warn } from "../../kit/warn.ts";
-import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
-import { followRange } from "../../kit/follow.ts";
-import { readPages } from "../../kit/pages.ts";
-import { isTransient } from "../../kit/transient.ts";
+import { warn } from "../../kit/object/warn.ts";
+import { type Explanation, explanationOf, joinFacts } from "../../kit/methods/explanation.ts";
+import { followRange } from "../../kit/object/follow.ts";
+import { readPages } from "../../kit/object/pages.ts";
+import { isTransient } from "../../kit/object/transient.ts";
 import { MARK, markRecord, MEMBERS, VIEW } from "./procedures.ts";
 import type { Member, MemberInfo, StoredRegistry, UnreadableMember } from "./stored-registry.ts";
 

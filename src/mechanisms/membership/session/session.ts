@@ -25,10 +25,10 @@ import type { Session } from "../../../contract/layer.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import { type Cancel, type Clock, idle, sleep } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
-import { RENEW_SHARE } from "../../kit/claim.ts";
-import { liveSignal } from "../../kit/live-signal.ts";
-import { keepRenewing, type Renewals } from "../../kit/renewals.ts";
-import { isTransient } from "../../kit/transient.ts";
+import { RENEW_SHARE } from "../../kit/holds/claim.ts";
+import { liveSignal } from "../../kit/holds/live-signal.ts";
+import { keepRenewing, type Renewals } from "../../kit/holds/renewals.ts";
+import { isTransient } from "../../kit/object/transient.ts";
 
 /** The safety margin for clock drift, as a fraction of the TTL. */
 const MARGIN_SHARE = 1 / 10;

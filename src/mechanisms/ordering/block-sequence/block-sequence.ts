@@ -14,12 +14,12 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { asDefinite } from "../../agreement/time-limit.ts";
-import { type Explanation, explanationOf } from "../../kit/explanation.ts";
-import { watchKey } from "../../kit/follow.ts";
-import { lru } from "../../kit/lru.ts";
-import type { Name } from "../../kit/name.ts";
-import { type Kind, objectOf } from "../../kit/object.ts";
-import { type Deleted, deleteResult } from "../../kit/results.ts";
+import { type Explanation, explanationOf } from "../../kit/methods/explanation.ts";
+import { watchKey } from "../../kit/object/follow.ts";
+import { lru } from "../../kit/object/lru.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { type Kind, objectOf } from "../../kit/object/object.ts";
+import { type Deleted, deleteResult } from "../../kit/object/results.ts";
 import { Refill } from "../refill.ts";
 import { BLOCK_SIZE_MAX, reserve, reservedRecord } from "./procedures.ts";
 

@@ -1,6 +1,6 @@
 /** Describes the block sequence for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
-import type { Metric } from "../../kit/metric.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
+import type { Metric } from "../../kit/methods/metric.ts";
 import { BLOCK_SEQUENCE, blockSequence, type BlockSequenceExplanation } from "./block-sequence.ts";
 
 const RESERVED: Metric<BlockSequenceExplanation> = {

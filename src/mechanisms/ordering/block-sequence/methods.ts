@@ -1,6 +1,6 @@
 /** The methods of the block sequence in the protocol and the CLI. */
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, deletion, explains, stream, write } from "../../kit/method.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, deletion, explains, stream, write } from "../../kit/methods/method.ts";
 import { blockSequence, type BlockSequenceExplanation } from "./block-sequence.ts";
 import { blockSequenceDescriptor } from "./descriptor.ts";
 import { BLOCK_SIZE_MAX } from "./procedures.ts";

@@ -1,9 +1,9 @@
 /** The record of a block sequence, and the procedure that reserves a block. */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import { type BatchProcedure, batchProcedure } from "../../kit/batch.ts";
-import { record } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { type BatchProcedure, batchProcedure } from "../../kit/records/batch.ts";
+import { record } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 
 /** At this size, the safe integers last for 9 million blocks. */
 export const BLOCK_SIZE_MAX = 1_000_000_000;

@@ -1,6 +1,6 @@
 /** Describes the gap-free sequence for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
-import type { Metric } from "../../kit/metric.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
+import type { Metric } from "../../kit/methods/metric.ts";
 import { sequence, SEQUENCE, type SequenceExplanation } from "./sequence.ts";
 
 const ENTRIES: Metric<SequenceExplanation> = {

@@ -1,9 +1,9 @@
 /** The methods of the gap-free sequence in the protocol and the CLI. */
 import * as z from "zod";
-import { page, pageOf, paging } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, deletion, explains, read, stream, write } from "../../kit/method.ts";
-import { notFound } from "../../kit/results.ts";
+import { page, pageOf, paging } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, deletion, explains, read, stream, write } from "../../kit/methods/method.ts";
+import { notFound } from "../../kit/object/results.ts";
 import { sequenceDescriptor } from "./descriptor.ts";
 import { sequence, type SequenceExplanation } from "./sequence.ts";
 

@@ -8,11 +8,11 @@
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import { ID_LENGTH_MAX } from "../../kit/arguments.ts";
-import { type BatchProcedure, batchProcedure } from "../../kit/batch.ts";
-import { byPrefix, procedure } from "../../kit/procedure.ts";
-import { record } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { ID_LENGTH_MAX } from "../../kit/values/arguments.ts";
+import { type BatchProcedure, batchProcedure } from "../../kit/records/batch.ts";
+import { byPrefix, procedure } from "../../kit/records/procedure.ts";
+import { record } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 
 const DATA_BYTES_MAX = 16_384;
 /** Trimming deletes two keys for each entry. */

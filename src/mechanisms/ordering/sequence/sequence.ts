@@ -12,22 +12,22 @@ import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-dat
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { requireId } from "../../kit/arguments.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
-import { deleteObject, rangeOfPrefix } from "../../kit/delete-pages.ts";
-import { watchKey } from "../../kit/follow.ts";
+import { requireId } from "../../kit/values/arguments.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { type Explanation, explanationOf, joinFacts } from "../../kit/methods/explanation.ts";
+import { deleteObject, rangeOfPrefix } from "../../kit/object/delete-pages.ts";
+import { watchKey } from "../../kit/object/follow.ts";
 import {
   encodeCursor,
   isReadable,
   type Listed,
   listItems,
   type ListOptions,
-} from "../../kit/list.ts";
-import type { Name } from "../../kit/name.ts";
-import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object.ts";
-import { asIndefinite } from "../../kit/retry-waiting.ts";
-import { type Deleted, deleteResult } from "../../kit/results.ts";
+} from "../../kit/object/list.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object/object.ts";
+import { asIndefinite } from "../../kit/object/retry-waiting.ts";
+import { type Deleted, deleteResult } from "../../kit/object/results.ts";
 import {
   ENTRIES,
   entryPart,

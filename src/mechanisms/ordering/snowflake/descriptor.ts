@@ -1,5 +1,5 @@
 /** Describes leased Snowflake ids for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { leasedSnowflake, SNOWFLAKE } from "./snowflake.ts";
 
 export const snowflakeDescriptor: Descriptor = {

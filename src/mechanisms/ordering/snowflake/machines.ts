@@ -1,11 +1,11 @@
 /** Explains and deletes the leases of machine ids. */
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { type Explanation, explanationOf, type Party } from "../../kit/explanation.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import { type PrimitiveObject, type Refused, withObjectName } from "../../kit/object.ts";
-import { type Deleted, deleteResult } from "../../kit/results.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { type Explanation, explanationOf, type Party } from "../../kit/methods/explanation.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import { type PrimitiveObject, type Refused, withObjectName } from "../../kit/object/object.ts";
+import { type Deleted, deleteResult } from "../../kit/object/results.ts";
 import { survey } from "./procedures.ts";
 
 const HOLDERS_MAX = 100;

@@ -1,8 +1,8 @@
 /** The methods of leased Snowflake ids in the protocol and the CLI. */
 import * as z from "zod";
 import { MACHINE_IDS } from "./id.ts";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, stream, write } from "../../kit/method.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, explains, stream, write } from "../../kit/methods/method.ts";
 import { snowflakeDescriptor } from "./descriptor.ts";
 import type { SnowflakeExplanation } from "./machines.ts";
 import { TTL_MS_MAX } from "./procedures.ts";

@@ -13,10 +13,10 @@ import { fail } from "../../../base/errors.ts";
 import { LIFETIME_MS, MACHINE_IDS } from "./id.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { byPrefix, procedure } from "../../kit/procedure.ts";
-import { record, type RecordOf } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { byPrefix, procedure } from "../../kit/records/procedure.ts";
+import { record, type RecordOf } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 
 export const TTL_MS_MAX = 86_400_000;
 

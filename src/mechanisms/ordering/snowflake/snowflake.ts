@@ -14,13 +14,18 @@ import { classOf } from "../../../contract/json-data.ts";
 import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { processName } from "../../kit/attempt-history.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { lru } from "../../kit/lru.ts";
-import type { Name } from "../../kit/name.ts";
-import { type Kind, objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
-import type { Deleted } from "../../kit/results.ts";
-import { watchExplanation } from "../../kit/watch-explanation.ts";
+import { processName } from "../../kit/worker/attempt-history.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { lru } from "../../kit/object/lru.ts";
+import type { Name } from "../../kit/values/name.ts";
+import {
+  type Kind,
+  objectOf,
+  type PrimitiveObject,
+  type Refused,
+} from "../../kit/object/object.ts";
+import type { Deleted } from "../../kit/object/results.ts";
+import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
 import { Generator } from "./generator.ts";
 import { deleteMachines, explainMachines, type SnowflakeExplanation } from "./machines.ts";
 import { lease, type LeaseArgs, TTL_MS_MAX } from "./procedures.ts";

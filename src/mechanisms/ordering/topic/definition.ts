@@ -15,11 +15,11 @@ import {
   requireHandlerTimeout,
   type RetryOptions,
 } from "../../../contract/retry-options.ts";
-import { isDefinition } from "../../kit/definition.ts";
-import { type Name, nameText, prefixOf } from "../../kit/name.ts";
-import type { Kind } from "../../kit/object.ts";
-import type { StandardSchema } from "../../kit/standard-schema.ts";
-import { requireSlowMs } from "../../kit/slowness.ts";
+import { isDefinition } from "../../kit/object/definition.ts";
+import { type Name, nameText, prefixOf } from "../../kit/values/name.ts";
+import type { Kind } from "../../kit/object/object.ts";
+import type { StandardSchema } from "../../kit/values/standard-schema.ts";
+import { requireSlowMs } from "../../kit/methods/slowness.ts";
 import { PARTITIONS_MAX, type Retention, type TopicRef } from "./layout.ts";
 
 export const TOPIC: Kind & { readonly name: "topic"; readonly keyPrefix: string } = {

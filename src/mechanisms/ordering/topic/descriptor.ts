@@ -1,6 +1,6 @@
 /** Describes the topic for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
-import type { Metric } from "../../kit/metric.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
+import type { Metric } from "../../kit/methods/metric.ts";
 import { GROUP_METRICS } from "./consumer/lag.ts";
 import { groupTables } from "./consumer/tables.ts";
 import { TOPIC } from "./definition.ts";

@@ -1,12 +1,12 @@
 /** Describes a topic for `explain` and `watch`. */
-import { dateOf } from "../../kit/date-of.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
 import {
   type Explanation,
   explanationOf,
   formatDuration,
   joinFacts,
-} from "../../kit/explanation.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+} from "../../kit/methods/explanation.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 import {
   retentionOptionsOf,
   topicRefOf,

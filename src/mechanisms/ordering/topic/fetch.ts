@@ -15,11 +15,11 @@ import { Backoff } from "../../../base/ports/backoff.ts";
 import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions, WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue, RangeRequest } from "../../../contract/requests.ts";
-import type { CallTime } from "../../kit/call-time.ts";
-import { keepingAlive, limitWait, readAndWatch } from "../../kit/follow.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
-import { interruptionError, isTemporary } from "../../kit/retry-waiting.ts";
+import type { CallTime } from "../../kit/object/call-time.ts";
+import { keepingAlive, limitWait, readAndWatch } from "../../kit/object/follow.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import { type PrimitiveObject, withObjectName } from "../../kit/object/object.ts";
+import { interruptionError, isTemporary } from "../../kit/object/retry-waiting.ts";
 import * as layout from "./layout.ts";
 import { decodeSegment, lastTimeOf, type StoredEvent } from "./segment.ts";
 

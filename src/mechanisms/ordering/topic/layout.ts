@@ -17,10 +17,10 @@
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { keyPart } from "../../kit/name.ts";
-import { record, type RecordOf } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
-import { DEFINITIONS_MAX, definitionsSchema } from "../../kit/stored-policy.ts";
+import { keyPart } from "../../kit/values/name.ts";
+import { record, type RecordOf } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
+import { DEFINITIONS_MAX, definitionsSchema } from "../../kit/records/stored-policy.ts";
 
 export const PARTITIONS_MAX = 1_024;
 export const partitionNumber: is.Schema<number> = is.integerBetween(0, PARTITIONS_MAX - 1);

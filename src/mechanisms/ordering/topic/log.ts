@@ -13,8 +13,8 @@
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
-import * as is from "../../kit/schema.ts";
-import { addCounts } from "../../kit/stats.ts";
+import * as is from "../../kit/records/schema.ts";
+import { addCounts } from "../../kit/records/stats.ts";
 import {
   countsBase,
   EMPTY_HEAD,

@@ -1,7 +1,7 @@
 /** The methods of the topic in the protocol and the CLI. */
 import * as z from "zod";
-import { page, PAGE_ITEMS, pageOf, paging } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
+import { page, PAGE_ITEMS, pageOf, paging } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
 import {
   type Api,
   deletion,
@@ -10,8 +10,8 @@ import {
   stream,
   type Target,
   write,
-} from "../../kit/method.ts";
-import { objectOf } from "../../kit/object.ts";
+} from "../../kit/methods/method.ts";
+import { objectOf } from "../../kit/object/object.ts";
 import { groupMethods, groupsSchema } from "./consumer/methods.ts";
 import { TOPIC, type TopicOptions } from "./definition.ts";
 import { topicDescriptor } from "./descriptor.ts";

@@ -1,10 +1,10 @@
 /** Lets a worker create its topic, or wait for one that it cannot create. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { warn } from "../../kit/warn.ts";
-import { waitForKey } from "../../kit/follow.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
+import { warn } from "../../kit/object/warn.ts";
+import { waitForKey } from "../../kit/object/follow.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { warnOfOtherPolicy } from "../../kit/records/stored-policy.ts";
 import { type Settings, settingsKey, type TopicRef } from "./layout.ts";
 import { partitionsOf, warnOfRetention, withDefinition } from "./policy.ts";
 import { create } from "./procedures.ts";

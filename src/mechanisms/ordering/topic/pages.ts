@@ -1,12 +1,17 @@
 /** Reads a bounded part of a topic, for callers that cannot keep a loop open. */
 import type { Bytes } from "../../../base/bytes.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
-import { CallTime } from "../../kit/call-time.ts";
-import type { WaitOptions } from "../../kit/follow.ts";
-import { decodeCursor, encodeCursor, type Listed, type ListOptions } from "../../kit/list.ts";
-import { parseNumbers } from "../../kit/numbers.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { interruptionError } from "../../kit/retry-waiting.ts";
+import { CallTime } from "../../kit/object/call-time.ts";
+import type { WaitOptions } from "../../kit/object/follow.ts";
+import {
+  decodeCursor,
+  encodeCursor,
+  type Listed,
+  type ListOptions,
+} from "../../kit/object/list.ts";
+import { parseNumbers } from "../../kit/records/numbers.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { interruptionError } from "../../kit/object/retry-waiting.ts";
 import { parseEvent, requirePartitionNumber, type EventInfo, type TopicEvent } from "./events.ts";
 import { fetchExisting, fetchOrWait, readState } from "./fetch.ts";
 import { requirePartition } from "./log.ts";

@@ -1,7 +1,7 @@
 /** Reads the segments of one partition, inside a transaction. */
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { prefixEnd } from "../../kit/name.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
 import { endOfSegment, type Head, segmentKey, segmentsPrefix } from "./layout.ts";
 import { SEGMENTS_PER_READ } from "./segment.ts";
 

@@ -12,14 +12,14 @@
  */
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 import {
   definitionId,
   Definitions,
   DEFINITIONS_MAX,
   warnOfOtherPolicy,
-} from "../../kit/stored-policy.ts";
+} from "../../kit/records/stored-policy.ts";
 import { retentionOptionsOf } from "./definition.ts";
 import {
   DEFAULT_RETENTION,

@@ -10,10 +10,10 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { byPrefix, procedure } from "../../kit/procedure.ts";
-import { record, type RecordOf } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
-import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
+import { byPrefix, procedure } from "../../kit/records/procedure.ts";
+import { record, type RecordOf } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
+import { sweepLater, sweepProcedure } from "../../kit/records/sweep.ts";
 import {
   headKey,
   headRecord,

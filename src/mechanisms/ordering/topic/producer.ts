@@ -9,11 +9,15 @@ import {
 } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { deferCall, type JoinedTransaction } from "../../../contract/sql.ts";
-import { requireId } from "../../kit/arguments.ts";
-import { inCallOrder } from "../../kit/call-order.ts";
-import { traceSend } from "../../kit/diagnostics.ts";
-import { finishBeforeClose, type PrimitiveObject, withObjectName } from "../../kit/object.ts";
-import type { TxOptions } from "../../kit/sql-transaction.ts";
+import { requireId } from "../../kit/values/arguments.ts";
+import { inCallOrder } from "../../kit/object/call-order.ts";
+import { traceSend } from "../../kit/object/diagnostics.ts";
+import {
+  finishBeforeClose,
+  type PrimitiveObject,
+  withObjectName,
+} from "../../kit/object/object.ts";
+import type { TxOptions } from "../../kit/object/sql-transaction.ts";
 import { type TopicDefinition, topicRefOf } from "./definition.ts";
 import { joinEvents, prepareEvent, type EventRouting } from "./events.ts";
 import { type Settings, settingsKey, settingsRecord, type TopicRef } from "./layout.ts";

@@ -13,10 +13,10 @@
  */
 import { must } from "../../../base/assert.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { shouldSplit } from "../../kit/batch.ts";
-import { Batcher, type Call } from "../../kit/batcher.ts";
-import type { BatchDelivery } from "../../kit/batch-delivery.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import { shouldSplit } from "../../kit/records/batch.ts";
+import { Batcher, type Call } from "../../kit/object/batcher.ts";
+import type { BatchDelivery } from "../../kit/object/batch-delivery.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { joinEvents } from "./events.ts";
 import type { Settings, TopicRef } from "./layout.ts";
 import type { Appended, EventLines } from "./log.ts";

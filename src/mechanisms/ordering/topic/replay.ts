@@ -1,9 +1,9 @@
 /** Reads a topic without a stored position. */
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { keepingAlive } from "../../kit/follow.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { instantMs } from "../../kit/when.ts";
+import { keepingAlive } from "../../kit/object/follow.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { instantMs } from "../../kit/values/when.ts";
 import type { TopicDefinition } from "./definition.ts";
 import { applySchema, parseEvent, requirePartitionNumber, type TopicEvent } from "./events.ts";
 import { fetchEvents, positionAt, readState, type TopicState } from "./fetch.ts";

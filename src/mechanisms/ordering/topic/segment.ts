@@ -13,7 +13,7 @@
  */
 import { TRACEPARENT, TRACEPARENT_LENGTH } from "../../../contract/diagnostics.ts";
 import { hashKey, indexBelow } from "../../../structures/hash.ts";
-import { parseNumbers } from "../../kit/numbers.ts";
+import { parseNumbers } from "../../kit/records/numbers.ts";
 
 /** The limit for the line of one event. */
 export const EVENT_BYTES_MAX = 262_144;

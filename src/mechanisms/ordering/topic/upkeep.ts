@@ -14,9 +14,9 @@ import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import { byPrefix, deadlineProcedure } from "../../kit/procedure.ts";
-import * as is from "../../kit/schema.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import { byPrefix, deadlineProcedure } from "../../kit/records/procedure.ts";
+import * as is from "../../kit/records/schema.ts";
 import { compact, nextCompactionAt } from "./compact.ts";
 import {
   endOfSegment,

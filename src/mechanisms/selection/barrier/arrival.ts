@@ -12,9 +12,9 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { OnCommitment, Session } from "../../../contract/layer.ts";
-import type { Explanation } from "../../kit/explanation.ts";
-import { keepingAlive, readAndWatch, waitForKey } from "../../kit/follow.ts";
-import { type Name, prefixEnd } from "../../kit/name.ts";
+import type { Explanation } from "../../kit/methods/explanation.ts";
+import { keepingAlive, readAndWatch, waitForKey } from "../../kit/object/follow.ts";
+import { type Name, prefixEnd } from "../../kit/values/name.ts";
 import {
   attachObjectName,
   runProcedure,
@@ -22,15 +22,15 @@ import {
   withObjectName,
   type Kind,
   type PrimitiveObject,
-} from "../../kit/object.ts";
+} from "../../kit/object/object.ts";
 import { toSessionError } from "../../membership/session/session-error.ts";
-import { CallTime } from "../../kit/call-time.ts";
+import { CallTime } from "../../kit/object/call-time.ts";
 import type { CallOptions, ProcedureResult, WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { contenderKey, decodeRecord, describe } from "../contention/layout.ts";
-import { retryAcrossSessions, type QueueingOptions } from "../../kit/sessions.ts";
-import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
-import { asIndefinite, interruptionError } from "../../kit/retry-waiting.ts";
+import { retryAcrossSessions, type QueueingOptions } from "../../kit/holds/sessions.ts";
+import { retryRelease, undoLateJoin } from "../../kit/holds/retry-release.ts";
+import { asIndefinite, interruptionError } from "../../kit/object/retry-waiting.ts";
 import {
   arrive,
   depart,

@@ -12,8 +12,8 @@
  * JSR-166), but has no broken state. If a party stops waiting, the others keep waiting.
  */
 import type { OnCommitment } from "../../../contract/layer.ts";
-import type { Kind } from "../../kit/object.ts";
-import type { QueueingOptions } from "../../kit/sessions.ts";
+import type { Kind } from "../../kit/object/object.ts";
+import type { QueueingOptions } from "../../kit/holds/sessions.ts";
 import {
   explainBarrier,
   arriveAndWait,
@@ -24,7 +24,7 @@ import {
   type BarrierExplanation,
   type BarrierRefused,
 } from "./arrival.ts";
-import type { Name } from "../../kit/name.ts";
+import type { Name } from "../../kit/values/name.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 
 export const BARRIER: Kind = { name: "barrier", requires: { consistency: "linearizable" } };

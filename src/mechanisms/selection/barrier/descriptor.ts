@@ -1,5 +1,5 @@
 /** Describes the barrier for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { barrier, BARRIER } from "./barrier.ts";
 
 export const barrierDescriptor: Descriptor = {

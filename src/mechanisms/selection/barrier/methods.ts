@@ -1,7 +1,7 @@
 /** The methods of the barrier in the protocol and the CLI. */
 import * as z from "zod";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, write } from "../../kit/method.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, explains, write } from "../../kit/methods/method.ts";
 import { label, processFields, watchStream } from "../contention/methods.ts";
 import type { BarrierExplanation } from "./arrival.ts";
 import { barrier } from "./barrier.ts";

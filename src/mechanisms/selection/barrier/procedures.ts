@@ -15,13 +15,13 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { fieldsOf } from "../../kit/fields.ts";
-import { record, type RecordOf } from "../../kit/record.ts";
+import { fieldsOf } from "../../kit/records/fields.ts";
+import { record, type RecordOf } from "../../kit/records/record.ts";
 import { decodeRecord, encodeRecord, type SeenRecord } from "../contention/layout.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import * as is from "../../kit/schema.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import * as is from "../../kit/records/schema.ts";
 import { newContender } from "../contention/schemas.ts";
-import { byPrefix, lockProcedure, procedure } from "../../kit/procedure.ts";
+import { byPrefix, lockProcedure, procedure } from "../../kit/records/procedure.ts";
 
 /** Every backend can compare and delete this many keys in one transaction. */
 export const PARTIES_MAX = 90;

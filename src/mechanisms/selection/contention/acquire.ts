@@ -25,14 +25,14 @@ import {
 import type { DiagnosticEvents } from "../../../contract/diagnostics.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
-import { CallTime } from "../../kit/call-time.ts";
-import { subjectOf } from "../../kit/diagnostics.ts";
-import { attachObjectName } from "../../kit/object.ts";
-import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
-import { asIndefinite, retryWhileWaiting } from "../../kit/retry-waiting.ts";
-import { Held } from "../../kit/session-hold.ts";
-import { retryAcrossSessions } from "../../kit/sessions.ts";
-import { fencingToken } from "../../kit/token.ts";
+import { CallTime } from "../../kit/object/call-time.ts";
+import { subjectOf } from "../../kit/object/diagnostics.ts";
+import { attachObjectName } from "../../kit/object/object.ts";
+import { retryRelease, undoLateJoin } from "../../kit/holds/retry-release.ts";
+import { asIndefinite, retryWhileWaiting } from "../../kit/object/retry-waiting.ts";
+import { Held } from "../../kit/holds/session-hold.ts";
+import { retryAcrossSessions } from "../../kit/holds/sessions.ts";
+import { fencingToken } from "../../kit/holds/token.ts";
 import { toSessionError } from "../../membership/session/session-error.ts";
 import {
   type Acquirable,

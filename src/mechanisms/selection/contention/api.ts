@@ -2,9 +2,9 @@
  * The methods, options and results that lock, locks, rwlock and semaphore share. `acquire.ts`
  * implements the methods.
  */
-import type { Held } from "../../kit/session-hold.ts";
-import type { QueueingOptions } from "../../kit/sessions.ts";
-import type { FencingToken } from "../../kit/token.ts";
+import type { Held } from "../../kit/holds/session-hold.ts";
+import type { QueueingOptions } from "../../kit/holds/sessions.ts";
+import type { FencingToken } from "../../kit/holds/token.ts";
 import type { Holder, QueuePosition } from "./contenders.ts";
 import { describe, describeOtherLocks } from "./layout.ts";
 

@@ -8,7 +8,7 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { CommitRevision, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { prefixEnd } from "../../kit/name.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
 import { decodeRecord, isContender, isNewer, newerLayoutError, type SeenRecord } from "./layout.ts";
 import type { Contender, Rule } from "./rules.ts";
 

@@ -28,7 +28,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { tokenBase } from "../../kit/token.ts";
+import { tokenBase } from "../../kit/holds/token.ts";
 import { contenderOf, readQueue } from "./contenders.ts";
 import { decodeRecord, describe, objectName, prefixOfKey } from "./layout.ts";
 import { decodePermits, permitsKey } from "./permits.ts";

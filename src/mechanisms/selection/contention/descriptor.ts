@@ -1,8 +1,8 @@
 /** Shared parts of the descriptors of locks, semaphores and elections. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import type { Descriptor, Finder } from "../../kit/descriptor.ts";
-import type { Explanation } from "../../kit/explanation.ts";
+import type { Descriptor, Finder } from "../../kit/methods/descriptor.ts";
+import type { Explanation } from "../../kit/methods/explanation.ts";
 
 type Answers = Descriptor["answers"];
 

@@ -2,10 +2,10 @@
 import { must } from "../../../base/assert.ts";
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { type Explanation, formatDuration } from "../../kit/explanation.ts";
-import { runProcedure } from "../../kit/object.ts";
-import { SLOW_MS, slowestOf, slowWaitMs, waitOf } from "../../kit/slowness.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { type Explanation, formatDuration } from "../../kit/methods/explanation.ts";
+import { runProcedure } from "../../kit/object/object.ts";
+import { SLOW_MS, slowestOf, slowWaitMs, waitOf } from "../../kit/methods/slowness.ts";
 import { type ContenderRecord, describe, describeOtherLocks, type SeenRecord } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";
 import { list, type Listing } from "./procedures.ts";

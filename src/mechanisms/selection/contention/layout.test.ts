@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../base/bytes.ts";
 import { contenderKey, decodeRecord, describe, isContender } from "./layout.ts";
-import { prefixEnd, prefixOf } from "../../kit/name.ts";
+import { prefixEnd, prefixOf } from "../../kit/values/name.ts";
 
 const kv = (value: string): Parameters<typeof decodeRecord>[0] => ({ value: utf8(value) });
 

@@ -20,8 +20,8 @@ import {
   integerIn,
   numberIn,
   stringIn,
-} from "../../kit/fields.ts";
-import { decodeKeyPart } from "../../kit/name.ts";
+} from "../../kit/records/fields.ts";
+import { decodeKeyPart } from "../../kit/values/name.ts";
 
 /**
  * Returns the key with which a session joins a lock's queue. `hold` numbers the session's

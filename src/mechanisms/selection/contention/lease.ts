@@ -25,19 +25,19 @@ import {
 } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { LEASE_TTL_MS_MAX } from "../../../contract/validate.ts";
-import { CallTime } from "../../kit/call-time.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { limitWait } from "../../kit/follow.ts";
-import { asUrgent, attachObjectName, type Refused } from "../../kit/object.ts";
-import { undoLateRequest, waitBounded } from "../../kit/retry-release.ts";
+import { CallTime } from "../../kit/object/call-time.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { limitWait } from "../../kit/object/follow.ts";
+import { asUrgent, attachObjectName, type Refused } from "../../kit/object/object.ts";
+import { undoLateRequest, waitBounded } from "../../kit/holds/retry-release.ts";
 import {
   asIndefinite,
   interruptionError,
   isTemporaryForMember,
   retryWhileWaiting,
-} from "../../kit/retry-waiting.ts";
-import type { QueueingOptions } from "../../kit/sessions.ts";
-import { type FencingToken, fencingToken } from "../../kit/token.ts";
+} from "../../kit/object/retry-waiting.ts";
+import type { QueueingOptions } from "../../kit/holds/sessions.ts";
+import { type FencingToken, fencingToken } from "../../kit/holds/token.ts";
 import { contend, type Contest, removedFromQueue, reportAcquire } from "./acquire.ts";
 import { type NotHeld, notHeld } from "./api.ts";
 import { Line } from "./line.ts";

@@ -12,8 +12,8 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import type { WatchEvent } from "../../../contract/keyspace.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import { isTemporary } from "../../kit/retry-waiting.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import { isTemporary } from "../../kit/object/retry-waiting.ts";
 import type { Stored } from "./contenders.ts";
 import { QueueCopy, type QueueName } from "./queue-copy.ts";
 import { isTooHeavy } from "./rules.ts";

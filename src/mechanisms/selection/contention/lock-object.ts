@@ -4,8 +4,8 @@
  */
 import { utf8 } from "../../../base/bytes.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import type { Name } from "../../kit/name.ts";
-import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object/object.ts";
 import type { Rule } from "./rules.ts";
 
 /** The queue of one object, or the queues of `q.locks`. */

@@ -2,7 +2,7 @@
 import * as z from "zod";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { LEASE_TTL_MS_MAX } from "../../../contract/validate.ts";
-import * as is from "../../kit/method-schemas.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
 import {
   type Api,
   explains,
@@ -12,7 +12,7 @@ import {
   type Stream,
   type Target,
   write,
-} from "../../kit/method.ts";
+} from "../../kit/methods/method.ts";
 import type { ContenderOptions, NotHeld } from "./api.ts";
 import type { LockExplanation, LockParty } from "./explain.ts";
 import type { Leasable, LeaseOptions, LockLease } from "./lease.ts";

@@ -8,8 +8,8 @@
 import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { fieldsOf, integerIn } from "../../kit/fields.ts";
-import { prefixEnd } from "../../kit/name.ts";
+import { fieldsOf, integerIn } from "../../kit/records/fields.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
 import { isContender, isNewer, newerLayoutError } from "./layout.ts";
 import type { Rule } from "./rules.ts";
 

@@ -14,7 +14,7 @@ import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { tokenBase } from "../../kit/token.ts";
+import { tokenBase } from "../../kit/holds/token.ts";
 import {
   type Blocked,
   contenderUnder,
@@ -40,9 +40,9 @@ import {
 import { deleteUnusedPermits, permitsKey, readPermits, storePermits } from "./permits.ts";
 import { type Contender, countHolders, isTooHeavy, resizeRule, type Rule } from "./rules.ts";
 import { type Place, writeWaits } from "./wait-records.ts";
-import * as is from "../../kit/schema.ts";
+import * as is from "../../kit/records/schema.ts";
 import { keysSchema, newContender, ruleSchema } from "./schemas.ts";
-import { byPrefix, deadlineProcedure, lockProcedure } from "../../kit/procedure.ts";
+import { byPrefix, deadlineProcedure, lockProcedure } from "../../kit/records/procedure.ts";
 
 /** For `q.locks`: the caller's keys in the queues of the further names. */
 const others = is.optional(is.list(is.key, NAMES_MAX - 1));

@@ -5,7 +5,7 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { CallOptions, WatchEvent } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
-import { prefixEnd } from "../../kit/name.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
 import { contenderUnder, oldestFirst, type Stored } from "./contenders.ts";
 import { decodeRecord, isContender } from "./layout.ts";
 import { decodePermits, permitsKey } from "./permits.ts";

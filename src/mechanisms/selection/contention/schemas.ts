@@ -1,5 +1,5 @@
 /** The schemas that the procedures of locks, elections and barriers share. */
-import * as is from "../../kit/schema.ts";
+import * as is from "../../kit/records/schema.ts";
 import type { ContenderRecord } from "./layout.ts";
 import type { Rule } from "./rules.ts";
 

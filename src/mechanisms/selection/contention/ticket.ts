@@ -8,9 +8,14 @@
 import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions, SendOptions } from "../../../contract/keyspace.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
-import { asUrgent, attachObjectName, runProcedure, withObjectName } from "../../kit/object.ts";
-import { asIndefinite } from "../../kit/retry-waiting.ts";
-import type { HoldInit } from "../../kit/session-hold.ts";
+import {
+  asUrgent,
+  attachObjectName,
+  runProcedure,
+  withObjectName,
+} from "../../kit/object/object.ts";
+import { asIndefinite } from "../../kit/object/retry-waiting.ts";
+import type { HoldInit } from "../../kit/holds/session-hold.ts";
 import { whyBlocked } from "./api.ts";
 import type { QueuePosition } from "./contenders.ts";
 import type { ContenderRecord } from "./layout.ts";

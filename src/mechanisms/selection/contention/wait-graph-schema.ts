@@ -1,6 +1,6 @@
 /** The schema of the wait graph in the protocol. */
 import * as z from "zod";
-import * as is from "../../kit/method-schemas.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
 import type { WaitGraph } from "./wait-graph.ts";
 
 const deadlocked = z.boolean().describe("it is in one of the deadlocks");

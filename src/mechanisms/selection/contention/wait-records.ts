@@ -7,8 +7,8 @@
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
-import { type Fields, fieldsIn, fieldsOf, integerIn, stringIn } from "../../kit/fields.ts";
-import { prefixEnd } from "../../kit/name.ts";
+import { type Fields, fieldsIn, fieldsOf, integerIn, stringIn } from "../../kit/records/fields.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
 import type { Rule } from "./rules.ts";
 
 const WAITS = "selection/waits/";

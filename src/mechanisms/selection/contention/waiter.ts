@@ -1,7 +1,7 @@
 /** A waiting call. It joins one `Line` for each of its locks, and receives their notifications. */
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import type { CallTime } from "../../kit/call-time.ts";
+import type { CallTime } from "../../kit/object/call-time.ts";
 import { type Blocked, holderOf, type QueuePosition } from "./contenders.ts";
 import { Line, type Seat } from "./line.ts";
 import { QueueCopy } from "./queue-copy.ts";

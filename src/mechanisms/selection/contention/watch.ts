@@ -2,7 +2,7 @@
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { followRange, keepingAlive } from "../../kit/follow.ts";
+import { followRange, keepingAlive } from "../../kit/object/follow.ts";
 import { type ContenderInfo, contenderInfo } from "./explain.ts";
 import { decodeRecord, decodeShared, isContender } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";

@@ -1,5 +1,5 @@
 /** Describes the dispatch for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { DISPATCH, dispatch } from "./dispatch.ts";
 
 export const dispatchDescriptor: Descriptor = {

@@ -9,16 +9,21 @@ import { requireCallOptions, requireKnownOptions } from "../../../contract/call-
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { requireDuration, requireId } from "../../kit/arguments.ts";
-import { type BulkOptions, deleteAllEnded, deleteEnded } from "../../kit/bulk.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { type Explanation, explanationOf } from "../../kit/explanation.ts";
-import { keepingAlive, follow, type WaitOptions } from "../../kit/follow.ts";
-import type { Name } from "../../kit/name.ts";
-import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
-import { readPages } from "../../kit/pages.ts";
-import type { Accepted } from "../../kit/results.ts";
-import { watchExplanation } from "../../kit/watch-explanation.ts";
+import { requireDuration, requireId } from "../../kit/values/arguments.ts";
+import { type BulkOptions, deleteAllEnded, deleteEnded } from "../../kit/object/bulk.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { type Explanation, explanationOf } from "../../kit/methods/explanation.ts";
+import { keepingAlive, follow, type WaitOptions } from "../../kit/object/follow.ts";
+import type { Name } from "../../kit/values/name.ts";
+import {
+  objectOf,
+  type Kind,
+  type PrimitiveObject,
+  type Refused,
+} from "../../kit/object/object.ts";
+import { readPages } from "../../kit/object/pages.ts";
+import type { Accepted } from "../../kit/object/results.ts";
+import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
 import { jobDeletedError, offer, type OfferOptions, type OfferResult } from "./offer.ts";
 import {
   hasDeadline,
@@ -42,7 +47,7 @@ import {
   type TakerOptions,
   type TakerResult,
 } from "./taker.ts";
-import { isReadable } from "../../kit/list.ts";
+import { isReadable } from "../../kit/object/list.ts";
 
 export const DISPATCH: Kind = { name: "dispatch", requires: { consistency: "linearizable" } };
 

@@ -1,7 +1,7 @@
 /** The methods of the dispatch in the protocol and the CLI. */
 import * as z from "zod";
-import { ID_LENGTH_MAX, YEAR_MS } from "../../kit/arguments.ts";
-import * as is from "../../kit/method-schemas.ts";
+import { ID_LENGTH_MAX, YEAR_MS } from "../../kit/values/arguments.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
 import {
   type Api,
   bulkDeletion,
@@ -11,8 +11,8 @@ import {
   stream,
   type Target,
   write,
-} from "../../kit/method.ts";
-import { notFound } from "../../kit/results.ts";
+} from "../../kit/methods/method.ts";
+import { notFound } from "../../kit/object/results.ts";
 import { waitIfAsked } from "../contention/methods.ts";
 import { dispatchDescriptor } from "./descriptor.ts";
 import { dispatch, type DispatchExplanation, type DispatchHandle } from "./dispatch.ts";

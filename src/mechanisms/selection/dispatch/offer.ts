@@ -4,14 +4,18 @@ import { fail, QuorateError } from "../../../base/errors.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import { encodeArgs, JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
-import { requireDuration, requireId } from "../../kit/arguments.ts";
+import { requireDuration, requireId } from "../../kit/values/arguments.ts";
 import { epochOf } from "../../../contract/epoch.ts";
-import { CallTime } from "../../kit/call-time.ts";
-import { waitForKey, type WaitOptions } from "../../kit/follow.ts";
-import type { PrimitiveObject, Refused } from "../../kit/object.ts";
-import { isTransient } from "../../kit/transient.ts";
-import type { Accepted } from "../../kit/results.ts";
-import { asIndefinite, interruptionError, retryWhileWaiting } from "../../kit/retry-waiting.ts";
+import { CallTime } from "../../kit/object/call-time.ts";
+import { waitForKey, type WaitOptions } from "../../kit/object/follow.ts";
+import type { PrimitiveObject, Refused } from "../../kit/object/object.ts";
+import { isTransient } from "../../kit/object/transient.ts";
+import type { Accepted } from "../../kit/object/results.ts";
+import {
+  asIndefinite,
+  interruptionError,
+  retryWhileWaiting,
+} from "../../kit/object/retry-waiting.ts";
 import {
   CANDIDATES_MAX,
   isPending,

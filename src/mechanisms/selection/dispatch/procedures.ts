@@ -19,13 +19,13 @@
 import { after as keyAfter, text, utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
-import { record, type RecordOf } from "../../kit/record.ts";
-import { putSwept, sweepLater, sweepProcedure } from "../../kit/sweep.ts";
-import * as is from "../../kit/schema.ts";
-import { byPrefix, deadlineProcedure } from "../../kit/procedure.ts";
-import { fieldsOf, stringIn } from "../../kit/fields.ts";
-import { prefixEnd } from "../../kit/name.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/records/batch.ts";
+import { record, type RecordOf } from "../../kit/records/record.ts";
+import { putSwept, sweepLater, sweepProcedure } from "../../kit/records/sweep.ts";
+import * as is from "../../kit/records/schema.ts";
+import { byPrefix, deadlineProcedure } from "../../kit/records/procedure.ts";
+import { fieldsOf, stringIn } from "../../kit/records/fields.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
 
 /**
  * The maximum number of candidates per job. One transaction must be able to read all their records.

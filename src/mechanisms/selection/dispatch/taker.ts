@@ -4,14 +4,14 @@ import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { retry } from "../../../base/ports/backoff.ts";
-import { requireDuration, requireId } from "../../kit/arguments.ts";
-import { CallTime } from "../../kit/call-time.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { follow, waitForKey, type WaitOptions } from "../../kit/follow.ts";
-import { finishBeforeClose, type PrimitiveObject, type Refused } from "../../kit/object.ts";
-import { isTemporary, retryWhileWaiting } from "../../kit/retry-waiting.ts";
-import type { FencingToken } from "../../kit/token.ts";
-import { type Accepted, notFound } from "../../kit/results.ts";
+import { requireDuration, requireId } from "../../kit/values/arguments.ts";
+import { CallTime } from "../../kit/object/call-time.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { follow, waitForKey, type WaitOptions } from "../../kit/object/follow.ts";
+import { finishBeforeClose, type PrimitiveObject, type Refused } from "../../kit/object/object.ts";
+import { isTemporary, retryWhileWaiting } from "../../kit/object/retry-waiting.ts";
+import type { FencingToken } from "../../kit/holds/token.ts";
+import { type Accepted, notFound } from "../../kit/object/results.ts";
 import {
   occupiedBy,
   takerKey,

@@ -1,5 +1,5 @@
 /** Describes the double barrier for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { doubleBarrier, DOUBLE_BARRIER } from "./double-barrier.ts";
 
 export const doubleBarrierDescriptor: Descriptor = {

@@ -12,11 +12,11 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions, ProcedureResult } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { CallTime } from "../../kit/call-time.ts";
-import { waitForKey } from "../../kit/follow.ts";
-import { interruptionError, retryWhileWaiting } from "../../kit/retry-waiting.ts";
-import type { Name } from "../../kit/name.ts";
-import { attachObjectName, type Kind } from "../../kit/object.ts";
+import { CallTime } from "../../kit/object/call-time.ts";
+import { waitForKey } from "../../kit/object/follow.ts";
+import { interruptionError, retryWhileWaiting } from "../../kit/object/retry-waiting.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { attachObjectName, type Kind } from "../../kit/object/object.ts";
 import {
   explainBarrier,
   arriveAndWait,
@@ -30,8 +30,8 @@ import {
   type BarrierRefused,
 } from "../barrier/arrival.ts";
 import { leaveGeneration, type LeaveReply } from "../barrier/procedures.ts";
-import type { QueueingOptions } from "../../kit/sessions.ts";
-import { retryRelease } from "../../kit/retry-release.ts";
+import type { QueueingOptions } from "../../kit/holds/sessions.ts";
+import { retryRelease } from "../../kit/holds/retry-release.ts";
 
 export const DOUBLE_BARRIER: Kind = {
   name: "double-barrier",

@@ -2,7 +2,7 @@
  * The double barrier can only be observed in the protocol and the CLI. A party stays inside between
  * two calls, and only its session tells the others that it has died.
  */
-import type { Api } from "../../kit/method.ts";
+import type { Api } from "../../kit/methods/method.ts";
 import { barrierExplanation } from "../barrier/methods.ts";
 import { watchStream } from "../contention/methods.ts";
 import { doubleBarrierDescriptor } from "./descriptor.ts";

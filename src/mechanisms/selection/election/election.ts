@@ -17,14 +17,14 @@ import {
 } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { errorText } from "../../kit/error-text.ts";
-import { followRange, keepingAlive } from "../../kit/follow.ts";
-import type { Name } from "../../kit/name.ts";
-import { finishBeforeClose, type Kind, runProcedure } from "../../kit/object.ts";
-import { asIndefinite, isTemporary } from "../../kit/retry-waiting.ts";
-import { Held, isCausedByAbort } from "../../kit/session-hold.ts";
-import type { QueueingOptions } from "../../kit/sessions.ts";
-import type { FencingToken } from "../../kit/token.ts";
+import { errorText } from "../../kit/values/error-text.ts";
+import { followRange, keepingAlive } from "../../kit/object/follow.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { finishBeforeClose, type Kind, runProcedure } from "../../kit/object/object.ts";
+import { asIndefinite, isTemporary } from "../../kit/object/retry-waiting.ts";
+import { Held, isCausedByAbort } from "../../kit/holds/session-hold.ts";
+import type { QueueingOptions } from "../../kit/holds/sessions.ts";
+import type { FencingToken } from "../../kit/holds/token.ts";
 import { acquire, type Recipe } from "../contention/acquire.ts";
 import { explain, type LockExplanation, type LockParty } from "../contention/explain.ts";
 import {

@@ -1,6 +1,6 @@
 /** The methods of the election in the protocol and the CLI. */
-import * as is from "../../kit/method-schemas.ts";
-import type { Api, Target } from "../../kit/method.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import type { Api, Target } from "../../kit/methods/method.ts";
 import { leaderMethod, leaseMethods, lockExplanation, watchStream } from "../contention/methods.ts";
 import { electionDescriptor } from "./descriptor.ts";
 import { election, type ElectionHandle } from "./election.ts";

@@ -1,5 +1,5 @@
 /** Describes the guard for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { GUARD, storedGuard } from "./stored-guard.ts";
 
 export const guardDescriptor: Descriptor = {

@@ -1,6 +1,6 @@
 /** The methods of the guard in the protocol and the CLI. */
 import * as z from "zod";
-import * as is from "../../kit/method-schemas.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
 import {
   type Api,
   deletion,
@@ -9,8 +9,8 @@ import {
   stream,
   type Target,
   write,
-} from "../../kit/method.ts";
-import { notFound } from "../../kit/results.ts";
+} from "../../kit/methods/method.ts";
+import { notFound } from "../../kit/object/results.ts";
 import { guardDescriptor } from "./descriptor.ts";
 import { type GuardExplanation, type GuardHandle, storedGuard } from "./stored-guard.ts";
 

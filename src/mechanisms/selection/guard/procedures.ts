@@ -4,10 +4,10 @@
  * Cost: reads one key, and writes it only if the token is higher.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
+import { record, type StoredRecord } from "../../kit/records/record.ts";
 import { accepts, staleToken, type Guarded } from "./guard.ts";
-import * as is from "../../kit/schema.ts";
-import { procedure } from "../../kit/procedure.ts";
+import * as is from "../../kit/records/schema.ts";
+import { procedure } from "../../kit/records/procedure.ts";
 
 export const guardRecord: StoredRecord<Guarded> = record(
   "guard",

@@ -13,12 +13,12 @@
 import { requireKnownOptions, requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
-import type { Name } from "../../kit/name.ts";
-import { type Kind, objectOf, sqlOf, withObjectName } from "../../kit/object.ts";
-import { type Deleted, deleteResult } from "../../kit/results.ts";
-import { type Explanation, explanationOf } from "../../kit/explanation.ts";
-import { watchExplanation } from "../../kit/watch-explanation.ts";
+import { joinTransaction, type TxOptions } from "../../kit/object/sql-transaction.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { type Kind, objectOf, sqlOf, withObjectName } from "../../kit/object/object.ts";
+import { type Deleted, deleteResult } from "../../kit/object/results.ts";
+import { type Explanation, explanationOf } from "../../kit/methods/explanation.ts";
+import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
 import { accepts, ownerOf, staleToken, type Guarded, type Owner } from "./guard.ts";
 import { admit, guardRecord } from "./procedures.ts";
 

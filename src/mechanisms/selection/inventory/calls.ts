@@ -10,12 +10,12 @@ import { TIMEOUT_MS, type CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
-import { unwrapStep } from "../../kit/batch.ts";
-import { CallTime } from "../../kit/call-time.ts";
-import { waitForKey, type WaitOptions } from "../../kit/follow.ts";
-import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
-import { waitForStaged, withObjectName, type PrimitiveObject } from "../../kit/object.ts";
-import { retryWhileWaiting } from "../../kit/retry-waiting.ts";
+import { unwrapStep } from "../../kit/records/batch.ts";
+import { CallTime } from "../../kit/object/call-time.ts";
+import { waitForKey, type WaitOptions } from "../../kit/object/follow.ts";
+import { joinTransaction, type TxOptions } from "../../kit/object/sql-transaction.ts";
+import { waitForStaged, withObjectName, type PrimitiveObject } from "../../kit/object/object.ts";
+import { retryWhileWaiting } from "../../kit/object/retry-waiting.ts";
 import { freeOf, holdRecord, totalsRecord, unitRecord, type Portion } from "./layout.ts";
 import {
   inventorySteps,

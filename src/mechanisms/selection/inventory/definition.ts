@@ -3,7 +3,7 @@
  * stored in the backend.
  */
 import { invalidValue, requireKnownOptions } from "../../../contract/call-options.ts";
-import { nameText, type Name } from "../../kit/name.ts";
+import { nameText, type Name } from "../../kit/values/name.ts";
 
 export interface InventoryOptions {
   /** The duration of a hold in ms, unless the call overrides it. Default: 10 minutes. */

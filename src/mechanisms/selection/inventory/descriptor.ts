@@ -1,8 +1,8 @@
 /** Describes the inventory for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { INVENTORY, inventory } from "./inventory.ts";
 import type { InventoryExplanation } from "./handle.ts";
-import { objectOf } from "../../kit/object.ts";
+import { objectOf } from "../../kit/object/object.ts";
 import { findHolds } from "./observe.ts";
 
 export const inventoryDescriptor: Descriptor = {

@@ -1,10 +1,10 @@
 /** The API of an inventory: its methods, their options and their results. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import type { Explanation } from "../../kit/explanation.ts";
-import type { TxOptions } from "../../kit/sql-transaction.ts";
-import type { Refused } from "../../kit/object.ts";
-import type { Listed, ListOptions } from "../../kit/list.ts";
-import type { Deleted } from "../../kit/results.ts";
+import type { Explanation } from "../../kit/methods/explanation.ts";
+import type { TxOptions } from "../../kit/object/sql-transaction.ts";
+import type { Refused } from "../../kit/object/object.ts";
+import type { Listed, ListOptions } from "../../kit/object/list.ts";
+import type { Deleted } from "../../kit/object/results.ts";
 import type { HoldState, Units } from "./layout.ts";
 
 /**

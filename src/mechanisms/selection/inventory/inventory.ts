@@ -13,15 +13,15 @@ import { formatValue, requireCallOptions } from "../../../contract/call-options.
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
-import { requireId } from "../../kit/arguments.ts";
-import { keepingAlive } from "../../kit/follow.ts";
-import type { Name } from "../../kit/name.ts";
-import { objectOf, type Kind, type PrimitiveObject } from "../../kit/object.ts";
-import { isDefinition } from "../../kit/definition.ts";
-import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
-import { type Deleted, deleteResult } from "../../kit/results.ts";
-import { withRefusals } from "../../kit/sql-transaction.ts";
-import { watchExplanation } from "../../kit/watch-explanation.ts";
+import { requireId } from "../../kit/values/arguments.ts";
+import { keepingAlive } from "../../kit/object/follow.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { objectOf, type Kind, type PrimitiveObject } from "../../kit/object/object.ts";
+import { isDefinition } from "../../kit/object/definition.ts";
+import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/object/list.ts";
+import { type Deleted, deleteResult } from "../../kit/object/results.ts";
+import { withRefusals } from "../../kit/object/sql-transaction.ts";
+import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
 import { confirmInTransaction, holdOrWait, send } from "./calls.ts";
 import {
   defineInventory,

@@ -12,7 +12,7 @@
  * - `x/<id>`: a hold that has returned its stock. It is kept for `keepMs`.
  * - `w/<id>`: a call that waits for stock. Only `explain` reads it.
  */
-import { record, type StoredRecord } from "../../kit/record.ts";
+import { record, type StoredRecord } from "../../kit/records/record.ts";
 import {
   count,
   durationMs,
@@ -26,7 +26,7 @@ import {
   text,
   where,
   type Schema,
-} from "../../kit/schema.ts";
+} from "../../kit/records/schema.ts";
 
 /**
  * The maximum number of named units per step. Each unit costs two writes, and a step must fit in

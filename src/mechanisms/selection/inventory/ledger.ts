@@ -14,9 +14,9 @@
 import { must } from "../../../base/assert.ts";
 import { after, text, utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import type { StoredRecord } from "../../kit/record.ts";
-import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import type { StoredRecord } from "../../kit/records/record.ts";
+import { sweepLater, sweepProcedure } from "../../kit/records/sweep.ts";
 import {
   customerRecord,
   DIGITS,
@@ -32,8 +32,8 @@ import {
   type Totals,
   type Waiter,
 } from "./layout.ts";
-import * as is from "../../kit/schema.ts";
-import { byPrefix, deadlineProcedure, PAGE_BYTES } from "../../kit/procedure.ts";
+import * as is from "../../kit/records/schema.ts";
+import { byPrefix, deadlineProcedure, PAGE_BYTES } from "../../kit/records/procedure.ts";
 
 /**
  * The maximum number of writes that one pass over expired holds may make. Ending a hold costs

@@ -1,8 +1,8 @@
 /** The methods of the inventory in the protocol and the CLI. */
 import * as z from "zod";
-import { ID_LENGTH_MAX } from "../../kit/arguments.ts";
-import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
+import { ID_LENGTH_MAX } from "../../kit/values/arguments.ts";
+import { pageOf, paging, scanPage } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
 import {
   type Api,
   deletion,
@@ -11,9 +11,9 @@ import {
   stream,
   type Target,
   write,
-} from "../../kit/method.ts";
-import { objectOf } from "../../kit/object.ts";
-import { notFound } from "../../kit/results.ts";
+} from "../../kit/methods/method.ts";
+import { objectOf } from "../../kit/object/object.ts";
+import { notFound } from "../../kit/object/results.ts";
 import { waitIfAsked } from "../contention/methods.ts";
 import { DURATION_MS_MAX, type InventoryOptions } from "./definition.ts";
 import { inventoryDescriptor } from "./descriptor.ts";

@@ -2,12 +2,12 @@
 import { text, type Bytes } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import type { Match } from "../../kit/descriptor.ts";
-import { explanationOf } from "../../kit/explanation.ts";
-import { followRange } from "../../kit/follow.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { readPages } from "../../kit/pages.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import type { Match } from "../../kit/methods/descriptor.ts";
+import { explanationOf } from "../../kit/methods/explanation.ts";
+import { followRange } from "../../kit/object/follow.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { readPages } from "../../kit/object/pages.ts";
 import { send } from "./calls.ts";
 import type { Hold, InventoryExplanation, UnitExplanation, UnitState } from "./handle.ts";
 import {
@@ -19,7 +19,7 @@ import {
   type Waiter,
 } from "./layout.ts";
 import { expectReply, holdOf } from "./results.ts";
-import { isReadable } from "../../kit/list.ts";
+import { isReadable } from "../../kit/object/list.ts";
 
 export function unitStateOf(on: PrimitiveObject, kv: KeyValue, exists = true): UnitState {
   const unit = text(kv.key.slice(on.withNamespace(on.key("u")).length) as Bytes);

@@ -13,7 +13,7 @@
  */
 import { must } from "../../../base/assert.ts";
 import { fail } from "../../../base/errors.ts";
-import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/records/batch.ts";
 import {
   freeOf,
   HOLDS_MAX,
@@ -27,7 +27,7 @@ import {
   type Units,
 } from "./layout.ts";
 import { Ledger } from "./ledger.ts";
-import * as is from "../../kit/schema.ts";
+import * as is from "../../kit/records/schema.ts";
 import { BATCH_KEYS_MAX } from "../../../contract/procedure.ts";
 
 export { expire, sweep } from "./ledger.ts";

@@ -1,8 +1,8 @@
 /** Converts the backend's replies to the results of the public API. */
 import { assert } from "../../../base/assert.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import type { Refused } from "../../kit/object.ts";
-import type { Accepted } from "../../kit/results.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import type { Refused } from "../../kit/object/object.ts";
+import type { Accepted } from "../../kit/object/results.ts";
 import type { Hold, Stocked } from "./handle.ts";
 import { freeOf, type HoldState, type StoredHold } from "./layout.ts";
 import type { Reply } from "./procedures.ts";

@@ -1,5 +1,5 @@
 /** Describes the latch for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { latch, LATCH } from "./latch.ts";
 
 export const latchDescriptor: Descriptor = {

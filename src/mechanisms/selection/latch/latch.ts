@@ -5,11 +5,11 @@
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { type Explanation, explanationOf } from "../../kit/explanation.ts";
-import { watchKey, waitForKey, type WaitOptions } from "../../kit/follow.ts";
-import type { Name } from "../../kit/name.ts";
-import { type Kind, objectOf, type Refused } from "../../kit/object.ts";
-import { type Deleted, deleteResult } from "../../kit/results.ts";
+import { type Explanation, explanationOf } from "../../kit/methods/explanation.ts";
+import { watchKey, waitForKey, type WaitOptions } from "../../kit/object/follow.ts";
+import type { Name } from "../../kit/values/name.ts";
+import { type Kind, objectOf, type Refused } from "../../kit/object/object.ts";
+import { type Deleted, deleteResult } from "../../kit/object/results.ts";
 import { countDown, state } from "./procedures.ts";
 
 export const LATCH: Kind = { name: "latch", requires: { consistency: "linearizable" } };

@@ -1,6 +1,6 @@
 /** The methods of the latch in the protocol and the CLI. */
 import * as z from "zod";
-import * as is from "../../kit/method-schemas.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
 import {
   type Api,
   deletion,
@@ -9,7 +9,7 @@ import {
   stream,
   type Target,
   write,
-} from "../../kit/method.ts";
+} from "../../kit/methods/method.ts";
 import { latchDescriptor } from "./descriptor.ts";
 import { latch, type LatchExplanation, type LatchHandle } from "./latch.ts";
 

@@ -1,8 +1,8 @@
 /** The backend side of the latch. Each latch is one record. */
 import type { Bytes } from "../../../base/bytes.ts";
-import { record } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
-import { procedure } from "../../kit/procedure.ts";
+import { record } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
+import { procedure } from "../../kit/records/procedure.ts";
 
 /** `count` is the remaining count, and `of` is the initial count. */
 export const state = record("latch", is.shape({ count: is.integer, of: is.integer }));

@@ -1,5 +1,5 @@
 /** Describes the lock for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { LOCK_ANSWERS, HOLDER_FAILURES, findHeld } from "../contention/descriptor.ts";
 import { lock, LOCK } from "./lock.ts";
 

@@ -14,10 +14,10 @@
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { formatDuration } from "../../kit/explanation.ts";
-import type { Name } from "../../kit/name.ts";
-import type { Kind, Refused } from "../../kit/object.ts";
-import { requireSlowMs } from "../../kit/slowness.ts";
+import { formatDuration } from "../../kit/methods/explanation.ts";
+import type { Name } from "../../kit/values/name.ts";
+import type { Kind, Refused } from "../../kit/object/object.ts";
+import { requireSlowMs } from "../../kit/methods/slowness.ts";
 import { acquirable } from "../contention/acquire.ts";
 import type { Acquirable, ContenderOptions } from "../contention/api.ts";
 import { explain, type LockExplanation } from "../contention/explain.ts";

@@ -1,7 +1,7 @@
 /** The methods of the lock in the protocol and the CLI. */
 import * as z from "zod";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, type Target, write } from "../../kit/method.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, type Target, write } from "../../kit/methods/method.ts";
 import {
   leaseMethods,
   lockExplanation,

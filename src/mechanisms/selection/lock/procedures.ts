@@ -4,10 +4,10 @@
  * Cost: reads one range and writes one key.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import { lockProcedure } from "../../kit/procedure.ts";
-import * as is from "../../kit/schema.ts";
-import { tokenBase } from "../../kit/token.ts";
+import { prefixEnd } from "../../kit/values/name.ts";
+import { lockProcedure } from "../../kit/records/procedure.ts";
+import * as is from "../../kit/records/schema.ts";
+import { tokenBase } from "../../kit/holds/token.ts";
 import { READ_LIMIT } from "../contention/contenders.ts";
 import {
   decodeRecord,

@@ -1,5 +1,5 @@
 /** Describes `q.locks` for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { LOCK_ANSWERS } from "../contention/descriptor.ts";
 import { locks, LOCKS } from "./locks.ts";
 

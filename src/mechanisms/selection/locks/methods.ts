@@ -1,7 +1,7 @@
 /** The methods of `q.locks` in the protocol and the CLI. A request names one lock, and `with` the others. */
 import * as z from "zod";
-import * as is from "../../kit/method-schemas.ts";
-import type { Api } from "../../kit/method.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import type { Api } from "../../kit/methods/method.ts";
 import { NAMES_MAX } from "../contention/contenders.ts";
 import { leaseMethods, sessionMethods } from "../contention/methods.ts";
 import { locksDescriptor } from "./descriptor.ts";

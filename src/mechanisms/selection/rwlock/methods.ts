@@ -1,6 +1,6 @@
 /** The methods of the read/write lock in the protocol and the CLI. */
 import * as z from "zod";
-import type { Api, Target } from "../../kit/method.ts";
+import type { Api, Target } from "../../kit/methods/method.ts";
 import {
   leaseMethods,
   lockExplanation,

@@ -1,5 +1,5 @@
 /** Describes the semaphore for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { LOCK_ANSWERS, HOLDER_FAILURES, findHeld } from "../contention/descriptor.ts";
 import { semaphore, SEMAPHORE } from "./semaphore.ts";
 

@@ -1,6 +1,6 @@
 /** The methods of the semaphore in the protocol and the CLI. */
-import * as is from "../../kit/method-schemas.ts";
-import type { Api, Target } from "../../kit/method.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import type { Api, Target } from "../../kit/methods/method.ts";
 import {
   leaseMethods,
   lockExplanation,

@@ -7,10 +7,10 @@
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import type { Name } from "../../kit/name.ts";
-import type { Kind } from "../../kit/object.ts";
-import { Held } from "../../kit/session-hold.ts";
-import { requireSlowMs } from "../../kit/slowness.ts";
+import type { Name } from "../../kit/values/name.ts";
+import type { Kind } from "../../kit/object/object.ts";
+import { Held } from "../../kit/holds/session-hold.ts";
+import { requireSlowMs } from "../../kit/methods/slowness.ts";
 import { acquirable } from "../contention/acquire.ts";
 import type { Acquirable, ContenderOptions } from "../contention/api.ts";
 import { explain, type LockExplanation } from "../contention/explain.ts";

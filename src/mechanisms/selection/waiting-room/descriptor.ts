@@ -1,5 +1,5 @@
 /** Describes the waiting room for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { WAITING_ROOM, waitingRoom } from "./waiting-room.ts";
 
 export const waitingRoomDescriptor: Descriptor = {

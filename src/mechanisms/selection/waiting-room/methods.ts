@@ -1,11 +1,11 @@
 /** The methods of the waiting room in the protocol and the CLI. */
 import * as z from "zod";
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
-import { ID_LENGTH_MAX, YEAR_MS } from "../../kit/arguments.ts";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, stream, type Target, write } from "../../kit/method.ts";
-import { objectOf } from "../../kit/object.ts";
-import type { Rate } from "../../kit/rate.ts";
+import { ID_LENGTH_MAX, YEAR_MS } from "../../kit/values/arguments.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, explains, stream, type Target, write } from "../../kit/methods/method.ts";
+import { objectOf } from "../../kit/object/object.ts";
+import type { Rate } from "../../kit/values/rate.ts";
 import { waitingRoomDescriptor } from "./descriptor.ts";
 import {
   WAITING_ROOM,

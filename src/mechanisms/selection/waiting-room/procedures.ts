@@ -19,10 +19,10 @@
  */
 import { utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
-import { record, type RecordOf, type StoredRecord } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
-import { deadlineProcedure } from "../../kit/procedure.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/records/batch.ts";
+import { record, type RecordOf, type StoredRecord } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
+import { deadlineProcedure } from "../../kit/records/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 
 export const DAY_MS = 86_400_000;

@@ -7,14 +7,19 @@ import { requireCallOptions, requireKnownOptions } from "../../../contract/call-
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { assert } from "../../../base/assert.ts";
-import { requireDuration, requireId } from "../../kit/arguments.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { type Explanation, explanationOf, formatDuration } from "../../kit/explanation.ts";
-import type { Name } from "../../kit/name.ts";
-import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
-import { parseRate, RATE_REMEDY, type Rate } from "../../kit/rate.ts";
-import { type Deleted, deleteResult } from "../../kit/results.ts";
-import { watchExplanation } from "../../kit/watch-explanation.ts";
+import { requireDuration, requireId } from "../../kit/values/arguments.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { type Explanation, explanationOf, formatDuration } from "../../kit/methods/explanation.ts";
+import type { Name } from "../../kit/values/name.ts";
+import {
+  objectOf,
+  type Kind,
+  type PrimitiveObject,
+  type Refused,
+} from "../../kit/object/object.ts";
+import { parseRate, RATE_REMEDY, type Rate } from "../../kit/values/rate.ts";
+import { type Deleted, deleteResult } from "../../kit/object/results.ts";
+import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
 import {
   DAY_MS,
   etaMsOf,

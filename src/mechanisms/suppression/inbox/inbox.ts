@@ -6,10 +6,10 @@
 import { requireCallback, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { SqlTransaction } from "../../../contract/sql.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { joinTransaction } from "../../kit/sql-transaction.ts";
-import { isPart, type Name } from "../../kit/name.ts";
-import { type Kind, objectOf } from "../../kit/object.ts";
-import type { Accepted } from "../../kit/results.ts";
+import { joinTransaction } from "../../kit/object/sql-transaction.ts";
+import { isPart, type Name } from "../../kit/values/name.ts";
+import { type Kind, objectOf } from "../../kit/object/object.ts";
+import type { Accepted } from "../../kit/object/results.ts";
 
 const INBOX: Kind = { name: "inbox", requires: { consistency: "linearizable" } };
 const KEEP_MS = 30 * 86_400_000;

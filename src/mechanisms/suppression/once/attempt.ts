@@ -1,8 +1,8 @@
 /** The argument of the work that `once` runs. */
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
-import { HandlerSignal } from "../../kit/claim.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import { HandlerSignal } from "../../kit/holds/claim.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 
 /** The argument passed to the work function. */
 export interface OnceAttempt<Key = string> {

@@ -13,8 +13,8 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Values } from "../../../contract/sql.ts";
-import { idOfNamespace } from "../../kit/fingerprint.ts";
-import { asUrgent, type PrimitiveObject, sqlOf, withObjectName } from "../../kit/object.ts";
+import { idOfNamespace } from "../../kit/values/fingerprint.ts";
+import { asUrgent, type PrimitiveObject, sqlOf, withObjectName } from "../../kit/object/object.ts";
 import * as layout from "./layout.ts";
 import { type OnceReply, type OnceStep, onceSteps } from "./procedures.ts";
 

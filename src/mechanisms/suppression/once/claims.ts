@@ -5,11 +5,11 @@
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { boundedKey } from "../../kit/bounded-key.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { errorText } from "../../kit/error-text.ts";
-import type { PrimitiveObject, Refused } from "../../kit/object.ts";
-import type { Accepted } from "../../kit/results.ts";
+import { boundedKey } from "../../kit/values/bounded-key.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import { errorText } from "../../kit/values/error-text.ts";
+import type { PrimitiveObject, Refused } from "../../kit/object/object.ts";
+import type { Accepted } from "../../kit/object/results.ts";
 import type { OnceAttempt } from "./attempt.ts";
 import { type BeginOptions, claimKey, newClaim, type OnceRefusal } from "./begin.ts";
 import { sendStep } from "./beside-transactions.ts";

@@ -1,7 +1,7 @@
 /** Describes `once` for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { once, ONCE } from "./once.ts";
-import { objectOf } from "../../kit/object.ts";
+import { objectOf } from "../../kit/object/object.ts";
 import { findKey } from "./inspect.ts";
 
 export const onceDescriptor: Descriptor = {

@@ -4,14 +4,14 @@ import { plural } from "../../../base/plural.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { boundedKey } from "../../kit/bounded-key.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import type { Match } from "../../kit/descriptor.ts";
-import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
-import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
-import { isPart, prefixEnd } from "../../kit/name.ts";
-import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
-import { withRefusals } from "../../kit/sql-transaction.ts";
+import { boundedKey } from "../../kit/values/bounded-key.ts";
+import { dateOf } from "../../kit/values/date-of.ts";
+import type { Match } from "../../kit/methods/descriptor.ts";
+import { type Explanation, explanationOf, joinFacts } from "../../kit/methods/explanation.ts";
+import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/object/list.ts";
+import { isPart, prefixEnd } from "../../kit/values/name.ts";
+import { type PrimitiveObject, withObjectName } from "../../kit/object/object.ts";
+import { withRefusals } from "../../kit/object/sql-transaction.ts";
 import {
   COUNTERS,
   deleteTimeOf,

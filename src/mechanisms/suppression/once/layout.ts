@@ -8,9 +8,9 @@ import type { Bytes } from "../../../base/bytes.ts";
 import type { Sha256 } from "../../../base/ports/digest.ts";
 import { KEPT_EFFECT_KEY } from "../../../contract/formats.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { fingerprint, fingerprintOfList } from "../../kit/fingerprint.ts";
-import { record, type RecordOf } from "../../kit/record.ts";
-import * as is from "../../kit/schema.ts";
+import { fingerprint, fingerprintOfList } from "../../kit/values/fingerprint.ts";
+import { record, type RecordOf } from "../../kit/records/record.ts";
+import * as is from "../../kit/records/schema.ts";
 
 export const stateSchema = is.shape({
   /** The fingerprint of the payload, or "" if there was no payload. */

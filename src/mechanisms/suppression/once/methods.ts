@@ -1,7 +1,7 @@
 /** The methods of `once` in the protocol and the CLI. */
 import * as z from "zod";
-import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
-import * as is from "../../kit/method-schemas.ts";
+import { pageOf, paging, scanPage } from "../../kit/methods/method-pages.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
 import {
   type Api,
   bulkDeletion,
@@ -11,8 +11,8 @@ import {
   stream,
   type Target,
   write,
-} from "../../kit/method.ts";
-import { notFound } from "../../kit/results.ts";
+} from "../../kit/methods/method.ts";
+import { notFound } from "../../kit/object/results.ts";
 import { onceDescriptor } from "./descriptor.ts";
 import type { OnceExplanation } from "./inspect.ts";
 import { once, type OnceHandle } from "./once.ts";

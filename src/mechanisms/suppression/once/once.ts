@@ -17,15 +17,20 @@ import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-dat
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { type BulkOptions, deleteAllEnded, deleteEnded } from "../../kit/bulk.ts";
-import { canonicalJson } from "../../kit/fingerprint.ts";
-import { changed, type IfMatchOptions, splitIfMatch } from "../../kit/if-match.ts";
-import type { Listed, ListOptions } from "../../kit/list.ts";
-import type { Name } from "../../kit/name.ts";
-import { type Kind, objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
-import { type Accepted, notFound } from "../../kit/results.ts";
-import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
-import { watchExplanation } from "../../kit/watch-explanation.ts";
+import { type BulkOptions, deleteAllEnded, deleteEnded } from "../../kit/object/bulk.ts";
+import { canonicalJson } from "../../kit/values/fingerprint.ts";
+import { changed, type IfMatchOptions, splitIfMatch } from "../../kit/records/if-match.ts";
+import type { Listed, ListOptions } from "../../kit/object/list.ts";
+import type { Name } from "../../kit/values/name.ts";
+import {
+  type Kind,
+  objectOf,
+  type PrimitiveObject,
+  type Refused,
+} from "../../kit/object/object.ts";
+import { type Accepted, notFound } from "../../kit/object/results.ts";
+import { joinTransaction, type TxOptions } from "../../kit/object/sql-transaction.ts";
+import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
 import type { OnceAttempt } from "./attempt.ts";
 import {
   type BeginOptions,

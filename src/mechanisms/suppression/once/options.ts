@@ -1,6 +1,6 @@
 /** The policy of a `once` handle. */
 import { requireKnownOptions } from "../../../contract/call-options.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 
 export interface OnceOptions {
   /** How long a result is kept once the work has ended. After that, a duplicate counts as a new call. */

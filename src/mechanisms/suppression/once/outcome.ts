@@ -7,11 +7,11 @@ import { fail, QuorateError } from "../../../base/errors.ts";
 import { Backoff, retry } from "../../../base/ports/backoff.ts";
 import { idle } from "../../../base/ports/clock.ts";
 import { JSON_REMEDY } from "../../../contract/json-data.ts";
-import { attemptMs } from "../../kit/call-time.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { waitBounded } from "../../kit/retry-release.ts";
-import { isTransient } from "../../kit/transient.ts";
-import { waitWarner } from "../../kit/warn.ts";
+import { attemptMs } from "../../kit/object/call-time.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { waitBounded } from "../../kit/holds/retry-release.ts";
+import { isTransient } from "../../kit/object/transient.ts";
+import { waitWarner } from "../../kit/object/warn.ts";
 import { sendStep } from "./beside-transactions.ts";
 import type { OnceStep } from "./procedures.ts";
 

@@ -8,12 +8,12 @@
  */
 import type { QuorateError } from "../../../base/errors.ts";
 import { toJsonData } from "../../../contract/json-data.ts";
-import { Claim } from "../../kit/claim.ts";
-import { errorText } from "../../kit/error-text.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { keepRenewing, type Renewals } from "../../kit/renewals.ts";
-import { waitBounded } from "../../kit/retry-release.ts";
-import { asIndefinite } from "../../kit/retry-waiting.ts";
+import { Claim } from "../../kit/holds/claim.ts";
+import { errorText } from "../../kit/values/error-text.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { keepRenewing, type Renewals } from "../../kit/holds/renewals.ts";
+import { waitBounded } from "../../kit/holds/retry-release.ts";
+import { asIndefinite } from "../../kit/object/retry-waiting.ts";
 import { Attempt, type OnceAttempt, WorkSignal } from "./attempt.ts";
 import { sendStep } from "./beside-transactions.ts";
 import { type ClaimRef, type Finished, sendOutcome, type Step, storeResult } from "./outcome.ts";

@@ -13,9 +13,9 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
-import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
-import { putSwept, sweepLater, sweepProcedure } from "../../kit/sweep.ts";
-import * as is from "../../kit/schema.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/records/batch.ts";
+import { putSwept, sweepLater, sweepProcedure } from "../../kit/records/sweep.ts";
+import * as is from "../../kit/records/schema.ts";
 import * as layout from "./layout.ts";
 import { isHeld, type OnceState, onceState, prefixOf } from "./layout.ts";
 

@@ -5,7 +5,7 @@
  * Invariant: the work gets the key only if its use was stored while the transaction held the lock.
  */
 import type { JoinedTransaction } from "../../../contract/sql.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { onceSteps, type StepOf } from "./procedures.ts";
 
 /** Returns true if no earlier attempt has used the key. `signal` is that of the call. */

@@ -7,9 +7,9 @@ import {
   type QueueDefinition,
   type QueueOptions,
 } from "../../assignment/queue/definition.ts";
-import { type Name, nameText } from "../../kit/name.ts";
-import type { Kind } from "../../kit/object.ts";
-import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { type Name, nameText } from "../../kit/values/name.ts";
+import type { Kind } from "../../kit/object/object.ts";
+import type { StandardSchema } from "../../kit/values/standard-schema.ts";
 import { OUTBOX_PREFIX } from "../../assignment/queue/policy.ts";
 
 export const OUTBOX: Kind & { readonly name: "outbox" } = {

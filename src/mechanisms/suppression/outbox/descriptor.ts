@@ -1,5 +1,5 @@
 /** Describes the outbox for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import type { Descriptor } from "../../kit/methods/descriptor.ts";
 import { outbox } from "./outbox.ts";
 import { OUTBOX } from "./definition.ts";
 import { JOB_METRICS } from "../../assignment/queue/metrics.ts";

@@ -10,8 +10,8 @@ import {
   settled,
 } from "../../assignment/queue/claim-methods.ts";
 import { explanation, jobMethods, jobStreams } from "../../assignment/queue/job-methods.ts";
-import * as is from "../../kit/method-schemas.ts";
-import { type Api, type Target, write } from "../../kit/method.ts";
+import * as is from "../../kit/methods/method-schemas.ts";
+import { type Api, type Target, write } from "../../kit/methods/method.ts";
 import { outboxDescriptor } from "./descriptor.ts";
 import { outbox, type OutboxHandle } from "./outbox.ts";
 import {

@@ -1,8 +1,8 @@
 /** Turns an unsuccessful HTTP response into an error that shows the start of its body. */
 import { fromArray, text } from "../../../base/bytes.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
-import { errorText, shorten } from "../../kit/error-text.ts";
-import { waitBounded } from "../../kit/retry-release.ts";
+import { errorText, shorten } from "../../kit/values/error-text.ts";
+import { waitBounded } from "../../kit/holds/retry-release.ts";
 
 /** A response of `fetch`, axios, undici or `node:http`. */
 interface AnyResponse {

@@ -6,7 +6,7 @@ import {
   WINDOWS as KIND,
 } from "../../../../src/mechanisms/aggregation/windows/definition.ts";
 import { open, stage } from "../../../../src/mechanisms/aggregation/windows/procedures.ts";
-import { objectOf } from "../../../../src/mechanisms/kit/object.ts";
+import { objectOf } from "../../../../src/mechanisms/kit/object/object.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { until } from "../../../support/until.ts";
 import { assertEqualsBatch, defineJob, payloadsOf, publishAt, WINDOWS } from "./job.ts";

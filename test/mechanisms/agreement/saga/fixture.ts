@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { SAGA } from "../../../../src/mechanisms/agreement/saga/definition.ts";
 import { sagaTurns } from "../../../../src/mechanisms/agreement/saga/procedures.ts";
-import { objectOf } from "../../../../src/mechanisms/kit/object.ts";
+import { objectOf } from "../../../../src/mechanisms/kit/object/object.ts";
 import {
   define,
   JobError,

@@ -17,7 +17,7 @@ import { sagaRequests, sagaTurns } from "../../../../src/mechanisms/agreement/sa
 import type { RunRequest } from "../../../../src/mechanisms/agreement/saga/requests.ts";
 import type { Assignment } from "../../../../src/mechanisms/agreement/saga/runs.ts";
 import type { Report } from "../../../../src/mechanisms/assignment/queue/reports.ts";
-import { exceedsLimit, unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
+import { exceedsLimit, unwrapStep } from "../../../../src/mechanisms/kit/records/batch.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 

@@ -8,7 +8,7 @@ import {
   twoPhaseSteps,
   type Step,
 } from "../../../../src/mechanisms/agreement/two-phase/procedures.ts";
-import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
+import { unwrapStep } from "../../../../src/mechanisms/kit/records/batch.ts";
 import { twoPhase } from "../../../../src/mechanisms/agreement/two-phase/two-phase.ts";
 import { type Virtual, virtual } from "../../../../src/testing/index.ts";
 import { failing, gate, MemoryParticipant } from "./participant.ts";

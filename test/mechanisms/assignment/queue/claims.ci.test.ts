@@ -5,7 +5,7 @@ import * as z from "zod";
 import { keysOf, reasonOf } from "../../../support/shorthands.ts";
 import { lostReply, wrapped } from "../../../support/wrapped.ts";
 import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
-import { JobError } from "../../../../src/mechanisms/kit/outcome.ts";
+import { JobError } from "../../../../src/mechanisms/kit/worker/outcome.ts";
 import type { ClaimOptions, JobClaim, QueueHandle } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { checkQueue } from "./invariants.ts";

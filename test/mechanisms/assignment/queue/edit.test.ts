@@ -1,7 +1,7 @@
 /** The limits of `retry` with a new payload. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MASK, unmask } from "../../../../src/mechanisms/kit/mask.ts";
+import { MASK, unmask } from "../../../../src/mechanisms/kit/values/mask.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { fill, withSmallStore } from "../../../store/capacity/small-store.ts";
 import { HOUR_MS } from "./fixture.ts";

@@ -35,7 +35,9 @@ test("[QUE-44] if the producer hangs after sending part of a job tree, the paren
   await using world = await virtual();
   const { q, clock } = world;
   const jobs = q.queue("flow");
-  const silent = interruptedQueue(q, () => clock.sleep(10_000).then(() => Promise.reject(lostReply())));
+  const silent = interruptedQueue(q, () =>
+    clock.sleep(10_000).then(() => Promise.reject(lostReply())),
+  );
   const adding = assert.rejects(silent.add("parent", { id: "it", children }), {
     outcome: "indefinite",
   });

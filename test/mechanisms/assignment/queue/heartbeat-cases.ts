@@ -8,7 +8,7 @@ import {
   queueHeartbeats,
   queueTurns,
 } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
-import { type BatchProcedure, unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
+import { type BatchProcedure, unwrapStep } from "../../../../src/mechanisms/kit/records/batch.ts";
 import { define, steps } from "../../../../src/sdk/index.ts";
 import type { Test } from "../../fixture.ts";
 

@@ -1,7 +1,7 @@
 /** Conformance tests for queues. Flows are tested in queue-flows.ts. */
 import assert from "node:assert/strict";
 import { setImmediate } from "node:timers/promises";
-import type { StandardSchema } from "../../../../src/mechanisms/kit/standard-schema.ts";
+import type { StandardSchema } from "../../../../src/mechanisms/kit/values/standard-schema.ts";
 import { JobError, QuorateError } from "../../../../src/sdk/index.ts";
 import { upTo, take, waitForAbort } from "../../../support/shorthands.ts";
 import { eventually, gate, HOUR_MS, type QueueTest } from "./fixture.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
-import { JobError } from "../../../../src/mechanisms/kit/outcome.ts";
+import { JobError } from "../../../../src/mechanisms/kit/worker/outcome.ts";
 import { type Virtual, virtual } from "../../../../src/testing/index.ts";
 import { fill, type SmallStore, withSmallStore } from "../../../store/capacity/small-store.ts";
 import { HOUR_MS } from "./fixture.ts";

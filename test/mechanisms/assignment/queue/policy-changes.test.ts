@@ -4,7 +4,7 @@ import { test } from "node:test";
 import * as z from "zod";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { ranges } from "../../../../src/mechanisms/assignment/queue/layout.ts";
-import { prefixEnd } from "../../../../src/mechanisms/kit/name.ts";
+import { prefixEnd } from "../../../../src/mechanisms/kit/values/name.ts";
 import { define, type Quorate, steps } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/virtual.ts";
 import { upTo } from "../../../support/shorthands.ts";

@@ -1,7 +1,7 @@
 /** Conformance tests for schedules. Tests that span more time are in test/mechanisms/assignment. */
 import assert from "node:assert/strict";
 import { utf8 } from "../../../../src/base/bytes.ts";
-import { prefixEnd } from "../../../../src/mechanisms/kit/name.ts";
+import { prefixEnd } from "../../../../src/mechanisms/kit/values/name.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
 import type { ScheduledRun, ScheduleExplanation, Quorate } from "../../../../src/sdk/index.ts";
 import { keysOf } from "../../../support/shorthands.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { type Bytes, utf8 } from "../../../../src/base/bytes.ts";
 import type { OnCommitment } from "../../../../src/contract/layer.ts";
-import { prefixEnd } from "../../../../src/mechanisms/kit/name.ts";
+import { prefixEnd } from "../../../../src/mechanisms/kit/values/name.ts";
 import type { DocumentChange, LoadedDocument } from "../../../../src/sdk/index.ts";
 
 export const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text);

@@ -1,7 +1,7 @@
 /** Compares the procedures of sequences with reference models, and gives Snowflake ids bad clocks. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
+import { unwrapStep } from "../../../../src/mechanisms/kit/records/batch.ts";
 import { reserve } from "../../../../src/mechanisms/ordering/block-sequence/procedures.ts";
 import { issue, trim } from "../../../../src/mechanisms/ordering/sequence/procedures.ts";
 import { Generator } from "../../../../src/mechanisms/ordering/snowflake/generator.ts";

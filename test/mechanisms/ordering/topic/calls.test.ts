@@ -10,7 +10,7 @@ import type { OnCommitment } from "../../../../src/contract/layer.ts";
 import { TOPIC } from "../../../../src/mechanisms/ordering/topic/definition.ts";
 import { readPage } from "../../../../src/mechanisms/ordering/topic/pages.ts";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
-import { objectOf } from "../../../../src/mechanisms/kit/object.ts";
+import { objectOf } from "../../../../src/mechanisms/kit/object/object.ts";
 import { JobError, type Quorate } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { publishNumbers } from "./consumers.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keysOf, upTo } from "../../../support/shorthands.ts";
 import type { WatchBatch } from "../../../../src/contract/keyspace.ts";
-import type { StandardSchema } from "../../../../src/mechanisms/kit/standard-schema.ts";
+import type { StandardSchema } from "../../../../src/mechanisms/kit/values/standard-schema.ts";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";

@@ -1,7 +1,7 @@
 /** Tests that lost workers fail only an event that may have caused their loss. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LOST_ERROR } from "../../../../src/mechanisms/kit/attempt-history.ts";
+import { LOST_ERROR } from "../../../../src/mechanisms/kit/worker/attempt-history.ts";
 import { upTo } from "../../../support/shorthands.ts";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import { define } from "../../../../src/sdk/index.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { must } from "../../../../src/base/assert.ts";
 import type { Tx } from "../../../../src/contract/procedure.ts";
-import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
+import { unwrapStep } from "../../../../src/mechanisms/kit/records/batch.ts";
 import { LETTERS } from "../../../../src/mechanisms/ordering/topic/consumer/letters.ts";
 import type { OwnerStep } from "../../../../src/mechanisms/ordering/topic/consumer/owner-steps.ts";
 import * as positions from "../../../../src/mechanisms/ordering/topic/consumer/positions.ts";

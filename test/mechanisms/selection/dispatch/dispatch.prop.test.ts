@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DEADLINE_PREFIX } from "../../../../src/contract/deadline.ts";
-import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
+import { unwrapStep } from "../../../../src/mechanisms/kit/records/batch.ts";
 import { isLong } from "../../../support/effort.ts";
 import {
   jobSteps,

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
+import { unwrapStep } from "../../../../src/mechanisms/kit/records/batch.ts";
 import type { Units } from "../../../../src/mechanisms/selection/inventory/layout.ts";
 import {
   inventorySteps,

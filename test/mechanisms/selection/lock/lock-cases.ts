@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
-import type { Held } from "../../../../src/mechanisms/kit/session-hold.ts";
+import type { Held } from "../../../../src/mechanisms/kit/holds/session-hold.ts";
 import { lock } from "../../../../src/mechanisms/selection/lock/lock.ts";
 import { waitForAbort } from "../../../support/shorthands.ts";
 import { observed } from "../../../support/observed.ts";

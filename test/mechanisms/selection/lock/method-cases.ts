@@ -1,6 +1,6 @@
 /** Conformance tests for the results and errors of the selection primitives' methods. */
 import assert from "node:assert/strict";
-import type { Held } from "../../../../src/mechanisms/kit/session-hold.ts";
+import type { Held } from "../../../../src/mechanisms/kit/holds/session-hold.ts";
 import { fail } from "../../../../src/base/errors.ts";
 import { election } from "../../../../src/mechanisms/selection/election/election.ts";
 import { wrapped } from "../../../support/wrapped.ts";

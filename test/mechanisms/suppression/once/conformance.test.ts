@@ -1,7 +1,7 @@
 /** Conformance tests for `once`. Tests that depend on time are in test/mechanisms/suppression. */
 import assert from "node:assert/strict";
-import { deleteObject } from "../../../../src/mechanisms/kit/delete-pages.ts";
-import { objectOf } from "../../../../src/mechanisms/kit/object.ts";
+import { deleteObject } from "../../../../src/mechanisms/kit/object/delete-pages.ts";
+import { objectOf } from "../../../../src/mechanisms/kit/object/object.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
 import {
   ONCE,

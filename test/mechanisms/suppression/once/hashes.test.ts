@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { hostSha256 } from "../../../../src/host/digest.ts";
-import { fingerprint } from "../../../../src/mechanisms/kit/fingerprint.ts";
+import { fingerprint } from "../../../../src/mechanisms/kit/values/fingerprint.ts";
 import { effectKeyOf } from "../../../../src/mechanisms/suppression/once/layout.ts";
 
 test("[ONC-20] the effectKey of a stored record never changes", () => {

@@ -249,7 +249,8 @@ export const callErrors = {
         const { keyspace } = q.commitment;
         proxy.set("hung");
         const calling: Promise<unknown>[] = [];
-        for (let at = 0; at < 16_384; at++) calling.push(keyspace.call({ kind: "range", key }, UNQUEUED));
+        for (let at = 0; at < 16_384; at++)
+          calling.push(keyspace.call({ kind: "range", key }, UNQUEUED));
         const settled = Promise.allSettled(calling);
         const refused = await captureThrown(() => keyspace.call({ kind: "range", key }, UNQUEUED));
         await q.close();

@@ -2,7 +2,7 @@
  * The part of each page that is written by hand. An example is a fragment, which the test of the
  * docs compiles. A primitive that has no descriptor says here what a descriptor would.
  */
-import type { Mechanism } from "../../../../src/mechanisms/kit/descriptor.ts";
+import type { Mechanism } from "../../../../src/mechanisms/kit/methods/descriptor.ts";
 
 export interface Facts {
   readonly mechanism: Mechanism | "resilience";

@@ -7,7 +7,7 @@
  */
 import { ERROR_CODES, type ErrorCode } from "../../../../src/base/errors.ts";
 import { ERROR_HELP } from "../../../../src/cli/error-help.ts";
-import type { Api } from "../../../../src/mechanisms/kit/method.ts";
+import type { Api } from "../../../../src/mechanisms/kit/methods/method.ts";
 import { backendSection } from "./backends.ts";
 import type { Field, Member, NamedType } from "./declarations.ts";
 import type { Facts, Introduction } from "./introductions.ts";

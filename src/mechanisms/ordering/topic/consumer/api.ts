@@ -3,11 +3,11 @@ import type { CallOptions } from "../../../../contract/keyspace.ts";
 import type { Transaction } from "../../../agreement/transact/transaction.ts";
 import type { TransactOptions } from "../../../agreement/transact/transact.ts";
 import type { Placement } from "../../../assignment/group/member.ts";
-import type { Name } from "../../../kit/name.ts";
-import type { Refused } from "../../../kit/object.ts";
-import type { Accepted } from "../../../kit/results.ts";
-import type { FencingToken } from "../../../kit/token.ts";
-import type { WorkOptions } from "../../../kit/worker.ts";
+import type { Name } from "../../../kit/values/name.ts";
+import type { Refused } from "../../../kit/object/object.ts";
+import type { Accepted } from "../../../kit/object/results.ts";
+import type { FencingToken } from "../../../kit/holds/token.ts";
+import type { WorkOptions } from "../../../kit/worker/worker.ts";
 import type { TopicDefinition } from "../definition.ts";
 import type { EventRouting, TopicEvent } from "../events.ts";
 

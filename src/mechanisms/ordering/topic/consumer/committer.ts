@@ -7,7 +7,7 @@
  *   or one batch if that is larger.
  */
 import { type Cancel, type Clock, idle } from "../../../../base/ports/clock.ts";
-import { waitBounded } from "../../../kit/retry-release.ts";
+import { waitBounded } from "../../../kit/holds/retry-release.ts";
 import type { Cursor } from "./cursor.ts";
 import type { Running } from "./owner-steps.ts";
 

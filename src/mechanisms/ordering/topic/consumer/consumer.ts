@@ -1,11 +1,11 @@
 /** The methods of a topic's handle that deal with groups. Each takes the group's name. */
 import type { CallOptions } from "../../../../contract/keyspace.ts";
-import type { CheckedBatchHandler } from "../../../kit/batch-results.ts";
-import type { Listed } from "../../../kit/list.ts";
-import type { PrimitiveObject, Refused } from "../../../kit/object.ts";
-import type { Accepted, Deleted } from "../../../kit/results.ts";
-import type { Work } from "../../../kit/worker.ts";
-import type { PeriodStats } from "../../../kit/stats.ts";
+import type { CheckedBatchHandler } from "../../../kit/worker/batch-results.ts";
+import type { Listed } from "../../../kit/object/list.ts";
+import type { PrimitiveObject, Refused } from "../../../kit/object/object.ts";
+import type { Accepted, Deleted } from "../../../kit/object/results.ts";
+import type { Work } from "../../../kit/worker/worker.ts";
+import type { PeriodStats } from "../../../kit/records/stats.ts";
 import type { TopicDefinition } from "../definition.ts";
 import { typedEvents } from "../events.ts";
 import * as operations from "./operations.ts";

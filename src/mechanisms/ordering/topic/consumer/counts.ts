@@ -7,15 +7,15 @@
  */
 import { requireCallOptions } from "../../../../contract/call-options.ts";
 import type { Tx } from "../../../../contract/procedure.ts";
-import { requireId } from "../../../kit/arguments.ts";
-import type { PrimitiveObject } from "../../../kit/object.ts";
+import { requireId } from "../../../kit/values/arguments.ts";
+import type { PrimitiveObject } from "../../../kit/object/object.ts";
 import {
   addCounts,
   type Counts,
   type PeriodStats,
   readStats,
   type StatsOptions,
-} from "../../../kit/stats.ts";
+} from "../../../kit/records/stats.ts";
 import { countsBase } from "../layout.ts";
 import {
   type Effort,

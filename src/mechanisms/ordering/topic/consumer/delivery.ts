@@ -1,8 +1,8 @@
 /** One call of a handler, with one event or a batch. The kit's `Attempt` runs it. */
 import { must } from "../../../../base/assert.ts";
-import type { Prepared, Task } from "../../../kit/work-source.ts";
-import { validateWithSchema } from "../../../kit/standard-schema.ts";
-import type { FencingToken } from "../../../kit/token.ts";
+import type { Prepared, Task } from "../../../kit/worker/work-source.ts";
+import { validateWithSchema } from "../../../kit/values/standard-schema.ts";
+import type { FencingToken } from "../../../kit/holds/token.ts";
 import type { TopicDefinition } from "../definition.ts";
 import { parseEvent, type TopicEvent } from "../events.ts";
 import type { StoredEvent } from "../segment.ts";

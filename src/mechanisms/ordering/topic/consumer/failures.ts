@@ -5,9 +5,9 @@ import {
   processName,
   REFUSED_MS,
   REFUSED_RETRY_MS,
-} from "../../../kit/attempt-history.ts";
-import type { PrimitiveObject } from "../../../kit/object.ts";
-import type { Outcome } from "../../../kit/outcome.ts";
+} from "../../../kit/worker/attempt-history.ts";
+import type { PrimitiveObject } from "../../../kit/object/object.ts";
+import type { Outcome } from "../../../kit/worker/outcome.ts";
 import { RETRY, type TopicDefinition } from "../definition.ts";
 import type { CursorStep } from "./cursor.ts";
 import { type Delivery, firstOf } from "./delivery.ts";

@@ -9,8 +9,8 @@
 import { Backoff } from "../../../../base/ports/backoff.ts";
 import { idle } from "../../../../base/ports/clock.ts";
 import { epochOf } from "../../../../contract/epoch.ts";
-import type { PrimitiveObject } from "../../../kit/object.ts";
-import { isTemporary } from "../../../kit/retry-waiting.ts";
+import type { PrimitiveObject } from "../../../kit/object/object.ts";
+import { isTemporary } from "../../../kit/object/retry-waiting.ts";
 import { fetchEvents } from "../fetch.ts";
 import type { StoredEvent } from "../segment.ts";
 

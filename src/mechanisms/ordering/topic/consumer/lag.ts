@@ -5,17 +5,23 @@ import type { CallOptions } from "../../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../../contract/requests.ts";
 import { groupObject } from "../../../assignment/group/partitions.ts";
 import { survey } from "../../../assignment/group/procedures.ts";
-import { type AttemptInfo, attemptInfoOf } from "../../../kit/attempt-history.ts";
-import { dateOf } from "../../../kit/date-of.ts";
-import { formatDuration, joinFacts } from "../../../kit/explanation.ts";
-import { describeNoRoom, findNoRoom, SUSPECT_MS } from "../../../kit/full-store.ts";
-import type { Metric } from "../../../kit/metric.ts";
-import { decodeKeyPart, prefixEnd } from "../../../kit/name.ts";
-import type { PrimitiveObject } from "../../../kit/object.ts";
-import { readPages } from "../../../kit/pages.ts";
-import { withoutUndefined } from "../../../kit/results.ts";
-import { SLOW_MS, slowestOf, slowWaitMs, type Wait, waitOf } from "../../../kit/slowness.ts";
-import { type Activity, readActivity } from "../../../kit/stats.ts";
+import { type AttemptInfo, attemptInfoOf } from "../../../kit/worker/attempt-history.ts";
+import { dateOf } from "../../../kit/values/date-of.ts";
+import { formatDuration, joinFacts } from "../../../kit/methods/explanation.ts";
+import { describeNoRoom, findNoRoom, SUSPECT_MS } from "../../../kit/methods/full-store.ts";
+import type { Metric } from "../../../kit/methods/metric.ts";
+import { decodeKeyPart, prefixEnd } from "../../../kit/values/name.ts";
+import type { PrimitiveObject } from "../../../kit/object/object.ts";
+import { readPages } from "../../../kit/object/pages.ts";
+import { withoutUndefined } from "../../../kit/object/results.ts";
+import {
+  SLOW_MS,
+  slowestOf,
+  slowWaitMs,
+  type Wait,
+  waitOf,
+} from "../../../kit/methods/slowness.ts";
+import { type Activity, readActivity } from "../../../kit/records/stats.ts";
 import type { LogExplanation, PartitionInfo } from "../explanation.ts";
 import { timeAt } from "../fetch.ts";
 import { letterPart, LETTERS } from "./letters.ts";

@@ -11,11 +11,11 @@
  */
 import { type Bytes, utf8 } from "../../../../base/bytes.ts";
 import type { Tx } from "../../../../contract/procedure.ts";
-import { historySchema } from "../../../kit/attempt-history.ts";
-import { traceparentField } from "../../../kit/diagnostics.ts";
-import { keyPart, prefixEnd } from "../../../kit/name.ts";
-import { record, type RecordOf } from "../../../kit/record.ts";
-import * as is from "../../../kit/schema.ts";
+import { historySchema } from "../../../kit/worker/attempt-history.ts";
+import { traceparentField } from "../../../kit/object/diagnostics.ts";
+import { keyPart, prefixEnd } from "../../../kit/values/name.ts";
+import { record, type RecordOf } from "../../../kit/records/record.ts";
+import * as is from "../../../kit/records/schema.ts";
 import { partitionNumber, partitionPart, positionPart } from "../layout.ts";
 import type { StoredEvent } from "../segment.ts";
 import { type PartitionRef, wakeMembers } from "./positions.ts";

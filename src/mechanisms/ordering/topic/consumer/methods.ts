@@ -1,9 +1,9 @@
 /** The methods of a topic's groups in the protocol and the CLI. */
 import * as z from "zod";
-import { ID_LENGTH_MAX } from "../../../kit/arguments.ts";
-import { page, pageOf, paging, scanPage } from "../../../kit/method-pages.ts";
-import * as is from "../../../kit/method-schemas.ts";
-import { type Api, read, statsMethod, type Target, write } from "../../../kit/method.ts";
+import { ID_LENGTH_MAX } from "../../../kit/values/arguments.ts";
+import { page, pageOf, paging, scanPage } from "../../../kit/methods/method-pages.ts";
+import * as is from "../../../kit/methods/method-schemas.ts";
+import { type Api, read, statsMethod, type Target, write } from "../../../kit/methods/method.ts";
 import { PARTITIONS_MAX } from "../layout.ts";
 import { topic, type TopicHandle } from "../topic.ts";
 import type { GroupLag } from "./lag.ts";

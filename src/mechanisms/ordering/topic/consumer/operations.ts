@@ -6,15 +6,20 @@ import { requireCallOptions } from "../../../../contract/call-options.ts";
 import type { CallOptions } from "../../../../contract/keyspace.ts";
 import { groupObject } from "../../../assignment/group/partitions.ts";
 import { survey } from "../../../assignment/group/procedures.ts";
-import { requireId } from "../../../kit/arguments.ts";
-import { type AttemptInfo, attemptInfoOf } from "../../../kit/attempt-history.ts";
-import { deletePages, type KeyRange, rangeOfPrefix } from "../../../kit/delete-pages.ts";
-import { isReadable, type Listed, listItems, type ListOptions } from "../../../kit/list.ts";
-import { prefixEnd } from "../../../kit/name.ts";
-import type { PrimitiveObject, Refused } from "../../../kit/object.ts";
-import { readPages } from "../../../kit/pages.ts";
-import { type Accepted, type Deleted, deleteResult, notFound } from "../../../kit/results.ts";
-import { asIndefinite } from "../../../kit/retry-waiting.ts";
+import { requireId } from "../../../kit/values/arguments.ts";
+import { type AttemptInfo, attemptInfoOf } from "../../../kit/worker/attempt-history.ts";
+import { deletePages, type KeyRange, rangeOfPrefix } from "../../../kit/object/delete-pages.ts";
+import { isReadable, type Listed, listItems, type ListOptions } from "../../../kit/object/list.ts";
+import { prefixEnd } from "../../../kit/values/name.ts";
+import type { PrimitiveObject, Refused } from "../../../kit/object/object.ts";
+import { readPages } from "../../../kit/object/pages.ts";
+import {
+  type Accepted,
+  type Deleted,
+  deleteResult,
+  notFound,
+} from "../../../kit/object/results.ts";
+import { asIndefinite } from "../../../kit/object/retry-waiting.ts";
 import { parseEvent, requirePartitionNumber, type EventInfo } from "../events.ts";
 import { readState } from "../fetch.ts";
 import { requirePartition } from "../log.ts";

@@ -22,8 +22,8 @@ import {
   type AttemptRecord,
   LOST_BEFORE_ALONE,
   withAttempt,
-} from "../../../kit/attempt-history.ts";
-import * as is from "../../../kit/schema.ts";
+} from "../../../kit/worker/attempt-history.ts";
+import * as is from "../../../kit/records/schema.ts";
 import { readHead, requirePartition } from "../log.ts";
 import { readSettings } from "../policy.ts";
 import type { StoredEvent } from "../segment.ts";

@@ -17,10 +17,14 @@ import {
   logFieldsOf,
   type AttemptContext,
   type ErrorListener,
-} from "../../../kit/attempt.ts";
-import { hasLostTooMany, LOST_BEFORE_ALONE, LOST_ERROR } from "../../../kit/attempt-history.ts";
-import { warn } from "../../../kit/warn.ts";
-import { JobError, type Outcome, UNSTARTED } from "../../../kit/outcome.ts";
+} from "../../../kit/worker/attempt.ts";
+import {
+  hasLostTooMany,
+  LOST_BEFORE_ALONE,
+  LOST_ERROR,
+} from "../../../kit/worker/attempt-history.ts";
+import { warn } from "../../../kit/object/warn.ts";
+import { JobError, type Outcome, UNSTARTED } from "../../../kit/worker/outcome.ts";
 import type { StoredEvent } from "../segment.ts";
 import { Committer } from "./committer.ts";
 import { Cursor } from "./cursor.ts";

@@ -14,10 +14,10 @@
 import { type Bytes, utf8 } from "../../../../base/bytes.ts";
 import { hasLost } from "../../../../contract/epoch.ts";
 import type { Tx } from "../../../../contract/procedure.ts";
-import { historySchema, LOST_BEFORE_ALONE } from "../../../kit/attempt-history.ts";
-import { keyPart } from "../../../kit/name.ts";
-import { record, type RecordOf } from "../../../kit/record.ts";
-import * as is from "../../../kit/schema.ts";
+import { historySchema, LOST_BEFORE_ALONE } from "../../../kit/worker/attempt-history.ts";
+import { keyPart } from "../../../kit/values/name.ts";
+import { record, type RecordOf } from "../../../kit/records/record.ts";
+import * as is from "../../../kit/records/schema.ts";
 import { partitionNumber, PARTITIONS_MAX } from "../layout.ts";
 
 /** One group of a topic. `prefix` is the topic's. */

@@ -9,9 +9,9 @@
  */
 import type { Bytes } from "../../../../base/bytes.ts";
 import { PROCEDURE_KEYS_MAX, type Procedure, type Tx } from "../../../../contract/procedure.ts";
-import { type BatchProcedure, batchProcedure } from "../../../kit/batch.ts";
-import { byPrefix, procedure } from "../../../kit/procedure.ts";
-import * as is from "../../../kit/schema.ts";
+import { type BatchProcedure, batchProcedure } from "../../../kit/records/batch.ts";
+import { byPrefix, procedure } from "../../../kit/records/procedure.ts";
+import * as is from "../../../kit/records/schema.ts";
 import { partitionNumber, PARTITIONS_MAX, topicRef } from "../layout.ts";
 import { appendEvents, eventLines, requirePartition } from "../log.ts";
 import { readSettings } from "../policy.ts";

@@ -4,12 +4,16 @@ import { onAbort } from "../../../../base/ports/on-abort.ts";
 import { requireCallOptions, requireKnownOptions } from "../../../../contract/call-options.ts";
 import type { CallOptions } from "../../../../contract/keyspace.ts";
 import { groupHolding } from "../../../assignment/group/partitions.ts";
-import { requireId } from "../../../kit/arguments.ts";
-import { CallTime } from "../../../kit/call-time.ts";
-import { keepingAlive, type WaitOptions } from "../../../kit/follow.ts";
-import { finishBeforeClose, type PrimitiveObject, type Refused } from "../../../kit/object.ts";
-import { type Accepted, notFound } from "../../../kit/results.ts";
-import * as is from "../../../kit/schema.ts";
+import { requireId } from "../../../kit/values/arguments.ts";
+import { CallTime } from "../../../kit/object/call-time.ts";
+import { keepingAlive, type WaitOptions } from "../../../kit/object/follow.ts";
+import {
+  finishBeforeClose,
+  type PrimitiveObject,
+  type Refused,
+} from "../../../kit/object/object.ts";
+import { type Accepted, notFound } from "../../../kit/object/results.ts";
+import * as is from "../../../kit/records/schema.ts";
 import type { TopicDefinition } from "../definition.ts";
 import { applySchema, parseEvent, type TopicEvent } from "../events.ts";
 import { type Fetched, fetchOrWait } from "../fetch.ts";

@@ -11,7 +11,7 @@
 import { fail, QuorateError } from "../../../../base/errors.ts";
 import { retry } from "../../../../base/ports/backoff.ts";
 import { requireCallback, requireCallOptions } from "../../../../contract/call-options.ts";
-import { finishBeforeClose, type PrimitiveObject } from "../../../kit/object.ts";
+import { finishBeforeClose, type PrimitiveObject } from "../../../kit/object/object.ts";
 import type { TopicEvent } from "../events.ts";
 import type {
   EventTransacted,

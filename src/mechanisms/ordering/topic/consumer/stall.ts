@@ -4,7 +4,7 @@
  * Invariant: one timer serves many events, so that a fast handler does not pay for it.
  */
 import { type Cancel, type Clock, idle } from "../../../../base/ports/clock.ts";
-import { SLOW_MS } from "../../../kit/slowness.ts";
+import { SLOW_MS } from "../../../kit/methods/slowness.ts";
 import type { Cursor } from "./cursor.ts";
 import type { Stall } from "./positions.ts";
 

@@ -1,8 +1,8 @@
 /** Starts a group at the beginning, the end or a time, and opens its partitions. */
 import type { CallOptions } from "../../../../contract/keyspace.ts";
-import { requireId } from "../../../kit/arguments.ts";
-import type { PrimitiveObject } from "../../../kit/object.ts";
-import { instantMs } from "../../../kit/when.ts";
+import { requireId } from "../../../kit/values/arguments.ts";
+import type { PrimitiveObject } from "../../../kit/object/object.ts";
+import { instantMs } from "../../../kit/values/when.ts";
 import { type TopicDefinition, topicRefOf } from "../definition.ts";
 import { requirePartitionNumber } from "../events.ts";
 import { readState, type TopicState } from "../fetch.ts";

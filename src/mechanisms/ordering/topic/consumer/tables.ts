@@ -1,5 +1,5 @@
 /** The tables of `quorate topic NAME explain`: the groups, and the events at which they wait. */
-import type { Rows } from "../../../kit/descriptor.ts";
+import type { Rows } from "../../../kit/methods/descriptor.ts";
 import type { GroupLag, GroupsExplanation } from "./lag.ts";
 
 const OWNERS_SHOWN = 2;

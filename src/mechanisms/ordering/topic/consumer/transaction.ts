@@ -7,7 +7,7 @@ import { OPEN_END } from "../../../../contract/requests.ts";
 import { changesOf, runAttempts } from "../../../agreement/transact/transact.ts";
 import type { Attempt, Transaction } from "../../../agreement/transact/transaction.ts";
 import type { JoinOptions } from "../../../../contract/sql.ts";
-import { relatedObject, type PrimitiveObject, waitForStaged } from "../../../kit/object.ts";
+import { relatedObject, type PrimitiveObject, waitForStaged } from "../../../kit/object/object.ts";
 import { TOPIC, topicDefinitionOf, topicRefOf } from "../definition.ts";
 import { joinEvents, prepareEvent } from "../events.ts";
 import type { TopicRef } from "../layout.ts";

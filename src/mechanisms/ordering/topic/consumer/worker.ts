@@ -13,9 +13,9 @@ import {
   type Partitioning,
   workPartitions,
 } from "../../../assignment/group/partitions.ts";
-import { callBatch, isError } from "../../../kit/batch-results.ts";
-import type { PrimitiveObject } from "../../../kit/object.ts";
-import { readDrainMs, type Work, WORK_OPTIONS } from "../../../kit/worker.ts";
+import { callBatch, isError } from "../../../kit/worker/batch-results.ts";
+import type { PrimitiveObject } from "../../../kit/object/object.ts";
+import { readDrainMs, type Work, WORK_OPTIONS } from "../../../kit/worker/worker.ts";
 import type { TopicDefinition } from "../definition.ts";
 import { followGroup } from "./cursor.ts";
 import { firstOf, prepareDelivery } from "./delivery.ts";

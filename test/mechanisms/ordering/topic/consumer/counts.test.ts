@@ -6,8 +6,8 @@ import {
   consume,
   operate,
 } from "../../../../../src/mechanisms/ordering/topic/consumer/procedures.ts";
-import { unwrapStep } from "../../../../../src/mechanisms/kit/batch.ts";
-import { addCounts } from "../../../../../src/mechanisms/kit/stats.ts";
+import { unwrapStep } from "../../../../../src/mechanisms/kit/records/batch.ts";
+import { addCounts } from "../../../../../src/mechanisms/kit/records/stats.ts";
 import { countsBase } from "../../../../../src/mechanisms/ordering/topic/layout.ts";
 import { create, publish } from "../../../../../src/mechanisms/ordering/topic/procedures.ts";
 import { Quorate } from "../../../../../src/sdk/quorate.ts";
