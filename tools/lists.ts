@@ -74,7 +74,7 @@ const LISTS: Readonly<Record<string, readonly string[]>> = {
   ],
   "src/mechanisms/apis.ts": [
     header("The methods of all primitives. The SDK does not load them."),
-    'import type { Api } from "./kit/method.ts";',
+    'import type { Api } from "./kit/methods/method.ts";',
     ...primitives.map(({ id, folder }) => `import { ${id}Api } from "./${folder}/methods.ts";`),
     "\nexport const apis: readonly Api[] = [",
     ...primitives.map(({ id }) => `  ${id}Api,`),

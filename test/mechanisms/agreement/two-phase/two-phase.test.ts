@@ -45,7 +45,7 @@ async function delayedCommit({ q, clock }: Virtual, participants: ReturnType<typ
   const replied = new Promise<void>((resolve) => (onReply = resolve));
   const timeout = fail("TIMEOUT", { object: "test", what: "got no reply", remedy: "" });
   const delaying = aroundCommit(async (send) => {
-    void request.hook("commit").then(() => send().then(onReply, onReply));
+    void Promise.resolve(request.hook("commit")).then(send).then(onReply, onReply);
     await clock.sleep(SECOND.timeoutMs);
     throw timeout;
   });
