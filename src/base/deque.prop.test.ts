@@ -3,9 +3,9 @@ import { test } from "node:test";
 import * as fc from "fast-check";
 import { Deque } from "./deque.ts";
 
-test("a deque behaves like an array", () => {
+test("a deque behaves like an array", async () => {
   const operation = fc.oneof(fc.integer(), fc.array(fc.integer()), fc.constant(undefined));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(operation), (operations) => {
       const deque = new Deque<number>();
       const model: number[] = [];

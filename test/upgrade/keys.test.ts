@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { type Bytes, utf8 } from "../../src/base/bytes.ts";
 import { readFrames } from "../../src/cli/move/frames.ts";
-import { DATA_FORMAT } from "../../src/contract/formats.ts";
 import type { KeyValue } from "../../src/contract/requests.ts";
 import { jobRecord } from "../../src/mechanisms/aggregation/windows/layout.ts";
 import { connect, type Quorate } from "../../src/sdk/index.ts";

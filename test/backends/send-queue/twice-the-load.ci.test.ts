@@ -51,7 +51,7 @@ test("[SEND-OVERLOAD] at twice the capacity, claims are kept, outcomes arrive an
   stop.abort();
   await clock.advance(60_000);
   assert.deepEqual([job?.state, job?.result], ["done", true]);
-  assert.deepEqual(await longCall, { ok: true, value: true, replayed: false });
+  assert.deepEqual(await longCall, { ok: true, value: true, duplicate: false });
   assert.deepEqual([...otherErrors], []);
   assert.equal(counts.succeeded, counts.begun);
   assert.ok(counts.succeeded > 0.45 * CALLS_PER_SECOND * SECONDS && counts.shed > 0);
