@@ -74,7 +74,7 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
       await inFewTries(async () => {
         await untilPosted(proxy, [executor, caller]);
         proxy.onSent = (text) =>
-          proxy.cuts === at && /cut.*\.post\(/s.test(text) ? cut : undefined;
+          proxy.cuts === at && /cut.*\.post_calls\(/s.test(text) ? cut : undefined;
         assert.equal((await caller.counter("cut").add(1, PATIENT)).value, ++added);
         return proxy.cuts > at;
       }, "no post was cut");
@@ -379,7 +379,7 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
         proxy.onSent = (text) => void (sent += text);
         await caller.counter("posted").add(1, PATIENT);
         // A post ends with an answer or is withdrawn.
-        return /\.post\(.*\.inquire\(/s.test(sent) && !sent.includes(".withdraw(");
+        return /\.post_calls\(.*\.inquire\(/s.test(sent) && !sent.includes(".withdraw(");
       };
       const pooled = [q, await fixture.client(url, { logger, service: "pooled" }, ALWAYS)];
       const hasReached = async (least: number) => (await q.counter("n").get()) >= least;
