@@ -32,11 +32,11 @@ export function proxies(open: OpenTab): void {
       const tokenFile = join(directory, "tokens");
       writeFileSync(
         tokenFile,
-        JSON.stringify([{ token: TOKEN, access: "write", namespace: "acme" }]),
+        JSON.stringify([{ token: TOKEN, access: "write", namespace: "acme", keyspace: true }]),
       );
       const options = { listen: "127.0.0.1:0", tokenFile, warn: () => {} };
       const server = await startServer({ ...options, basePath: "/kept" });
-      await using q = await connect(server.url);
+      await using q = await connect("memory:");
       const gateway = await startGateway(q, { ...options, basePath: "/gateway/" });
       t.after(async () => {
         await Promise.all([gateway.close(), server.close()]);
@@ -54,8 +54,10 @@ export function proxies(open: OpenTab): void {
         `http://ops.example:${nginx.port}`,
         `https://ops.example:${nginx.tlsPort}`,
       ];
-      const jobs = q.namespace("acme").queue("jobs");
-      await jobs.add(1, { id: "first-job" });
+      await using service = await connect(`${url}/kept`, { token: TOKEN });
+      const jobs = service.namespace("acme").queue("jobs");
+      for (const each of [jobs, q.namespace("acme").queue("jobs")])
+        await each.add(1, { id: "first-job" });
       await using tab = await open({ ignoreHTTPSErrors: true });
       const bases = ["rewritten", "forwarded", "kept", "gateway", "any"].map(
         (path) => `${plain}/${path}/`,

@@ -107,6 +107,9 @@ export class ReplicaWorld {
     const first = bounds.voters[0] as number;
     this.#step(first, { kind: "start" });
     this.#drain();
+    // The first entry of a new store has its token base.
+    this.#step(first, { kind: "seal" });
+    this.#drain();
     assert(this.#at(first).replica.leading, "the first member leads");
   }
 
