@@ -124,20 +124,22 @@ export class WorkerLoop<T extends Task, J, D> implements WorkerEvents<T> {
 
   async #loop(): Promise<void> {
     for (;;) {
-      if (this.#msUntilTurn() <= 0) {
-        const leaves = this.#mayLeave;
-        const cargo = this.#pending.take();
-        try {
-          await this.#turn(cargo, leaves);
-        } catch (error) {
-          if (await this.#recover(cargo, error)) continue;
-          return;
-        }
-        if (leaves && this.#attempts.size === 0) return;
-      }
+      if (this.#msUntilTurn() <= 0 && !(await this.#tryTurn())) return;
       const claim = this.#attempts.hasWaiting ? this.#claim.held : undefined;
       await (claim === undefined ? this.#sleep() : this.#attempts.startSome(claim));
     }
+  }
+
+  /** Returns false if the worker is done. */
+  async #tryTurn(): Promise<boolean> {
+    const leaves = this.#mayLeave;
+    const cargo = this.#pending.take();
+    try {
+      await this.#turn(cargo, leaves);
+    } catch (error) {
+      return await this.#recover(cargo, error);
+    }
+    return !leaves || this.#attempts.size > 0;
   }
 
   get #isStopped(): boolean {
