@@ -161,8 +161,9 @@ class Http implements keyspace.Keyspace {
     });
     const { signal } = abandoned;
     const call = { request, isWrite, state: outgoing, deadlineMs: outgoing.deadline, signal };
-    const limiter = outgoing.priority === "new" ? this.#limiter : this.#urgentLimiter;
-    void this.#sendUntilReply(call, limiter).then((reply) => {
+    // The send queue bounds the renewals, and they must not wait behind other calls.
+    const limiters = { new: this.#limiter, finish: this.#urgentLimiter, renew: undefined };
+    void this.#sendUntilReply(call, limiters[outgoing.priority]).then((reply) => {
       stopListening();
       if (reply !== undefined) outgoing.done(reply);
     });
@@ -170,11 +171,10 @@ class Http implements keyspace.Keyspace {
   }
 
   /** Sends `call` until it has a reply. Returns undefined if it was abandoned. Never rejects. */
-  async #sendUntilReply(call: Call, limiter: Limiter): Promise<Reply | undefined> {
+  async #sendUntilReply(call: Call, limiter: Limiter | undefined): Promise<Reply | undefined> {
     const { request, isWrite, state, signal } = call;
-    // A session's heartbeat must not wait behind a backlog of calls.
     const isHeartbeat = request.kind === "leaseKeepAlive";
-    if (!isHeartbeat && !(await limiter.acquire(call))) return undefined;
+    if (limiter !== undefined && !(await limiter.acquire(call))) return undefined;
     try {
       for (;;) {
         const reply = await this.#attempt(call);
@@ -188,7 +188,7 @@ class Http implements keyspace.Keyspace {
         if (hasNoEffect && !isHeartbeat) state.sent = false;
       }
     } finally {
-      if (!isHeartbeat) limiter.release();
+      limiter?.release();
     }
   }
 

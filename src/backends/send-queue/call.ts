@@ -4,7 +4,7 @@ import type { Cancel } from "../../base/ports/clock.ts";
 import { causeSuffix } from "../../contract/connection-errors.ts";
 import type { Priority } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
-import type { Reply, Request } from "../../contract/requests.ts";
+import { changesState, type Reply, type Request } from "../../contract/requests.ts";
 
 /** What an engine gets from the send queue: one call, or several that were merged. */
 export interface Outgoing {
@@ -85,4 +85,9 @@ export function timeoutError(
   }
   const remedy = "It may have happened. Read the state before repeating it, or raise timeoutMs.";
   return fail("TIMEOUT", { object, what, remedy, outcome: "indefinite" }, cause);
+}
+
+export function progressOf({ flight, request }: Call): Progress {
+  if (flight?.sent !== true) return "unsent";
+  return changesState(request) ? "sent write" : "sent read";
 }

@@ -10,6 +10,9 @@ import type { Call } from "./call.ts";
 /** A lane sends at most this many calls in one turn. So that is also the most steps in a request. */
 export const TURN_CALLS_MAX = 128;
 
+/** Each hold has its own timer. Beyond this many requests in flight, renewals gather and share one. */
+const RENEWAL_REQUESTS_MAX = 16;
+
 /** Returns the name of the lane of a call. Calls whose order can matter get the same name. */
 export function laneName(request: Request, priority: Priority, isStep: boolean): string {
   if (request.kind !== "run")
@@ -21,18 +24,19 @@ export function laneName(request: Request, priority: Priority, isStep: boolean):
 
 export class Lane {
   readonly name: string;
-  readonly priority: Exclude<Priority, "renew">;
+  readonly priority: Priority;
   /** True if its calls share requests. */
   readonly merges: boolean;
   /** The most calls in flight. */
   callsMax: number;
   callsInFlight = 0;
+  requestsInFlight = 0;
   /** When the engine last answered one of its calls, by the monotonic clock. */
   repliedAt: number = -Infinity;
   /** A call that has ended stays here until it reaches the front. */
   readonly #waiting = new Deque<Call>();
 
-  constructor(name: string, priority: Lane["priority"], merges: boolean, callsMax: number) {
+  constructor(name: string, priority: Priority, merges: boolean, callsMax: number) {
     this.name = name;
     this.priority = priority;
     this.merges = merges;
@@ -50,9 +54,11 @@ export class Lane {
 
   /**
    * How many calls the lane may send now. A merged request can come back with steps that have not
-   * run. Later steps must not pass those, so such a lane has one request in flight.
+   * run. Later steps must not pass those, so such a lane has one request in flight. Renewals have no order.
    */
   get room(): number {
+    if (this.priority === "renew")
+      return this.requestsInFlight < RENEWAL_REQUESTS_MAX ? this.callsMax : 0;
     if (this.merges && this.callsInFlight > 0) return 0;
     return Math.min(TURN_CALLS_MAX, this.callsMax - this.callsInFlight);
   }

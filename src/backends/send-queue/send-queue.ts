@@ -1,12 +1,13 @@
 /**
- * The one place where the calls of a connection wait. It decides what the engine gets next, ends
+ * The place where the calls of a connection wait for its engine. It decides what the engine gets next, ends
  * each call at its timeout or abort, and sheds new work during an overload.
  *
  * Whatever the engine has is ahead of the next renewal, in a socket or at the backend. So the queue
- * keeps that small, and lets the backlog wait here, where a renewal can pass it.
+ * keeps that small, and lets the backlog wait here, where a renewal can pass it. The window is fixed.
+ * Only a lane's number of calls in flight adapts: to the size of replies, and to refusals.
  *
  * Invariants:
- * - I1 A `renew` call never waits.
+ * - I1 A `renew` call waits only for other renewals, to share a request with them.
  * - I2 The calls of one lane are sent in their order. Lanes take turns.
  * - I3 Nothing but a renewal is sent while `WINDOW_BYTES` are in flight.
  * - I4 A call ends exactly once. Its timeout or abort is definite, unless it is a write that was sent.
@@ -17,11 +18,11 @@
 import { asFailure, fail, type Failure, QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import { changesState } from "../../contract/requests.ts";
 import { closedError } from "../../contract/connection-errors.ts";
 import { findInvalidCallOption } from "../../contract/call-options.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import {
+  type Priority,
   type ProcedureResult,
   type RunOptions,
   type SendOptions,
@@ -30,17 +31,17 @@ import {
 import { isOverloaded, overloadedError } from "../../contract/overload.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
-import { requestBytes } from "../../contract/validate.ts";
 import {
   abortedError,
   type Call,
   type Flight,
-  type Progress,
+  progressOf,
   type Send,
   timeoutError,
 } from "./call.ts";
 import { Lane, laneName, TURN_CALLS_MAX } from "./lane.ts";
 import { mergeSteps, shouldSplit } from "./merge.ts";
+import { readBytes, type ReadResponse, readsKeys, sizeOf } from "./sizes.ts";
 
 /** At 50 Mbit/s, this delays a renewal by 0.17 s. */
 const WINDOW_BYTES = 1 << 20;
@@ -74,7 +75,7 @@ export class SendQueue {
   /** The lanes that have calls waiting or in flight. */
   readonly #lanes = new Map<string, Lane>();
   /** The lanes that have a call to send and room for it, in the order of their turns. */
-  readonly #ready = { finish: new Set<Lane>(), new: new Set<Lane>() };
+  readonly #ready = { renew: new Set<Lane>(), finish: new Set<Lane>(), new: new Set<Lane>() };
   readonly #callsMax: number;
   #bytesInFlight = 0;
   #turns = 0;
@@ -147,8 +148,7 @@ export class SendQueue {
     if (signal?.aborted === true)
       return Promise.reject(abortedError(this.#nameOf(work), "unsent", signal.reason));
 
-    const neverWaits = priority === "renew" || this.#callsMax === Infinity;
-    const lane = neverWaits ? undefined : this.#laneOf(work, priority);
+    const lane = this.#mayWait(work, priority) ? this.#laneOf(work, priority) : undefined;
     const now = clock.monotonicMs();
     if (lane !== undefined) this.#shedOldest(lane, now);
 
@@ -187,14 +187,19 @@ export class SendQueue {
     });
   }
 
-  #laneOf({ request, step }: Work, priority: "finish" | "new"): Lane {
+  #mayWait({ step }: Work, priority: Priority): boolean {
+    if (this.#callsMax === Infinity) return false;
+    return priority !== "renew" || step !== undefined;
+  }
+
+  #laneOf({ request, step }: Work, priority: Priority): Lane {
     const merges = step !== undefined;
     const name = laneName(request, priority, merges);
     let lane = this.#lanes.get(name);
     if (lane === undefined) {
       let callsMax = this.#callsMax;
       if (merges) callsMax = TURN_CALLS_MAX;
-      if (request.kind === "range") callsMax = FIRST_READS_MAX;
+      if (readsKeys(request)) callsMax = FIRST_READS_MAX;
       lane = new Lane(name, priority, merges, callsMax);
       this.#lanes.set(name, lane);
     }
@@ -228,26 +233,28 @@ export class SendQueue {
     else ready.delete(lane);
     if (!hasWaiting && lane.callsInFlight === 0) this.#lanes.delete(lane.name);
 
-    if (this.#willSend || this.#ready.finish.size + this.#ready.new.size === 0) return;
+    const { renew, finish, new: fresh } = this.#ready;
+    if (this.#willSend || renew.size + finish.size + fresh.size === 0) return;
     this.#willSend = true;
     void Promise.resolve().then(() => this.#sendWaiting());
   }
 
   #sendWaiting(): void {
-    while (this.#bytesInFlight < WINDOW_BYTES) {
-      const lane = this.#takeTurn();
-      if (lane === undefined) break;
-      const calls = lane.take(lane.room, WINDOW_BYTES - this.#bytesInFlight);
+    for (let lane = this.#takeTurn(); lane !== undefined; lane = this.#takeTurn()) {
+      const usedBytes = lane.priority === "renew" ? 0 : this.#bytesInFlight;
+      const calls = lane.take(lane.room, WINDOW_BYTES - usedBytes);
       lane.callsInFlight += calls.length;
-      this.#review(lane);
       if (lane.merges) this.#launch(calls, lane.priority, lane);
       else for (const call of calls) this.#launch([call], lane.priority, lane);
+      this.#review(lane);
     }
     this.#willSend = false;
   }
 
   #takeTurn(): Lane | undefined {
-    const { finish, new: fresh } = this.#ready;
+    const { renew, finish, new: fresh } = this.#ready;
+    if (renew.size > 0) return renew.values().next().value;
+    if (this.#bytesInFlight >= WINDOW_BYTES) return undefined;
     const hasChoice = finish.size > 0 && fresh.size > 0;
     const takesNew = hasChoice ? ++this.#turns % NEW_WORK_EVERY === 0 : finish.size === 0;
     const lanes = takesNew ? fresh : finish;
@@ -256,7 +263,7 @@ export class SendQueue {
     return lane;
   }
 
-  /** Hands `calls` to the engine as one request. A renewal has no lane, and takes no room. */
+  /** Hands `calls` to the engine as one request. A call that never waits has no lane, and takes no room. */
   #launch(calls: readonly Call[], priority: Flight["priority"], lane: Lane | undefined): void {
     const first = calls[0] as Call;
     let bytes = 0;
@@ -279,7 +286,10 @@ export class SendQueue {
       hasLanded: false,
     };
     for (const call of calls) call.flight = flight;
-    if (lane !== undefined) this.#bytesInFlight += bytes;
+    if (lane !== undefined) {
+      lane.requestsInFlight++;
+      this.#bytesInFlight += bytes;
+    }
     try {
       flight.cancel = first.send(flight);
     } catch (error) {
@@ -332,8 +342,8 @@ export class SendQueue {
     // A split request grows again slowly, because each one that is too large wastes the backend's time.
     if (lane.merges) lane.callsMax = Math.min(TURN_CALLS_MAX, Math.ceil(lane.callsMax * 1.125));
     // Replies delay a renewal as requests do. Assume that the next reads are as large as this one.
-    if (request.kind === "range") {
-      const fitting = Math.ceil(WINDOW_BYTES / rangeBytes(response as contract.RangeResponse));
+    if (readsKeys(request)) {
+      const fitting = Math.ceil(WINDOW_BYTES / readBytes(response as ReadResponse));
       lane.callsMax = Math.min(this.#callsMax, fitting, 2 * lane.callsMax);
     }
   }
@@ -342,6 +352,7 @@ export class SendQueue {
   #land(flight: Flight, lane: Lane | undefined, notRun: readonly Call[]): void {
     flight.hasLanded = true;
     if (lane === undefined) return;
+    lane.requestsInFlight--;
     lane.callsInFlight -= flight.calls.length;
     this.#bytesInFlight -= flight.bytes;
     if (notRun.length > 0) lane.putBack(notRun);
@@ -388,24 +399,4 @@ export class SendQueue {
   #nameOf({ request }: Work): string {
     return `${request.kind} at ${this.#options.label}`;
   }
-}
-
-function progressOf({ flight, request }: Call): Progress {
-  if (flight?.sent !== true) return "unsent";
-  return changesState(request) ? "sent write" : "sent read";
-}
-
-function sizeOf(request: contract.Request): number {
-  try {
-    return requestBytes(request as contract.Command) || 0;
-  } catch {
-    // The engine refuses a malformed request with a clear error.
-    return 0;
-  }
-}
-
-function rangeBytes({ kvs }: contract.RangeResponse): number {
-  let bytes = 0;
-  for (const { key, value } of kvs) bytes += key.length + value.length;
-  return bytes;
 }

@@ -169,10 +169,44 @@ test("[SEND-WINDOW] large replies limit the reads in flight, and small ones do n
   assert.ok(inFlight.length > 100);
 });
 
+test("[SEND-WINDOW] large replies also limit the transactions that only read", async () => {
+  const { queue, send, inFlight, clock } = setUp();
+  const key = "k" as Bytes;
+  const read = {
+    kind: "txn",
+    compare: [],
+    success: [{ kind: "range", key }],
+    failure: [],
+  } as const;
+  for (let at = 0; at < 200; at++) void queue.call(read, {}, send);
+  assert.equal(inFlight.length, 16);
+  const response = { responses: [{ kvs: [{ key, value: MIB }] }] } as never;
+  for (const each of inFlight.splice(0)) each.done({ ok: true, response });
+  await clock.advance(0);
+  assert.equal(inFlight.length, 1);
+});
+
 test("[SEND-WINDOW] on a connection that requests share, no call waits", async () => {
   const { call, sent } = setUp({ callsMax: Infinity });
   for (const step of [MIB, MIB, 1]) void call(step);
   assert.deepEqual(await sent(), [["large"], ["large"], [1]]);
+});
+
+test("[SEND-PRIORITY] thousands of renewals share requests", async () => {
+  const { call, sent, answer, inFlight, clock } = setUp();
+  const renewals: Promise<unknown>[] = [];
+  // Each hold has its own timer, so the renewals come in separate ticks.
+  for (let at = 0; at < 2_000; at++) {
+    renewals.push(call(at, { priority: "renew" }));
+    await clock.advance(0);
+  }
+  let requests = 0;
+  while ((await sent()).length > 0) {
+    requests += inFlight.length;
+    while (inFlight.length > 0) answer();
+  }
+  assert.ok(requests < 50, `${requests} requests`);
+  assert.deepEqual((await Promise.all(renewals)).flat(), [...renewals.keys()]);
 });
 
 test("[SEND-PRIORITY] outcomes get three turns for each turn of new calls", async () => {

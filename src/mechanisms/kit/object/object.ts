@@ -20,7 +20,6 @@ import type { CommitmentLayer, OnCommitment } from "../../../contract/layer.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "../../../contract/requests.ts";
 import { type Item, type JoinOptions, scopeOf, type SqlSupport } from "../../../contract/sql.ts";
-import { wasShed } from "../../../contract/overload.ts";
 import { type BatchProcedure, unwrapStep } from "../records/batch.ts";
 import { nameText, prefixEnd, prefixOf, type Name } from "../values/name.ts";
 
@@ -117,7 +116,7 @@ export class PrimitiveObject {
     return (this.#urgent ??= this.#copy(this.#kind, "finish"));
   }
 
-  /** A copy for the renewals that a timer of the library sends. They wait for nothing. */
+  /** A copy for the renewals that a timer of the library sends. They pass all other calls. */
   get renewing(): PrimitiveObject {
     return (this.#renewing ??= this.#copy({ ...this.#kind, isStaged: false }, "renew"));
   }
@@ -171,8 +170,9 @@ export class PrimitiveObject {
 
   /** Sends a request. Its keys must include the namespace. */
   call<R extends Request>(request: R, options: CallOptions): Promise<ResponseOf[R["kind"]]> {
+    const { priority } = this;
     const send = (call: CallOptions): Promise<ResponseOf[R["kind"]]> =>
-      withObjectName(this, this.layer.keyspace.call(request, call));
+      withObjectName(this, this.layer.keyspace.call(request, { ...call, priority }));
     return this.#waitsForStaged
       ? waitForStaged(this, options, this.inSql).then(send)
       : send(options);
@@ -315,26 +315,7 @@ export function withObjectName<T>(on: Named, promise: Promise<T>): Promise<T> {
  */
 export function attachObjectName({ object }: Named, error: unknown): unknown {
   if (!QuorateError.is(error) || error.code === "CLOSED" || error.code === "SHUTDOWN") return error;
-  const copy = (): QuorateError => new QuorateError({ ...error.failure, object }, error.cause);
-  if (TRACED_REFUSALS.has(error)) return withoutStackTrace(copy);
-  if (wasShed(error) || error.code === "OVERLOADED") TRACED_REFUSALS.add(error);
-  return copy();
-}
-
-/**
- * Calls that are refused together share an error. Only its first copy gets a stack trace, because a
- * trace costs more than a successful call.
- */
-const TRACED_REFUSALS = new WeakSet<QuorateError>();
-
-function withoutStackTrace<T>(create: () => T): T {
-  const limit: unknown = Reflect.get(Error, "stackTraceLimit");
-  Reflect.set(Error, "stackTraceLimit", 0);
-  try {
-    return create();
-  } finally {
-    Reflect.set(Error, "stackTraceLimit", limit);
-  }
+  return new QuorateError({ ...error.failure, object }, error.cause);
 }
 
 /**

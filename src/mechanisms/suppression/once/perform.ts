@@ -61,7 +61,7 @@ export async function perform(
       allowClose();
     }
   };
-  // The caller gets nothing from such an outcome, so it does not wait out an outage.
+  // The caller does not need this outcome stored, so it waits only briefly. Sending goes on in the background.
   const giveUp = (outcome: Step): Promise<void> =>
     waitBounded(layer.clock, untilStored(sendOutcome(on, claimed, outcome)));
 
