@@ -12,7 +12,6 @@ import { encodeEntry } from "../../../src/mechanisms/aggregation/limit/entry.ts"
 import { take, type TakeStep } from "../../../src/mechanisms/aggregation/limit/procedures.ts";
 import type { Policy } from "../../../src/mechanisms/aggregation/limit/rules.ts";
 import { unwrapStep } from "../../../src/mechanisms/kit/records/batch.ts";
-import { SERIES_POLICY, seriesAt } from "../../mechanisms/aggregation/limit/series.ts";
 import { seeds } from "../../support/effort.ts";
 import { ProcedureStore } from "../../support/procedure-store.ts";
 import type { Scene } from "./scene.ts";
@@ -98,9 +97,7 @@ async function compare({ keyspace, model, setTime }: Pair, seed: number): Promis
     model.now += random.chance(1, 30) ? -random.pick([5, 70_000]) : forward;
     const steps = Array.from({ length: random.pick([1, 4, 30]) }, () => {
       if (refunds.length === 0 || !random.chance(refundShare, 10)) return drawStep();
-      // A token bucket takes back only the last turn of its queue.
-      const at = random.chance(1, 2) ? -1 : random.below(refunds.length);
-      return refunds.splice(at, 1)[0] as TakeStep;
+      return refunds.splice(random.below(refunds.length), 1)[0] as TakeStep;
     });
     const args = take.fold?.(steps as never) as typeof steps;
     await setTime();
@@ -111,9 +108,11 @@ async function compare({ keyspace, model, setTime }: Pair, seed: number): Promis
     assert.deepEqual([where, stored(kvs)], [where, stored([...model.kvs.values()])]);
     for (const [i, step] of steps.entries()) {
       const { ok, taken, left } = unpackReply(unwrapStep(result[i]));
-      const back = { taken: random.pick([1, taken]), left };
+      const back = [{ taken: random.pick([1, taken]), left }];
       if (!ok || taken === 0 || !step.mayRefund) continue;
-      refunds.push({ ...step, cost: random.pick([0, 1]), back });
+      const joins = i % 3 === 2 && refunds.at(-1)?.keys[0] === step.keys[0];
+      const earlier = joins ? (refunds.pop()?.back ?? []) : [];
+      refunds.push({ ...step, cost: random.pick([0, 1]), back: [...earlier, ...back] });
     }
     calls += steps.length;
   }
@@ -123,9 +122,9 @@ async function compare({ keyspace, model, setTime }: Pair, seed: number): Promis
 /** Each has a seed that finds it. */
 const BUGS: readonly [correct: string, wrong: string, seed: number][] = [
   ["at - level.at < ms and", "false and", 2],
-  ["level.at == at and level.tokens == after", "true", 2],
-  ["mark[1] == found[i].since", "true", 2],
-  ["17 / 16", "1", 13],
+  ["gap < booking.times and", "false and", 2],
+  ["mark[1] == found[i].since", "true", 32],
+  ["17 / 16", "1", 3],
   ["ends, now, taken, back + 0", "ends, at, taken, back + 0", 4],
 ];
 
@@ -144,10 +143,15 @@ onRedis("the script of rate limits", (test) => {
         const [prefix, now] = [`l/${algorithm}-${full[0]}/`, (model.now = 1_800_000_000_000)];
         const policy = { algorithm, count: 1, periodMs: 1_000, burst: 1 };
         // The bucket is full, and each window has room for one more turn.
-        const times = full === "T1/" ? 3_999 : 1_999;
-        const turns = Array.from({ length: times }, (_, i) => [now + 1_000 * (i + 1), 1]);
-        const level = algorithm === "token-bucket" ? [1, 0, now] : [];
-        const state = [now + 1e8, now, ...level, ...turns.flat()];
+        const [bookings, times] = full === "T1/" ? [2_000, 3_999] : [999, 1_999];
+        const data =
+          algorithm === "token-bucket"
+            ? [
+                [1, 0],
+                ...Array.from({ length: bookings }, (_, i) => [now + 9_000 * (i + 1), 1_000, 1, 2]),
+              ]
+            : Array.from({ length: times }, (_, i) => [now + 1_000 * (i + 1), 1]);
+        const state = [now + 1e8, now, ...data.flat()];
         const key = (prefix + full) as Bytes;
         const value = encodeEntry({ state, blockedUntil: 0, since: 0 }, policy, now);
         await keyspace.call({ kind: "put", key, value });
@@ -163,30 +167,6 @@ onRedis("the script of rate limits", (test) => {
           admitted.push(unpackReply(unwrapStep(result[0])).ok);
         }
         assert.deepEqual(admitted, [algorithm !== "token-bucket", false, true], prefix);
-      }
-  });
-
-  test("[RED-30] it reads an entry in the older form as the procedure does", async (scene) => {
-    const { keyspace, model, setTime } = await openPair(scene);
-    const now = 1_800_000_000_000;
-    for (const { state, delayMs } of seriesAt(now))
-      for (const elapsedMs of [0, 1_550, delayMs - 20]) {
-        const key = `l/series/t1/${delayMs}-${elapsedMs}` as Bytes;
-        const value = encodeEntry({ state, blockedUntil: 0, since: now }, SERIES_POLICY, now);
-        await keyspace.call({ kind: "put", key, value });
-        model.run({ ...take, run: (tx) => (tx.put(key, value), []) }, []);
-        model.now = now + elapsedMs;
-        await setTime();
-        const step = {
-          prefix: "l/series/",
-          keys: [key],
-          policies: [SERIES_POLICY],
-          cost: 1,
-          waitMs: 1e9,
-        };
-        const { result } = await keyspace.run(take, [step, step], { timeoutMs: Infinity });
-        assert.deepEqual(result, model.run(take, [step, step]));
-        assert.equal(unpackReply(unwrapStep(result[0])).delayMs, delayMs - elapsedMs);
       }
   });
 

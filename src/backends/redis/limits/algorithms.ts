@@ -40,113 +40,139 @@ local function windowRules(endOf, periods)
     availableAt = function(state, from, policy, cost) return (search(state, from, policy, policy.count - cost)) end,
     take = function(state, now, policy, cost, at) return addUsage(state, now, cost, endOf(at, policy.periodMs)) end,
     free = function(state, now, policy) return policy.count - select(2, search(state, now, policy, huge)) end,
-    mark = function(_, _, policy, _, at) return {endOf(at, policy.periodMs)} end,
-    refund = function(state, now, _, cost, ends) return addUsage(state, now, -cost, ends) end,
+    size = function(state) return #state end,
+    mark = function(_, policy, at) return {endOf(at, policy.periodMs)} end,
+    refund = function(state, now, _, refunds)
+      local costs, rest = {}, {now, now}
+      for _, refund in ipairs(refunds) do costs[refund[2]] = (costs[refund[2]] or 0) + refund[1] end
+      for i = 3, #state, 2 do rest[i], rest[i + 1] = state[i], (state[i + 1] or 0) - (costs[state[i]] or 0) end
+      return addUsage(rest, now, 0, now)
+    end,
   }
 end
 
 local function sliceEnd(at, sliceMs) return (floor(at / sliceMs) + 1) * sliceMs end
 `;
 
-const LEVELS_LUA = `
+const BOOKINGS_LUA = `
 local function tokensIn(ms, policy) return ms * policy.count / policy.periodMs end
 local function msFor(tokens, policy) return tokens * policy.periodMs / policy.count end
+local function toleranceOf(policy) return ${bucket.STORED.tokens} + tokensIn(${bucket.STORED.ms}, policy) end
 
 -- These run for each booking. A comparison is much faster than a call of "min" or "max".
 local function takenAt(level, at, policy)
-  local taken = level.tokens - (at - level.at) * policy.count / policy.periodMs
+  local taken = level.taken - (at - level.at) * policy.count / policy.periodMs
   return taken > 0 and taken or 0
 end
-local function plus(taken, cost, policy)
-  local sum = taken + cost < policy.burst and taken + cost or policy.burst
-  return sum > taken and sum or taken
+local function addUpTo(burst, a, b)
+  local sum = a + b < burst and a + b or burst
+  return sum > a and sum or a
+end
+
+local function plus(taken, booking, policy)
+  local burst, cost = policy.burst, booking.cost
+  local first = addUpTo(burst, taken, cost)
+  if booking.times == 1 then return first end
+  return max(addUpTo(burst, 0, cost), addUpTo(burst, first - tokensIn(booking.to - booking.from, policy), (booking.times - 1) * cost))
+end
+
+local function stepOf(series) return (series.to - series.from) / (series.times - 1) end
+local function timeOf(series, number) return series.from + number * stepOf(series) end
+local function partOf(series, first, ends)
+  return {from = timeOf(series, first), to = timeOf(series, ends - 1), cost = series.cost, times = ends - first}
+end
+
+local function isolate(bookings, at)
+  local i = #bookings
+  while i > 0 and bookings[i].from > at do i = i - 1 end
+  local series = bookings[i]
+  if not series or series.times == 1 then return i end
+  local number = at >= series.to and series.times - 1 or floor((at - series.from) / stepOf(series) + 0.5)
+  if timeOf(series, number) > at then number = number - 1 end
+  bookings[i] = partOf(series, number, number + 1)
+  if number + 1 < series.times then table.insert(bookings, i + 1, partOf(series, number + 1, series.times)) end
+  if number > 0 then table.insert(bookings, i, partOf(series, 0, number)) end
+  return number > 0 and i + 1 or i
+end
+
+local function seriesOf(a, b)
+  if a.cost ~= b.cost then return end
+  local series = {from = a.from, to = b.to, cost = a.cost, times = a.times + b.times}
+  local step = b.from - a.to
+  return (a.times == 1 or stepOf(a) == step) and (b.times == 1 or stepOf(b) == step) and series
 end
 
 local function levelAfter(level, booking, policy)
-  return {at = booking.at, tokens = plus(takenAt(level, booking.at, policy), booking.tokens, policy)}
+  return {at = booking.to, taken = plus(takenAt(level, booking.from, policy), booking, policy)}
 end
 
-local function levelAfterSeries(level, state, policy)
-  for i = 5, #state, 4 do
-    local from, ms, cost, times = state[i], state[i + 1], state[i + 2] or 0, state[i + 3] or 1
-    local start = levelAfter(level, {at = from, tokens = cost}, policy)
-    local ends = plus(start.tokens - tokensIn(ms, policy), (times - 1) * cost, policy)
-    level = {at = from + ms, tokens = max(plus(0, cost, policy), ends)}
-  end
-  return level
+-- Like "levelAfter", but in place.
+local function advance(level, booking, policy)
+  level.at, level.taken = booking.to, plus(takenAt(level, booking.from, policy), booking, policy)
 end
 
--- Returns the level and the bookings.
 local function bucketAt(state, now, policy)
-  local hasLevelTime = #state % 2 == 1
-  local at = state[hasLevelTime and 5 or 2] or 0
-  local level = {at = at, tokens = min(state[3] or 0, policy.burst + tokensIn((state[1] or 0) - at, policy))}
-  if not hasLevelTime then return levelAfterSeries(level, state, policy), NONE end
-  local bookings, count = {}, 0
-  for i = 6, #state, 2 do
-    local booking = {at = state[i], tokens = state[i + 1]}
-    if booking.at <= now then level = levelAfter(level, booking, policy) else bookings[count + 1], count = booking, count + 1 end
+  local at = state[2] or 0
+  local level, bookings = {at = at, taken = min(state[3] or 0, policy.burst + tokensIn((state[1] or 0) - at, policy))}, {}
+  if #state < 5 then return level, bookings end
+  for i = 5, #state, 4 do
+    local times = state[i + 3] or 1
+    bookings[(i - 1) / 4] = {from = state[i], to = state[i] + (state[i + 1] or 0), cost = state[i + 2] or 0, times = times > 1 and times or 1}
   end
-  return level, bookings
+  isolate(bookings, now)
+  local later, count = {}, 0
+  for i = 1, #bookings do
+    local booking = bookings[i]
+    if booking.to <= now then advance(level, booking, policy) else later[count + 1], count = booking, count + 1 end
+  end
+  return level, later
 end
 
-local function stateOf(old, now, policy, level, refunded, bookings)
-  local at = max(now, level.at)
-  local state = {0, now, takenAt(level, at, policy), refunded}
-  if at > now or #bookings > 0 then state[5] = at end
+local function stateOf(old, now, policy, level, bookings, back)
+  local state, at, last = {0, now, takenAt(level, now, policy), back}, 1, nil
   for i = 1, #bookings do
-    level = levelAfter(level, bookings[i], policy)
-    state[4 + 2 * i] = bookings[i].at
-    state[5 + 2 * i] = bookings[i].tokens
+    advance(level, bookings[i], policy)
+    local series = last and seriesOf(last, bookings[i])
+    last, at = series or bookings[i], series and at or at + 4
+    state[at], state[at + 1], state[at + 2], state[at + 3] = last.from, last.to - last.from, last.cost, last.times
   end
-  state[1] = max(old[1] or 0, now + min(${bucket.KEEP_MS}, policy.periodMs), level.at + msFor(level.tokens, policy))
+  state[1] = max(old[1] or 0, now + min(${bucket.KEEP_MS}, policy.periodMs), level.at + msFor(level.taken, policy))
   return state
 end
 
 local function neededAt(need, at, policy)
-  return not need and 0 or at >= need.at and huge or max(0, need.tokens - tokensIn(need.at - at, policy))
+  return not need and 0 or at >= need.at and huge or max(0, need.taken - tokensIn(need.at - at, policy))
 end
-
+local function needOf(booking, later, policy)
+  return {at = booking.from, taken = plus(neededAt(later, booking.to, policy), booking, policy)}
+end
 local function needsOf(bookings, policy)
   local needs = #bookings > 0 and {} or NONE
-  for i = #bookings, 1, -1 do
-    local at = bookings[i].at
-    needs[i] = {at = at, tokens = plus(neededAt(needs[i + 1], at, policy), bookings[i].tokens, policy)}
-  end
+  for i = #bookings, 1, -1 do needs[i] = needOf(bookings[i], needs[i + 1], policy) end
   return needs
 end
 
 local function refilledAt(level, from, policy, cost)
   local start = max(from, level.at)
   if takenAt(level, start, policy) + cost - policy.burst < ${bucket.TOLERANCE} then return start end
-  local ms = msFor(level.tokens + cost - policy.burst, policy)
+  local ms = msFor(level.taken + cost - policy.burst, policy)
   local at = level.at + ms
   return max(start, at - level.at < ms and at * (1 + ${Number.EPSILON}) or at)
 end
 
-local function movesLevel(level, bookings, now, policy, cost, at)
-  return (#bookings == 0 or at < bookings[1].at) and at <= refilledAt(level, now, policy, cost)
-end
-
-local function changeBooking(bookings, at, tokens)
-  local changed = {}
-  for _, booking in ipairs(bookings) do
-    if booking.at < at then changed[#changed + 1] = booking elseif booking.at == at then tokens = tokens + booking.tokens end
-  end
-  if tokens > 0 then changed[#changed + 1] = {at = at, tokens = tokens} end
-  for _, booking in ipairs(bookings) do
-    if booking.at > at then changed[#changed + 1] = booking end
-  end
-  return changed
+local function firstGapIn(series, before, policy, cost)
+  local refill = tokensIn(stepOf(series), policy)
+  local excess = levelAfter(before, partOf(series, 0, 1), policy).taken + cost + series.cost - refill - policy.burst - toleranceOf(policy)
+  return excess > 0 and refill > series.cost and 1 + ceil(excess / (refill - series.cost)) or 1
 end
 `;
 
 const BUCKET_LUA = `
 local bucket = {}
 
--- Returns the level, the bookings and their needs. Many bookings are costly to read, so their state caches them.
+-- Returns the level, the bookings and their needs. A long queue is costly to read, so its state caches them.
 local function viewOf(state, now, policy)
-  if #state < 6 then return (bucketAt(state, now, policy)), NONE, NONE end
+  if #state < 5 then return (bucketAt(state, now, policy)), NONE, NONE end
   local name = struct.pack('dddd', now, policy.count, policy.periodMs, policy.burst)
   if not state[name] then
     local level, bookings = bucketAt(state, now, policy)
@@ -155,62 +181,88 @@ local function viewOf(state, now, policy)
   return unpack(state[name])
 end
 
+local function fits(before, need, at, policy, cost)
+  return not need or takenAt(before, at, policy) + cost + neededAt(need, at, policy) <= policy.burst + toleranceOf(policy)
+end
+
+local function between(before, need, from, policy, cost)
+  local at = refilledAt(before, from, policy, cost)
+  if not fits(before, need, at, policy, cost) then return end
+  local even = refilledAt({at = before.at, taken = policy.burst}, from, policy, cost)
+  return from < at and at < even and even - at < ${bucket.EVEN_MS} and fits(before, need, even, policy, cost) and even or at
+end
+
 function bucket.availableAt(state, from, policy, cost)
-  local level, bookings, needs = viewOf(state, from, policy)
-  local most = policy.burst + ${bucket.SLOT_TOLERANCE.tokens} + tokensIn(${bucket.SLOT_TOLERANCE.ms}, policy)
+  local first, bookings, needs = viewOf(state, from, policy)
+  if #bookings == 0 then return refilledAt(first, from, policy, cost) end
+  local level, rate = {at = first.at, taken = first.taken}, policy.count / policy.periodMs
+  local most = policy.burst * (1 + 1e-12) + 2 * toleranceOf(policy)
   for i = 1, #bookings do
-    local at = refilledAt(level, from, policy, cost)
-    if takenAt(level, at, policy) + cost + neededAt(needs[i], at, policy) <= most then return at end
-    level = levelAfter(level, bookings[i], policy)
+    local booking, need = bookings[i], needs[i]
+    local gap = booking.times > 1 and firstGapIn(booking, level, policy, cost) or 1
+    -- A shortcut: most gaps refill too little, whenever the call runs.
+    local mayFit = level.taken + cost + need.taken - (need.at - level.at) * rate <= most
+    local at = mayFit and between(level, need, from, policy, cost) or gap < booking.times and between(
+      levelAfter(level, partOf(booking, 0, gap), policy), needOf(partOf(booking, gap, booking.times), needs[i + 1], policy), from, policy, cost)
+    if at then return at end
+    advance(level, booking, policy)
   end
-  return refilledAt(level, from, policy, cost)
+  return between(level, nil, from, policy, cost)
 end
 
 function bucket.take(state, now, policy, cost, at)
-  local level, bookings = viewOf(state, now, policy)
-  if movesLevel(level, bookings, now, policy, cost, at) then
-    level = {at = at, tokens = takenAt(level, at, policy) + cost}
+  local level, bookings = bucketAt(state, now, policy)
+  if at <= now then
+    level.at, level.taken = now, takenAt(level, now, policy) + cost
   else
-    bookings = changeBooking(bookings, at, cost)
+    local i = isolate(bookings, at)
+    local last = bookings[i]
+    if last and last.to == at then
+      last.cost = last.cost + cost
+    else
+      table.insert(bookings, i + 1, {from = at, to = at, cost = cost, times = 1})
+    end
   end
-  return stateOf(state, now, policy, level, state[4] or 0, bookings)
+  return stateOf(state, now, policy, level, bookings, state[4] or 0)
 end
 
 function bucket.free(state, now, policy)
   local level, _, needs = viewOf(state, now, policy)
-  return level.at > now and 0 or policy.burst - takenAt(level, now, policy) - neededAt(needs[1], now, policy)
+  return policy.burst - takenAt(level, now, policy) - neededAt(needs[1], now, policy)
 end
 
-function bucket.mark(state, now, policy, cost, at)
-  local level = viewOf(state, at, policy)
-  local mark = {at, takenAt(level, at, policy) + cost, state[4] or 0}
-  local levelNow, bookings = viewOf(state, now, policy)
-  if at > now and movesLevel(levelNow, bookings, now, policy, cost, at) then append(mark, level.at, level.tokens) end
-  return mark
+function bucket.size(state)
+  local turns = 0
+  for i = 8, #state, 4 do turns = turns + state[i] end
+  return max(#state, turns * ${bucket.TURN_SIZE})
 end
 
-function bucket.refund(state, now, policy, cost, at, after, refundedThen, earlierAt, earlierTokens)
-  local level, bookings = viewOf(state, now, policy)
-  local refunded, returned = state[4] or 0, 0
-  if at > now and not earlierAt then
-    bookings = changeBooking(bookings, at, -cost)
-    returned = cost
-  elseif at > now and level.at == at and level.tokens == after then
-    level = {at = earlierAt, tokens = earlierTokens or 0}
-    returned = cost
-  elseif at <= now and level.at <= now then
-    local upTo = max(cost, (after or 0) - max(0, refunded - (refundedThen or 0))) - tokensIn(now - at, policy)
-    local taken = takenAt(level, now, policy)
-    returned = max(0, min(upTo, cost, taken))
-    level = {at = now, tokens = taken - returned}
+function bucket.mark(state, policy, at) return {at, takenAt(bucketAt(state, at, policy), at, policy), state[4] or 0} end
+
+function bucket.refund(state, now, policy, refunds)
+  local level, bookings = bucketAt(state, now, policy)
+  local taken, back, ms = takenAt(level, now, policy), state[4] or 0, ${bucket.STORED.ms}
+  for _, refund in ipairs(refunds) do
+    local cost, at = refund[1], refund[2]
+    local i = isolate(bookings, at)
+    if i == 0 or bookings[i].to ~= at then i = isolate(bookings, at + ms) end
+    local booking = bookings[i]
+    if booking and at <= booking.to + ms then
+      if booking.cost > cost then booking.cost = booking.cost - cost else table.remove(bookings, i) end
+      back = back + cost
+    elseif at <= now then
+      local upTo = max(cost, (refund[3] or 0) - max(0, back - (refund[4] or 0))) - tokensIn(now - at, policy)
+      local returned = max(0, min(upTo, cost, taken))
+      taken, back = taken - returned, back + returned
+    end
   end
-  return stateOf(state, now, policy, level, refunded + returned, bookings)
+  return stateOf(state, now, policy, {at = now, taken = taken}, bookings, back)
 end
 `;
 
 export const ALGORITHMS_LUA: string = `
 local min, max, floor, ceil, huge, NONE = math.min, math.max, math.floor, math.ceil, math.huge, {}
-${WINDOWS_LUA}${LEVELS_LUA}${BUCKET_LUA}
+${WINDOWS_LUA}${BOOKINGS_LUA}${BUCKET_LUA}
 local function rulesOf(algorithm)
   if algorithm == 'token-bucket' then return bucket end
   if algorithm == 'fixed-window' then return windowRules(sliceEnd, 1) end

@@ -45,9 +45,10 @@ end
 local function overflows(states, step, now, at)
   local total = 0
   for i, policy in ipairs(step.policies) do
-    local size, room = #states[i], i * ${STATE_MAX} - total
+    local rules = policy.rules
+    local size, room = rules.size(states[i]), i * ${STATE_MAX} - total
     total = total + size
-    if size + 4 > room and #policy.rules.take(states[i], now, policy, step.cost, at) > max(room, size) then return true end
+    if size + 4 > room and rules.size(rules.take(states[i], now, policy, step.cost, at)) > max(room, size) then return true end
   end
 end
 
@@ -58,11 +59,12 @@ local function decide(found, step, blockedUntil)
   local now = max(now, found[1].state[2] or 0, found[#found].state[2] or 0)
   local states, free = {false}, huge
   for i = 1, #policies do
-    local policy, state = policies[i], found[i].state
-    local mark = back and back.left[i] and back.left[i].mark or NONE
-    if #mark > 1 and mark[1] == found[i].since and #state > 0 then
-      state = policy.rules.refund(state, now, policy, back.taken, unpack(mark, 2))
+    local policy, state, refunds = policies[i], found[i].state, back and {} or NONE
+    for j = 1, #(back or NONE) do
+      local mark = back[j].left[i] and back[j].left[i].mark
+      if mark and #mark > 1 and mark[1] == found[i].since then append(refunds, {back[j].taken, unpack(mark, 2)}) end
     end
+    if #refunds > 0 and #state > 0 then state = policy.rules.refund(state, now, policy, refunds) end
     if ahead > 0 then free = min(free, policy.rules.free(state, now, policy)) end
     states[i] = state
   end
@@ -77,10 +79,10 @@ local function decide(found, step, blockedUntil)
   local reply = {false, ok = ok, delayMs = ceil(at - now), refusedBy = groupAt >= at and groupAt > ownAt and 1 or 0, taken = taken}
   for i = 1, #policies do
     local policy, rules = policies[i], policies[i].rules
-    local mark = step.mayRefund and rules.mark(states[i], now, policy, taken, at) or NONE
     if taken > 0 then states[i] = rules.take(states[i], now, policy, taken, at) end
     reply[i] = {max(0, floor(rules.free(states[i], now, policy) + 1e-6)),
-      ceil(rules.availableAt(states[i], now, policy, policy.burst) - now), unpack(mark)}
+      ceil(rules.availableAt(states[i], now, policy, policy.burst) - now),
+      unpack(step.mayRefund and rules.mark(states[i], policy, at) or NONE)}
   end
   return reply, (taken > 0 or back) and states, ownAt - now > waitMs
 end
@@ -137,6 +139,7 @@ end
 -- Runs the call whose keys begin at "first". Returns its reply (see "calls.ts"), and whether it has written.
 local function takeOne(step, first)
   local found = {entryOf(step.keys[first]), step.policies[2] and entryOf(step.keys[first + 1])}
+  visited = visited + ${VISIT_BYTES} * #(step.back or NONE)
   local blockedUntil = found[1].blockedUntil
   local reply, states, exceedsOwn = decide(found, step, blockedUntil)
   if step.blockMs and blockedUntil <= now and exceedsOwn and step.cost > 0 then
@@ -164,7 +167,7 @@ local function takeOne(step, first)
   return packed, states
 end
 
--- A shortcut of "takeOne" that makes no tables. Returns nothing unless a bucket without waiters admits the call now.
+-- A shortcut of "takeOne" that makes no tables. Returns nothing unless a bucket without bookings admits the call now.
 local level = {}
 local function takeUsual(key, policy, cost)
   local row = rowOf(key)
@@ -175,14 +178,14 @@ local function takeUsual(key, policy, cost)
     tag, ends, at, taken, back = byte(row, #head + 1), struct.unpack('>dddd', row, #head + 18)
   end
   if tag ~= ${TAGS.short} or at > now or (ends + at + taken + back) * 0 ~= 0 then return end
-  level.at, level.tokens = at, min(taken, policy.burst + tokensIn(ends - at, policy))
+  level.at, level.taken = at, min(taken, policy.burst + tokensIn(ends - at, policy))
   taken = takenAt(level, now, policy) + cost
   if not (taken <= policy.burst) then return end
   ends = max(ends, now + min(${KEEP_MS}, policy.periodMs), now + msFor(taken, policy))
   pending[key] = struct.pack('>c0Bdddddd', head, tag, policy.count, policy.burst, ends, now, taken, back + 0)
   if not row then expiries[key] = ceil(ends) end
   visited = visited + ${VISIT_BYTES} + #(row or '')
-  level.at, level.tokens = now, taken
+  level.at, level.taken = now, taken
   return struct.pack('>bBBddBdd', 1, 0, 1, 0, cost, 2, floor(policy.burst - taken + 1e-6), ceil(refilledAt(level, now, policy, policy.burst) - now))
 end
 

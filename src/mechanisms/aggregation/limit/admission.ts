@@ -3,7 +3,7 @@
  * admits calls by itself during an outage.
  */
 import { RULES } from "./algorithms.ts";
-import { type Policy, type State, UNUSED } from "./rules.ts";
+import { type Policy, type Refund, type State, UNUSED } from "./rules.ts";
 
 export interface TakeRequest {
   /** The call must fit every policy. */
@@ -18,8 +18,8 @@ export interface TakeRequest {
   readonly ahead?: number | undefined;
   /** If true, the reply includes each policy's `mark`: the data that a refund needs. */
   readonly mayRefund?: boolean | undefined;
-  /** Unused capacity to refund, from an earlier reply. */
-  readonly back?: Pick<Reply, "taken" | "left"> | undefined;
+  /** Unused capacity to refund, from earlier replies. */
+  readonly back?: readonly Pick<Reply, "taken" | "left">[] | undefined;
 }
 
 export interface Reply {
@@ -67,15 +67,14 @@ function fitsAt(states: readonly State[], request: TakeRequest, from: number): n
     const i = turn % policies.length;
     const policy = policies[i] as Policy;
     const next = RULES[policy.algorithm].availableAt(states[i] ?? UNUSED, at, policy, cost);
-    fitting = next > at ? 1 : fitting + 1;
-    at = next;
+    [at, fitting] = [next, next > at ? 1 : fitting + 1];
   }
   return at;
 }
 
 /**
  * Each call reads its whole state, so waiters may not grow one beyond this many numbers. That is
- * 2,000 times in a window, or as many bookings in a token bucket.
+ * 2,000 times in a window, or about 1,000 bookings or 10,000 turns in a token bucket.
  */
 export const STATE_MAX = 4_002;
 
@@ -91,13 +90,12 @@ function overflows(
 ): boolean {
   let total = 0;
   return request.policies.some((policy, i) => {
-    const state = states[i] ?? UNUSED;
-    const room = (i + 1) * STATE_MAX - total;
-    total += state.length;
-    if (state.length + 4 <= room) return false;
+    const [rules, state] = [RULES[policy.algorithm], states[i] ?? UNUSED];
+    const [size, room] = [rules.size(state), (i + 1) * STATE_MAX - total];
+    total += size;
+    if (size + 4 <= room) return false;
     // Measure the state after `take`, because `take` drops the bookings that are in the past.
-    const after = RULES[policy.algorithm].take(state, now, policy, request.cost, at);
-    return after.length > Math.max(room, state.length);
+    return rules.size(rules.take(state, now, policy, request.cost, at)) > Math.max(room, size);
   });
 }
 
@@ -117,10 +115,12 @@ export function decide(found: readonly State[], request: TakeRequest, backendNow
   let free = Infinity;
   const states = policies.map((policy, i) => {
     const rules = RULES[policy.algorithm];
-    const mark = back?.left[i]?.mark ?? UNUSED;
+    const refunds = back
+      ?.map(({ taken, left }): Refund => [taken, left[i]?.mark ?? UNUSED])
+      .filter(([, mark]) => mark.length > 0);
     let state = found[i] ?? UNUSED;
-    if (back !== undefined && mark.length > 0 && state.length > 0)
-      state = rules.refund(state, now, policy, back.taken, mark);
+    if (refunds !== undefined && refunds.length > 0 && state.length > 0)
+      state = rules.refund(state, now, policy, refunds);
     if (ahead > 0) free = Math.min(free, rules.free(state, now, policy));
     return state;
   });
@@ -138,13 +138,11 @@ export function decide(found: readonly State[], request: TakeRequest, backendNow
   const left = policies.map((policy, i) => {
     const rules = RULES[policy.algorithm];
     let state = states[i] ?? UNUSED;
-    const mark = mayRefund ? rules.mark(state, now, policy, taken, at) : UNUSED;
-    if (taken > 0) state = rules.take(state, now, policy, taken, at);
-    states[i] = state;
+    if (taken > 0) states[i] = state = rules.take(state, now, policy, taken, at);
     return {
       free: Math.max(0, Math.floor(rules.free(state, now, policy) + 1e-6)),
       resetMs: Math.ceil(rules.availableAt(state, now, policy, policy.burst) - now),
-      mark,
+      mark: mayRefund ? rules.mark(state, policy, at) : UNUSED,
     };
   });
   const reply = { ok, delayMs: Math.ceil(at - now), refusedBy, taken, blockedMs: 0, left };
@@ -178,7 +176,6 @@ export function unpackReply(packed: PackedReply): Reply {
     at += 3 + mark.length;
   }
   const ok = get(0) === 1;
-  const taken = ok ? get(3) : 0;
-  const blockedMs = ok ? 0 : get(3);
+  const [taken, blockedMs] = [ok ? get(3) : 0, ok ? 0 : get(3)];
   return { ok, delayMs: get(1), refusedBy: get(2), taken, blockedMs, left };
 }

@@ -17,9 +17,9 @@ function usageFrom(state: State, now: number): Usage[] {
   return all;
 }
 
-function add(state: State, now: number, end: number, cost: number): State {
+function add(state: State, now: number, changes: readonly Usage[]): State {
   const all = new Map(usageFrom(state, now));
-  all.set(end, (all.get(end) ?? 0) + cost);
+  for (const [end, cost] of changes) all.set(end, (all.get(end) ?? 0) + cost);
   const pairs = [...all].filter(([at, each]) => at > now && each > 0).sort(([a], [b]) => a - b);
   return [pairs.at(-1)?.[0] ?? now, now, ...pairs.flat()];
 }
@@ -35,10 +35,7 @@ function windowRules(until: (at: number, periodMs: number) => number, periods = 
    */
   const search = (state: State, from: number, { periodMs }: Policy, most: number) => {
     const all = usageFrom(state, from);
-    let at = from;
-    let used = 0;
-    let peak = 0;
-    let ended = 0;
+    let [at, used, peak, ended] = [from, 0, 0, 0];
     for (const [i, [end, cost]] of all.entries()) {
       const start = end - periods * periodMs;
       if (start >= until(at, periodMs)) break;
@@ -55,10 +52,16 @@ function windowRules(until: (at: number, periodMs: number) => number, periods = 
   };
   return {
     availableAt: (state, from, policy, cost) => search(state, from, policy, policy.count - cost).at,
-    take: (state, now, { periodMs }, cost, at) => add(state, now, until(at, periodMs), cost),
+    take: (state, now, { periodMs }, cost, at) => add(state, now, [[until(at, periodMs), cost]]),
     free: (state, now, policy) => policy.count - search(state, now, policy, Infinity).peak,
-    mark: (_state, _now, { periodMs }, _cost, at) => [until(at, periodMs)],
-    refund: (state, now, _policy, cost, [end = 0]) => add(state, now, end, -cost),
+    size: (state) => state.length,
+    mark: (_state, { periodMs }, at) => [until(at, periodMs)],
+    refund: (state, now, _policy, refunds) =>
+      add(
+        state,
+        now,
+        refunds.map(([cost, [end = 0]]) => [end, -cost]),
+      ),
   };
 }
 

@@ -11,6 +11,7 @@ import { decideLocally } from "./local.ts";
 import { type LastReply, OutageDetector, type Outcome } from "./outage.ts";
 import type { LimitOptions } from "./policy.ts";
 import { take, type TakeStep } from "./procedures.ts";
+import { SharedRefunds } from "./refunds.ts";
 import { Refusals } from "./refusals.ts";
 
 /**
@@ -39,20 +40,7 @@ class Limits {
   readonly refusals = new Refusals();
   /** The limits for which the current outage or overload has been logged. */
   readonly logged = new Map<string, PrimitiveObject>();
-  readonly #refunding: (() => void)[] = [];
-
-  /**
-   * One abort or `close()` can end a whole queue of waits, oldest first. A token bucket takes back
-   * only the last turn of its queue, so this lets their refunds go in reverse order.
-   */
-  newestFirst(): Promise<void> {
-    const { promise, resolve } = Promise.withResolvers<void>();
-    if (this.#refunding.push(resolve) === 1)
-      void Promise.resolve().then(() => {
-        for (const proceed of this.#refunding.splice(0).reverse()) proceed();
-      });
-    return promise;
-  }
+  readonly refunds = new SharedRefunds();
 }
 
 /** Decides and refunds the calls of one limit. */
@@ -132,14 +120,15 @@ export class Decider {
     onDefiniteError?: () => void,
   ): Promise<Accepted | Refused<"outage">> {
     const { layer, object } = this.#on;
-    const refund = { ...step, cost: 0, back };
+    const refund = { ...step, cost: 0, back: [back] };
     const untrack = layer.trackCallback(object);
     try {
-      // Any other refund leaves at once, so that it comes before the caller's next request.
-      if (signal?.aborted === true || layer.closing.aborted) await this.#limits.newestFirst();
       if (isOutage) decideLocally(layer, this.#onOutage, refund);
       else if (back.ok) {
-        await this.#on.step(take, refund);
+        // Any other refund leaves at once, so that it comes before the caller's next request.
+        const mayBeOneOfMany = signal?.aborted === true || layer.closing.aborted;
+        if (mayBeOneOfMany) await this.#limits.refunds.send(this.#on, step, back);
+        else await this.#on.step(take, refund);
         this.#limits.refusals.forget(layer, step.keys, "refund");
       }
       return { ok: true, duplicate: false };

@@ -24,7 +24,7 @@ export const limitDescriptor: Descriptor = {
     "an interval admits at most burst + rate * duration calls; share can add up to 5 % of one period's rate",
   failureModes: [
     "a call that reported an outage may still have been counted",
-    "if a process dies while it waits, its reserved slot goes unused; so may the slot of a cancelled wait",
+    "if a process dies while it waits, its reserved slot goes unused",
     "on etcd, the clients supply the time: a clock that is one second ahead admits one extra second's worth of calls, once",
   ],
   layout: [

@@ -50,7 +50,7 @@ export interface Reservation extends Admitted {
   readonly delayMs: number;
   /**
    * Cancels an unused reservation and refunds its capacity. Capacity that has already refilled is
-   * not refunded again, and a token bucket may refund nothing while later calls wait. Never throws.
+   * not refunded again. Never throws.
    * If the refund certainly failed, you can call `cancel` again.
    */
   cancel(): Promise<Accepted | Refused<"outage">>;
@@ -87,9 +87,9 @@ export interface LimitHandle {
    * new one within the rest of `waitMs`. A request in flight can outlast `waitMs`. `remaining` and
    * `headers` describe the time at which the turn was booked.
    *
-   * The backend's queue for a key or group holds about 2,000 turns or more. If it is full, the call
+   * The backend's queue for a key or group holds about 1,000 turns or more. If it is full, the call
    * sleeps and asks again. Until then, later calls can pass it, and it can still be refused
-   * because of `waitMs`. An aborted wait may waste its turn.
+   * because of `waitMs`.
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /**

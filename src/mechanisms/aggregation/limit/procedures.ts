@@ -37,8 +37,10 @@ const policySchema = is.struct<Policy>({
   burst: is.positive,
 });
 const amount = is.between(0, Number.MAX_SAFE_INTEGER);
-const leftSchema = is.shape({ free: is.number, resetMs: is.number, mark: is.list(is.number, 6) });
+const leftSchema = is.shape({ free: is.number, resetMs: is.number, mark: is.list(is.number, 4) });
 const backSchema = is.shape({ taken: amount, left: is.list(leftSchema, POLICIES_MAX) });
+/** One step refunds at most this many calls. */
+export const REFUNDS_MAX = 128;
 
 export const takeStep = is.where(
   is.shape({
@@ -53,7 +55,7 @@ export const takeStep = is.where(
     blockMs: is.optional(is.positive),
     ahead: is.optional(amount),
     mayRefund: is.optional(is.flag),
-    back: is.optional(backSchema),
+    back: is.optional(is.list(backSchema, REFUNDS_MAX)),
   }),
   "a step with one key under its prefix for each policy",
   ({ prefix, keys, policies }) =>
@@ -86,7 +88,7 @@ function takeOne(tx: Tx, step: TakeStep): Reply {
     } else if (kvs[i] !== undefined) tx.delete(key);
   };
   const before = found.map(({ state }) => state);
-  const back = step.back && { ...step.back, left: step.back.left.map(markedFor(found)) };
+  const back = step.back?.map(({ taken, left }) => ({ taken, left: left.map(markedFor(found)) }));
   // `waitMs: -1` forces a refusal, so a blocked key uses no capacity.
   const decideUntil = (blockedUntil: number): Decided =>
     blockedUntil > now

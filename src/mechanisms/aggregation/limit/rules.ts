@@ -2,9 +2,10 @@
  * What a rate-limiting algorithm provides, as pure functions.
  *
  * Invariants:
- * - I1 A call counts from the time at which it runs.
+ * - I1 A call counts from the time at which it runs. Before that time, another call is delayed only
+ *   if it would use the capacity that this call needs.
  * - I2 A caller that retries at the returned time is admitted, unless other callers came first.
- * - I3 A refund never frees capacity twice. It can free less than its call took.
+ * - I3 A refund never frees capacity twice. Capacity that has already refilled is not refunded.
  */
 
 /** How a limit counts calls. See the option `algorithm`. */
@@ -24,6 +25,9 @@ export interface Policy {
   readonly burst: number;
 }
 
+/** The cost to give back, and the mark of the call that took it. */
+export type Refund = readonly [cost: number, mark: State];
+
 export interface Rules {
   /** Returns the earliest time from `from` at which a call of `cost` fits. */
   availableAt(state: State, from: number, policy: Policy, cost: number): number;
@@ -31,8 +35,11 @@ export interface Rules {
   take(state: State, now: number, policy: Policy, cost: number, at: number): State;
   /** Returns the capacity available at `now`. */
   free(state: State, now: number, policy: Policy): number;
-  /** Returns the data that `refund` needs to undo a `take` with the same arguments. */
-  mark(state: State, now: number, policy: Policy, cost: number, at: number): State;
-  /** Returns the state after giving back `cost` of the call that has this mark. */
-  refund(state: State, now: number, policy: Policy, cost: number, mark: State): State;
+  /** Returns how much of `STATE_MAX` the state uses. */
+  size(state: State): number;
+  /**
+   * Returns the data that `refund` needs to undo a `take`. `state` is the result of that `take`.
+   */
+  mark(state: State, policy: Policy, at: number): State;
+  refund(state: State, now: number, policy: Policy, refunds: readonly Refund[]): State;
 }

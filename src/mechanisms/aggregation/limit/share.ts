@@ -65,12 +65,13 @@ class Share {
     this.#ahead = ahead;
     this.#demand = 0;
     this.#expiresAt = -Infinity;
+    const rest = this.#takeRest();
     try {
       const [reply, isOutage] = await backend.take({
         ...step,
         ahead,
         mayRefund: true,
-        back: this.#takeRest(),
+        back: rest && [rest],
       });
       if (reply.ok && !isOutage) {
         const lastsMs = Math.min(

@@ -1,43 +1,45 @@
 /**
- * The token bucket. Its level is the number of tokens that it lacks at a time.
- *
- * A call that must wait usually runs as soon as the bucket has refilled enough. It then moves the
- * level to that future time, so a queue of any length takes no space.
- *
- * With `within`, the other bucket can delay a call further. A user at 1/min would close the bucket of
- * its whole group for a minute, if its call moved that level too. So such a call gets a booking, and
- * other calls may run before it if they leave it enough tokens.
+ * The token bucket. Its data is its level, the total refunded so far, and the start, length, cost
+ * and repetitions of each booking. The level counts only the calls that have run.
  *
  * Invariants:
- * - I1 No new call runs before the time of the level.
- * - I2 Bookings are sorted, and come after the level.
+ * - I1 Bookings are sorted and do not overlap.
+ * - I2 Each waiting call keeps its exact time and cost, so bookings are valid at any rate.
+ * - I3 Calls of equal cost at even intervals share a booking, called a series. Other calls can use its gaps.
  *
  * Source: GCRA (ITU-T I.371). The state is a bucket level with a timestamp, so that a new rate also
  * applies to earlier usage.
  */
 import type { Policy, Rules, State } from "./rules.ts";
 
-/** A number of tokens at a time: a level, a booking, or what the bookings need. */
-interface Amount {
-  readonly at: number;
-  readonly tokens: number;
+/** Calls that will run later. `cost` is the total of those that run at the same time. */
+interface Booking {
+  readonly from: number;
+  readonly to: number;
+  readonly cost: number;
+  /** Above 1, it is a series: `cost` is due this many times, first at `from` and last at `to`. */
+  readonly times: number;
 }
 
-/**
- * Stored as `[expiry time, write time, level's tokens, refunded]`. While calls wait, the level's
- * time follows, and then the time and tokens of each booking.
- */
+/** The tokens that the bucket lacks at a time. */
+interface Level {
+  readonly at: number;
+  readonly taken: number;
+}
+
 interface Bucket {
-  readonly level: Amount;
-  /** The total of all refunds so far. */
-  readonly refunded: number;
-  readonly bookings: readonly Amount[];
+  readonly level: Level;
+  readonly bookings: Booking[];
 }
 
 /** A shortfall below this many tokens is a rounding error, and does not delay a call. */
 export const TOLERANCE = 1e-9;
-/** Times have rounding errors. With these tolerances, a call fits the slot of a cancelled booking. */
-export const SLOT_TOLERANCE = { tokens: 1e-5, ms: 1e-3 };
+/** Stored values have rounding errors. With these tolerances, a call fits the slot of a cancelled one. */
+export const STORED = { tokens: 1e-5, ms: 1e-3 };
+/** A turn can come this much later than necessary. Rounding would otherwise break up each series. */
+export const EVEN_MS = 0.1;
+/** Refunds can split a series, so each of its turns counts as this many stored numbers. */
+export const TURN_SIZE = 0.4;
 
 /**
  * A bucket that has refilled is kept until this long after its last call, but at most for a period.
@@ -47,169 +49,214 @@ export const KEEP_MS = 10_000;
 
 const tokensIn = (ms: number, { count, periodMs }: Policy): number => (ms * count) / periodMs;
 const msFor = (tokens: number, { count, periodMs }: Policy): number => (tokens * periodMs) / count;
+const toleranceOf = (policy: Policy): number => STORED.tokens + tokensIn(STORED.ms, policy);
 
-function takenAt(level: Amount, at: number, policy: Policy): number {
-  return Math.max(0, level.tokens - tokensIn(at - level.at, policy));
+function takenAt(level: Level, at: number, policy: Policy): number {
+  return Math.max(0, level.taken - tokensIn(at - level.at, policy));
 }
 
-/** Adds `cost` to `taken`, capped at the burst, which admitted calls cannot exceed. */
-function plus(taken: number, cost: number, { burst }: Policy): number {
-  return Math.max(taken, Math.min(burst, taken + cost));
+/** Adds a booking's cost to `taken`, capped at the burst, which admitted calls cannot exceed. */
+function plus(taken: number, { from, to, cost, times }: Booking, policy: Policy): number {
+  const add = (a: number, b: number): number => Math.max(a, Math.min(policy.burst, a + b));
+  const first = add(taken, cost);
+  if (times === 1) return first;
+  return Math.max(add(0, cost), add(first - tokensIn(to - from, policy), (times - 1) * cost));
 }
 
-function levelAfter(level: Amount, { at, tokens }: Amount, policy: Policy): Amount {
-  return { at, tokens: plus(takenAt(level, at, policy), tokens, policy) };
+const stepOf = ({ from, to, times }: Booking): number => (to - from) / (times - 1);
+const timeOf = (series: Booking, call: number): number => series.from + call * stepOf(series);
+
+/** Returns the calls [start, end) of a series. */
+function partOf(series: Booking, start: number, end: number): Booking {
+  const [from, to] = [timeOf(series, start), timeOf(series, end - 1)];
+  return { from, to, cost: series.cost, times: end - start };
 }
 
 /**
- * Reads the older form of a state, which has an even length. It lists every waiting call, in series
- * of four numbers: start, duration, cost and repetitions. They all become part of the level.
+ * Finds the last call at or before `at`, and splits its series so that the call has its own
+ * booking. Returns the index of that booking, or -1 if there is no such call.
  */
-function levelAfterSeries(first: Amount, state: State, policy: Policy): Amount {
-  let level = first;
-  for (let i = 4; i < state.length; i += 4) {
-    const [from = 0, ms = 0, cost = 0, times = 1] = state.slice(i, i + 4);
-    const start = levelAfter(level, { at: from, tokens: cost }, policy);
-    const end = plus(start.tokens - tokensIn(ms, policy), (times - 1) * cost, policy);
-    level = { at: from + ms, tokens: Math.max(plus(0, cost, policy), end) };
-  }
-  return level;
+function isolate(bookings: Booking[], at: number): number {
+  const i = bookings.findLastIndex(({ from }) => from <= at);
+  const series = bookings[i];
+  if (series === undefined || series.times === 1) return i;
+  let call = at >= series.to ? series.times - 1 : Math.round((at - series.from) / stepOf(series));
+  if (timeOf(series, call) > at) call--;
+  const parts = [
+    partOf(series, 0, call),
+    partOf(series, call, call + 1),
+    partOf(series, call + 1, series.times),
+  ];
+  bookings.splice(i, 1, ...parts.filter(({ times }) => times > 0));
+  return call > 0 ? i + 1 : i;
 }
 
-/** Returns the bucket at `now`. Bookings up to that time are part of its level. */
+/** Returns the series that two neighbours form, if they do. */
+function seriesOf(a: Booking, b: Booking): Booking | undefined {
+  if (a.cost !== b.cost) return undefined;
+  const series = { from: a.from, to: b.to, cost: a.cost, times: a.times + b.times };
+  // Merge only if all calls are exactly evenly spaced. Otherwise the times computed from the series
+  // would differ from the booked times, and a refund would not find its call.
+  const step = b.from - a.to;
+  const isEven = [a, b].every((each) => each.times === 1 || stepOf(each) === step);
+  return isEven ? series : undefined;
+}
+
+function levelAfter(level: Level, booking: Booking, policy: Policy): Level {
+  return { at: booking.to, taken: plus(takenAt(level, booking.from, policy), booking, policy) };
+}
+
+/** Returns the bucket at `now`. Bookings that have ended by then are part of its level. */
 function bucketAt(state: State, now: number, policy: Policy): Bucket {
-  const hasLevelTime = state.length % 2 === 1;
-  const at = state[hasLevelTime ? 4 : 1] ?? 0;
+  const at = state[1] ?? 0;
   // After a change to a lower rate, the level can exceed the burst. Cap it, so that the excess is
   // gone when the entry expires. The bound has no effect while the rate stays the same.
   const bound = policy.burst + tokensIn((state[0] ?? 0) - at, policy);
-  let level = { at, tokens: Math.min(state[2] ?? 0, bound) };
-  const refunded = state[3] ?? 0;
-  const bookings: Amount[] = [];
-  if (!hasLevelTime) return { level: levelAfterSeries(level, state, policy), refunded, bookings };
-  for (let i = 5; i < state.length; i += 2) {
-    const booking = { at: state[i] ?? 0, tokens: state[i + 1] ?? 0 };
-    if (booking.at <= now) level = levelAfter(level, booking, policy);
-    else bookings.push(booking);
+  let level = { at, taken: Math.min(state[2] ?? 0, bound) };
+  const bookings: Booking[] = [];
+  if (state.length <= 4) return { level, bookings };
+  for (let i = 4; i < state.length; i += 4) {
+    const [from, times] = [state[i] ?? 0, Math.max(1, state[i + 3] ?? 1)];
+    bookings.push({ from, to: from + (state[i + 1] ?? 0), cost: state[i + 2] ?? 0, times });
   }
-  return { level, refunded, bookings };
+  isolate(bookings, now);
+  for (const booking of bookings) if (booking.to <= now) level = levelAfter(level, booking, policy);
+  return { level, bookings: bookings.filter(({ to }) => to > now) };
 }
 
 /** Returns the state that stores `bucket`. It expires once the bucket has refilled. */
-function stateOf(old: State, now: number, policy: Policy, bucket: Bucket): State {
+function stateOf(old: State, now: number, policy: Policy, bucket: Bucket, back: number): State {
+  const state = [0, now, takenAt(bucket.level, now, policy), back];
   let { level } = bucket;
-  const at = Math.max(now, level.at);
-  const state = [0, now, takenAt(level, at, policy), bucket.refunded];
-  if (at > now || bucket.bookings.length > 0) state.push(at);
+  let last: Booking | undefined;
   for (const booking of bucket.bookings) {
     level = levelAfter(level, booking, policy);
-    state.push(booking.at, booking.tokens);
+    const series = last && seriesOf(last, booking);
+    if (series !== undefined) state.length -= 4;
+    last = series ?? booking;
+    state.push(last.from, last.to - last.from, last.cost, last.times);
   }
   const keptUntil = now + Math.min(KEEP_MS, policy.periodMs);
-  state[0] = Math.max(old[0] ?? 0, keptUntil, level.at + msFor(level.tokens, policy));
+  state[0] = Math.max(old[0] ?? 0, keptUntil, level.at + msFor(level.taken, policy));
   return state;
 }
 
-/** For each booking, returns the tokens that it and all later ones need at its time. */
-function needsOf(bookings: readonly Amount[], policy: Policy): Amount[] {
-  const needs: Amount[] = [];
-  for (const { at, tokens } of bookings.toReversed())
-    needs.push({ at, tokens: plus(neededAt(needs.at(-1), at, policy), tokens, policy) });
+/** For each booking, returns the tokens that it and all later ones need when it begins. */
+function needsOf(bookings: readonly Booking[], policy: Policy): Level[] {
+  const needs: Level[] = [];
+  for (const booking of bookings.toReversed()) needs.push(needOf(booking, needs.at(-1), policy));
   return needs.reverse();
 }
 
+function needOf(booking: Booking, later: Level | undefined, policy: Policy): Level {
+  return { at: booking.from, taken: plus(neededAt(later, booking.to, policy), booking, policy) };
+}
+
 /** Returns the tokens that must be left at `at`, so that a later need is met. */
-function neededAt(need: Amount | undefined, at: number, policy: Policy): number {
+function neededAt(need: Level | undefined, at: number, policy: Policy): number {
   if (need === undefined) return 0;
-  return at >= need.at ? Infinity : Math.max(0, need.tokens - tokensIn(need.at - at, policy));
+  return at >= need.at ? Infinity : Math.max(0, need.taken - tokensIn(need.at - at, policy));
 }
 
 /** Returns the first time from `from` at which the bucket holds `cost` tokens. */
-function refilledAt(level: Amount, from: number, policy: Policy, cost: number): number {
+function refilledAt(level: Level, from: number, policy: Policy, cost: number): number {
   const start = Math.max(from, level.at);
   if (takenAt(level, start, policy) + cost - policy.burst < TOLERANCE) return start;
-  const ms = msFor(level.tokens + cost - policy.burst, policy);
+  const ms = msFor(level.taken + cost - policy.burst, policy);
   const at = level.at + ms;
   // Round up. In a long queue, the errors would otherwise add up to extra calls.
   return Math.max(start, at - level.at < ms ? at * (1 + Number.EPSILON) : at);
 }
 
-/** Reports whether a call at `at` needs no booking, because no other call could run before it. */
-function movesLevel(bucket: Bucket, now: number, policy: Policy, call: Amount): boolean {
-  const isFirst = call.at < (bucket.bookings[0]?.at ?? Infinity);
-  return isFirst && call.at <= refilledAt(bucket.level, now, policy, call.tokens);
-}
-
-/** Adds `change` to the booking at its time. A booking without tokens is removed. */
-function changeBooking(bookings: readonly Amount[], change: Amount): Amount[] {
-  const { at } = change;
-  const tokens = change.tokens + (bookings.find((each) => each.at === at)?.tokens ?? 0);
-  return [
-    ...bookings.filter((each) => each.at < at),
-    ...(tokens > 0 ? [{ at, tokens }] : []),
-    ...bookings.filter((each) => each.at > at),
-  ];
-}
-
 /**
- * Returns the bucket without a call. Its mark has the level after the call, and the refunds until
- * then. If the call has moved the level to the future, the level before it follows.
+ * Returns how many calls of the series must run before a call of `cost` fits between two of them.
+ * If later bookings keep the call out of that gap, they keep it out of all later gaps too.
  */
-function without(bucket: Bucket, now: number, policy: Policy, cost: number, mark: State): Bucket {
-  const { level, refunded, bookings } = bucket;
-  const [at = 0, after = 0, refundedThen = 0, earlierAt, earlierTokens = 0] = mark;
-  if (at > now && earlierAt === undefined) {
-    const rest = changeBooking(bookings, { at, tokens: -cost });
-    return { level, refunded: refunded + cost, bookings: rest };
-  }
-  if (at > now && earlierAt !== undefined && level.at === at && level.tokens === after)
-    return { level: { at: earlierAt, tokens: earlierTokens }, refunded: refunded + cost, bookings };
-  // A later call waits, and keeps its time. A new call must not run beside it, so this turn is lost.
-  if (at > now || level.at > now) return bucket;
-  // `upTo` is how many tokens the bucket must still regain to cover this call and all calls
-  // before it. Any refund since this call is assumed to belong to one of those earlier calls.
-  const covered = Math.max(cost, after - Math.max(0, refunded - refundedThen));
-  const upTo = covered - tokensIn(now - at, policy);
-  const taken = takenAt(level, now, policy);
-  const given = Math.max(0, Math.min(upTo, cost, taken));
-  return { level: { at: now, tokens: taken - given }, refunded: refunded + given, bookings };
+function firstGapIn(series: Booking, before: Level, policy: Policy, cost: number): number {
+  const refill = tokensIn(stepOf(series), policy);
+  const { taken } = levelAfter(before, partOf(series, 0, 1), policy);
+  const excess = taken + cost + series.cost - refill - policy.burst - toleranceOf(policy);
+  return excess > 0 && refill > series.cost ? 1 + Math.ceil(excess / (refill - series.cost)) : 1;
 }
 
 export const tokenBucket: Rules = {
   availableAt: (state, from, policy, cost) => {
     const bucket = bucketAt(state, from, policy);
+    if (bucket.bookings.length === 0) return refilledAt(bucket.level, from, policy, cost);
     const needs = needsOf(bucket.bookings, policy);
-    const most = policy.burst + SLOT_TOLERANCE.tokens + tokensIn(SLOT_TOLERANCE.ms, policy);
+    const most = policy.burst + toleranceOf(policy);
+    // Try only the earliest time in a gap. A call that does not fit then does not fit later either.
+    const between = (before: Level, need: Level | undefined): number | undefined => {
+      const fits = (at: number): boolean =>
+        need === undefined ||
+        takenAt(before, at, policy) + cost + neededAt(need, at, policy) <= most;
+      const at = refilledAt(before, from, policy, cost);
+      if (!fits(at)) return undefined;
+      const even = refilledAt({ at: before.at, taken: policy.burst }, from, policy, cost);
+      return from < at && at < even && even - at < EVEN_MS && fits(even) ? even : at;
+    };
     let { level } = bucket;
     for (const [i, booking] of bucket.bookings.entries()) {
-      // Try only the earliest time in a gap. A call that does not fit then does not fit later either.
-      const at = refilledAt(level, from, policy, cost);
-      if (takenAt(level, at, policy) + cost + neededAt(needs[i], at, policy) <= most) return at;
+      let at = between(level, needs[i]);
+      const gap = booking.times > 1 ? firstGapIn(booking, level, policy, cost) : 1;
+      if (gap < booking.times)
+        at ??= between(
+          levelAfter(level, partOf(booking, 0, gap), policy),
+          needOf(partOf(booking, gap, booking.times), needs[i + 1], policy),
+        );
+      if (at !== undefined) return at;
       level = levelAfter(level, booking, policy);
     }
-    return refilledAt(level, from, policy, cost);
+    return between(level, undefined) as number;
   },
   take: (state, now, policy, cost, at) => {
     const bucket = bucketAt(state, now, policy);
-    const call = { at, tokens: cost };
-    const changed = movesLevel(bucket, now, policy, call)
-      ? { ...bucket, level: { at, tokens: takenAt(bucket.level, at, policy) + cost } }
-      : { ...bucket, bookings: changeBooking(bucket.bookings, call) };
-    return stateOf(state, now, policy, changed);
+    const { bookings } = bucket;
+    const back = state[3] ?? 0;
+    if (at <= now) {
+      const level = { at: now, taken: takenAt(bucket.level, now, policy) + cost };
+      return stateOf(state, now, policy, { level, bookings }, back);
+    }
+    const i = isolate(bookings, at);
+    const last = bookings[i];
+    if (last?.to === at) bookings[i] = { ...last, cost: last.cost + cost };
+    else bookings.splice(i + 1, 0, { from: at, to: at, cost, times: 1 });
+    return stateOf(state, now, policy, bucket, back);
   },
   free: (state, now, policy) => {
     const { level, bookings } = bucketAt(state, now, policy);
-    if (level.at > now) return 0;
     const needed = neededAt(needsOf(bookings, policy)[0], now, policy);
     return policy.burst - takenAt(level, now, policy) - needed;
   },
-  mark: (state, now, policy, cost, at) => {
-    const { level, refunded } = bucketAt(state, at, policy);
-    const mark = [at, takenAt(level, at, policy) + cost, refunded];
-    if (at > now && movesLevel(bucketAt(state, now, policy), now, policy, { at, tokens: cost }))
-      mark.push(level.at, level.tokens);
-    return mark;
+  size: (state) => {
+    let turns = 0;
+    for (let i = 7; i < state.length; i += 4) turns += state[i] ?? 0;
+    return Math.max(state.length, turns * TURN_SIZE);
   },
-  refund: (state, now, policy, cost, mark) =>
-    stateOf(state, now, policy, without(bucketAt(state, now, policy), now, policy, cost, mark)),
+  mark: (state, policy, at) => [
+    at,
+    takenAt(bucketAt(state, at, policy).level, at, policy),
+    state[3] ?? 0,
+  ],
+  refund: (state, now, policy, refunds) => {
+    const { level, bookings } = bucketAt(state, now, policy);
+    let [taken, back] = [takenAt(level, now, policy), state[3] ?? 0];
+    for (const [cost, [at = 0, then = 0, before = 0]] of refunds) {
+      let i = isolate(bookings, at);
+      if (bookings[i]?.to !== at) i = isolate(bookings, at + STORED.ms);
+      const booking = bookings[i];
+      if (booking !== undefined && at <= booking.to + STORED.ms) {
+        if (booking.cost > cost) bookings[i] = { ...booking, cost: booking.cost - cost };
+        else bookings.splice(i, 1);
+        back += cost;
+      } else if (at <= now) {
+        // `upTo` is how many tokens the bucket must still regain to cover this call and all calls
+        // before it. Any refund since this call is assumed to belong to one of those earlier calls.
+        const upTo = Math.max(cost, then - Math.max(0, back - before)) - tokensIn(now - at, policy);
+        const given = Math.max(0, Math.min(upTo, cost, taken));
+        [taken, back] = [taken - given, back + given];
+      }
+    }
+    return stateOf(state, now, policy, { level: { at: now, taken }, bookings }, back);
+  },
 };

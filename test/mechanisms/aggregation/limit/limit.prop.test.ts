@@ -5,10 +5,9 @@ import type { Bytes } from "../../../../src/base/bytes.ts";
 import type { Algorithm, Policy } from "../../../../src/mechanisms/aggregation/limit/rules.ts";
 import { type Reply, unpackReply } from "../../../../src/mechanisms/aggregation/limit/admission.ts";
 import { take, type TakeStep } from "../../../../src/mechanisms/aggregation/limit/procedures.ts";
-import { encodeEntry } from "../../../../src/mechanisms/aggregation/limit/entry.ts";
+import { tokenBucket } from "../../../../src/mechanisms/aggregation/limit/token-bucket.ts";
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
-import { SERIES_POLICY, seriesAt } from "./series.ts";
 
 const PERIOD_MS = 1_000;
 const ALGORITHMS = ["token-bucket", "sliding-log", "sliding-counter", "fixed-window"] as const;
@@ -94,7 +93,7 @@ test("[LIM-1] [LIM-3] a call is admitted if and only if admitting it violates no
 test("[PROC-FOLD] folded steps give the same replies and entries as the steps alone", async () => {
   const own = policyOf("token-bucket", 2, 3);
   const usual = { prefix: "l/x/", policies: [own, policyOf("sliding-log", 8, 8)], cost: 1 };
-  const back = { taken: 1, left: [{ free: 0, resetMs: 0, mark: [1e13, 0] }] };
+  const back = [{ taken: 1, left: [{ free: 0, resetMs: 0, mark: [1e13, 0] }] }];
   const changes: readonly Partial<TakeStep>[] = [
     ...[{}, {}, {}, { cost: 2 }, { waitMs: 5_000 }, { blockMs: 900 }, { ahead: 1 }, { back }],
     ...[{ mayRefund: true }, { policies: [own] }, { prefix: "l/" }],
@@ -147,96 +146,35 @@ for (const algorithm of ALGORITHMS)
     assert.ok(fixture.take([policy], ["t"], {}).ok);
   });
 
-/** With these rates and pauses, every turn is a multiple of 25 ms. */
-const turns = fc.array(
-  fc.record({
-    pauseMs: fc.constantFrom(0, 0, 0, 0, 25, 125, 500),
-    user: fc.nat(2),
-    cost: fc.constantFrom(1, 1, 2, 3),
-    waitMs: fc.constantFrom(0, 1e9, 1e9),
-    /** Cancels an earlier call instead. It counts from the latest one. */
-    cancels: fc.oneof(fc.constant(undefined), fc.constant(undefined), fc.constant(0), fc.nat(8)),
-  }),
-  { maxLength: 50, size: "max" },
-);
-
-interface Turn extends Call {
-  readonly user: number;
-  readonly back: Reply;
-}
-
-/** Runs `steps` on the buckets of three users in one group. `check` gets each result, and the calls before it. */
-function bookTurns(
-  policies: readonly Policy[],
-  steps: typeof turns extends fc.Arbitrary<infer T> ? T : never,
-  check: (turn: Turn, fitsAt: (at: number) => boolean, now: number) => void,
-): void {
-  const fixture = new Fixture();
-  const booked: Turn[] = [];
-  const take = (user: number, more: Partial<TakeStep>): Reply =>
-    fixture.take(policies, [`t${user}`, "T"].slice(0, policies.length), more);
-  for (const { pauseMs, user, waitMs, cancels, ...step } of steps) {
-    fixture.store.tick(pauseMs);
-    if (cancels !== undefined) {
-      for (const turn of booked.splice(-1 - cancels, 1))
-        take(turn.user, { cost: 0, back: turn.back });
-      continue;
-    }
-    const { now } = fixture.store;
-    const cost = Math.min(step.cost, ...policies.map(({ burst }) => burst));
-    const back = take(user, { cost, waitMs });
-    // A rounding error can add 1 ms.
-    assert.ok(back.delayMs % 25 <= 1);
-    const turn = { at: now + back.delayMs - (back.delayMs % 25), cost, user, back };
-    const fitsAt = (at: number): boolean => {
-      const all = [...booked, { ...turn, at }].sort((a, b) => a.at - b.at);
-      const own = all.filter((each) => each.user === user);
-      return policies.every((policy, i) => obeysPolicy(policy, i === 0 ? own : all));
-    };
-    check(turn, fitsAt, now);
-    if (back.ok) booked.push(turn);
-  }
-}
-
-const policiesOf = (algorithm: Algorithm): fc.Arbitrary<Policy[]> =>
-  fc.array(
-    fc.tuple(rate, rate).map(([count, burst]) => policyOf(algorithm, count, burst)),
-    { minLength: 1, maxLength: 2 },
-  );
-
-test("[LIM-1] [LIM-5] turns keep to the rates, whatever is cancelled in whatever order", async () => {
-  const limits = fc.oneof(
-    policiesOf("token-bucket"),
-    policiesOf("token-bucket"),
-    policiesOf("sliding-log"),
-  );
-  const property = fc.property(limits, turns, (policies, steps) =>
-    bookTurns(policies, steps, ({ at }, fitsAt) => assert.ok(fitsAt(at))),
-  );
-  await fc.assert(property, { numRuns: 1_000 });
-});
-
-test("[LIM-3] [LIM-6] without refunds, a token bucket gives each call the first turn that fits", async () => {
-  const property = fc.property(policiesOf("token-bucket"), turns, (policies, steps) => {
-    const calls = steps.filter(({ cancels }) => cancels === undefined).slice(0, 20);
-    bookTurns(policies, calls, ({ at }, fitsAt, now) => {
-      for (let earlier = now; earlier < at; earlier += 25) assert.ok(!fitsAt(earlier));
-    });
-  });
-  await fc.assert(property);
-});
-
-test("[LIM-1] new calls come after the waiters of an entry in the older form", () => {
-  const { now } = new ProcedureStore();
-  for (const { state, delayMs } of seriesAt(now))
-    for (const elapsedMs of [0, 1_550, delayMs - 20]) {
-      const fixture = new Fixture();
-      const value = encodeEntry({ state, blockedUntil: 0, since: now }, SERIES_POLICY, now);
-      fixture.store.run({ ...take, run: (tx) => (tx.put("l/x/t" as Bytes, value), []) }, []);
-      fixture.store.tick(elapsedMs);
-      const delays = [0, 1].map(
-        () => fixture.take([SERIES_POLICY], ["t"], { waitMs: 1e9 }).delayMs,
+test("[LIM-3] a series of waiting calls leaves the same room as its calls one by one", async () => {
+  const upTo = (max: number): fc.Arbitrary<number> => fc.integer({ min: 1, max });
+  const run = fc.record({ gapMs: upTo(400), stepMs: upTo(400), cost: upTo(3), times: upTo(20) });
+  const call = fc.record({ taken: upTo(12), from: upTo(1_500), cost: upTo(12) });
+  const policy = policyOf("token-bucket", 10, 12);
+  const property = fc.property(
+    fc.array(run, { maxLength: 3 }),
+    call,
+    (runs, { taken, from, cost }) => {
+      const head = [1e6, 0, taken, 0];
+      const [series, singles] = [[...head], [...head]];
+      let at = 0;
+      for (const { gapMs, stepMs, cost: each, times } of runs) {
+        series.push((at += gapMs), (times - 1) * stepMs, each, times);
+        for (let i = 0; i < times; i++) singles.push(i === 0 ? at : (at += stepMs), 0, each, 1);
+      }
+      const [found = 0, expected = 0] = [series, singles].map((state) =>
+        tokenBucket.availableAt(state, from, policy, cost),
       );
-      assert.deepEqual(delays, [delayMs - elapsedMs, delayMs - elapsedMs + 100]);
-    }
+      assert.ok(Math.abs(found - expected) < 0.01, `${found}, and not ${expected}`);
+    },
+  );
+  await fc.assert(property, { numRuns: 3_000 });
+});
+
+test("[LIM-5] turns that are only almost evenly spaced form no series", () => {
+  const [now, policy] = [1.8e12, policyOf("token-bucket", 10, 10)];
+  let state: readonly number[] = [];
+  for (const ms of [100, 200, 300 + 2 ** -12])
+    state = tokenBucket.take(state, now, policy, 1, now + ms);
+  assert.deepEqual(state.slice(4, 8), [now + 100, 100, 1, 2]);
 });

@@ -15,7 +15,7 @@ export interface Call {
   runsAt?: number;
   retryAfterMs?: number;
   remaining?: number;
-  cancelled?: { readonly step: number };
+  cancelled?: { readonly step: number; readonly at: number };
   /** Its process was paused while it waited, so it may have asked again. */
   wasPaused?: boolean;
   error?: string;
@@ -121,7 +121,7 @@ export function checkCalls(world: World, options: Options, calls: readonly Call[
       own.scopeOf(other) === own.scopeOf(call) &&
       other.cost <= cost &&
       (other.runsAt ?? 0) > (runsAt ?? Infinity) + ROUNDING_MS;
-    // A refund leaves a gap too. An aborted wait is refunded, and with `share`,
+    // A refund leaves a gap too. A wait that is aborted "gives its turn back", and with `share`,
     // "A pod returns what it has not used".
     const hasRefunds = before.some(
       (other) =>
@@ -211,10 +211,12 @@ function roomFor(
     const { runsAt, cancelled, method } = other;
     if (rule.scopeOf(other) !== rule.scopeOf(call) || other.retryAfterMs !== undefined) continue;
     if (method === "get" || method === "reset") continue;
-    // "In a token bucket, a cancelled wait may waste its turn."
+    // "Capacity that has already refilled is not refunded again."
+    const isLate =
+      rule.algorithm === "token-bucket" && (runsAt ?? Infinity) <= (cancelled?.at ?? 0) + 1;
     const isGone = cancelled !== undefined && cancelled.step < call.step;
-    if (isGone && rule.algorithm !== "token-bucket") continue;
-    // The test cannot see the turn of a wait that is aborted.
+    if (isGone && !isLate) continue;
+    // The test cannot see the turn of a wait that is aborted later.
     if (runsAt === undefined) return NaN;
     // A busy pod "reserves part of the limit in advance", which is at most 1/20 of the rate.
     const ahead = options.share === true && method === "allow" ? Math.floor(rule.count / 20) : 0;

@@ -166,13 +166,13 @@ async function run(world: World, program: Program): Promise<void> {
       else call.runsAt = world.now() + (method === "reserve" ? delayMs : 0);
       if (method === "reserve" && cancel !== undefined) open.add({ call, process, cancel });
     } catch (error) {
-      // "A wait ends if it is aborted or its connection closes."
+      // "A wait that is aborted, or whose connection closes, gives its turn back."
       const { code } = error as { code?: string };
       const hasCause = stop.signal.aborted
         ? code === "ABORTED"
         : code === "CLOSED" && closed.has(owner);
       if (!hasCause) call.error = String(error);
-      call.cancelled = { step };
+      call.cancelled = { step, at: world.now() };
     } finally {
       open.delete(waiting);
     }
@@ -180,7 +180,7 @@ async function run(world: World, program: Program): Promise<void> {
   const cancel = (some: readonly Open[]): Promise<unknown> => {
     const each = some.map((one) => {
       open.delete(one);
-      if (one.call.method === "reserve") one.call.cancelled = { step };
+      if (one.call.method === "reserve") one.call.cancelled = { step, at: world.now() };
       return one.cancel();
     });
     return world.wait("cancel", Promise.all(each));
