@@ -18,11 +18,11 @@ import { checkQueue } from "./invariants.ts";
 
 const children = Array.from({ length: 140 }, (_, payload) => ({ payload }));
 
-/** Returns a queue whose second request calls `instead` and never reaches the backend. */
-function interruptedQueue(q: Quorate, instead: () => Promise<never>): QueueHandle {
+/** Returns a queue whose requests from the second to `last` call `instead`, and never reach the backend. */
+function interruptedQueue(q: Quorate, instead: () => Promise<never>, last = 2): QueueHandle {
   let calls = 0;
   const on = wrapped(q, (inner) => ({
-    run: (...all) => (++calls === 2 ? instead() : inner.run(...all)),
+    run: (...all) => (++calls >= 2 && calls <= last ? instead() : inner.run(...all)),
   }));
   return queue(on, "flow");
 }
@@ -35,9 +35,8 @@ test("[QUE-44] if the producer hangs after sending part of a job tree, the paren
   await using world = await virtual();
   const { q, clock } = world;
   const jobs = q.queue("flow");
-  const silent = interruptedQueue(q, () =>
-    clock.sleep(10_000).then(() => Promise.reject(lostReply())),
-  );
+  const timeOut = () => clock.sleep(10_000).then(() => Promise.reject(lostReply()));
+  const silent = interruptedQueue(q, timeOut, Infinity);
   const adding = assert.rejects(silent.add("parent", { id: "it", children }), {
     outcome: "indefinite",
   });
