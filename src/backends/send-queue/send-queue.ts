@@ -41,7 +41,7 @@ import {
 } from "./call.ts";
 import { Lane, laneName, TURN_CALLS_MAX } from "./lane.ts";
 import { mergeSteps, shouldSplit } from "./merge.ts";
-import { readBytes, type ReadResponse, readsKeys, sizeOf } from "./sizes.ts";
+import { readsKeys, replyBytes, sizeOf } from "./sizes.ts";
 
 /** At 50 Mbit/s, this delays a renewal by 0.17 s. */
 const WINDOW_BYTES = 1 << 20;
@@ -343,7 +343,7 @@ export class SendQueue {
     if (lane.merges) lane.callsMax = Math.min(TURN_CALLS_MAX, Math.ceil(lane.callsMax * 1.125));
     // Replies delay a renewal as requests do. Assume that the next reads are as large as this one.
     if (readsKeys(request)) {
-      const fitting = Math.ceil(WINDOW_BYTES / readBytes(response as ReadResponse));
+      const fitting = Math.ceil(WINDOW_BYTES / replyBytes(response));
       lane.callsMax = Math.min(this.#callsMax, fitting, 2 * lane.callsMax);
     }
   }

@@ -1,14 +1,6 @@
 /** Estimates how many bytes a request or its reply takes on the link. */
-import {
-  changesState,
-  type Command,
-  type RangeResponse,
-  type Request,
-  type TxnResponse,
-} from "../../contract/requests.ts";
+import { changesState, type Command, type Request } from "../../contract/requests.ts";
 import { requestBytes } from "../../contract/validate.ts";
-
-export type ReadResponse = RangeResponse | TxnResponse;
 
 export function sizeOf(request: Request): number {
   try {
@@ -24,10 +16,11 @@ export function readsKeys(request: Request): boolean {
   return request.kind === "range" || (request.kind === "txn" && !changesState(request));
 }
 
-export function readBytes(response: ReadResponse): number {
+/** Counts the text in a reply of any form. On PostgreSQL, a read can return the answer of a statement. */
+export function replyBytes(reply: unknown): number {
+  if (typeof reply === "string") return reply.length;
+  if (typeof reply !== "object" || reply === null) return 0;
   let bytes = 0;
-  if ("kvs" in response)
-    for (const { key, value } of response.kvs) bytes += key.length + value.length;
-  else for (const each of response.responses) bytes += readBytes(each as ReadResponse);
+  for (const part of Object.values(reply)) bytes += replyBytes(part);
   return bytes;
 }
