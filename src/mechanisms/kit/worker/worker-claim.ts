@@ -5,7 +5,7 @@
  * Invariant: `held` is undefined before the backend can give the tasks to another worker.
  */
 import type { QuorateError } from "../../../base/errors.ts";
-import { Claim } from "../holds/claim.ts";
+import { Claim, SAFE_SHARE } from "../holds/claim.ts";
 import type { PrimitiveObject } from "../object/object.ts";
 import { keepRenewing, type Renewals } from "../holds/renewals.ts";
 
@@ -26,8 +26,8 @@ export class WorkerClaim {
   readonly #source: Source;
   readonly #listener: Listener;
   #claim: Claim | undefined;
-  /** The monotonic time until which the backend has promised `#claim`. */
-  #promisedUntil = 0;
+  /** The monotonic time until which the worker may rely on `#claim`. */
+  #safeUntil = 0;
   #renewals: Renewals | undefined;
 
   constructor(on: PrimitiveObject, source: Source, listener: Listener) {
@@ -83,9 +83,10 @@ export class WorkerClaim {
 
   #confirm(sentAt: number, claimMs: number): void {
     const claim = this.held;
-    // The reply to a slow turn can arrive after that to a later renewal.
-    if (claim !== undefined && sentAt + claimMs <= this.#promisedUntil) return;
-    this.#promisedUntil = sentAt + claimMs;
+    const safeUntil = sentAt + claimMs * SAFE_SHARE;
+    // The backend never shortens a claim: neither for a late reply, nor for a smaller `claimMs`.
+    if (claim !== undefined && safeUntil <= this.#safeUntil) return;
+    this.#safeUntil = safeUntil;
     if (claim !== undefined) claim.renewed(sentAt, claimMs);
     else this.#claim = new Claim(this.#on, claimMs, sentAt, (why) => this.#listener.onLost(why));
   }
