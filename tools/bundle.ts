@@ -67,6 +67,7 @@ const WITHOUT_CORE = [
 const GROUPS: readonly (readonly [module: string, folders: RegExp])[] = [
   ["sdk/embedded", /src\/store\/(?!driver\/version)/],
   ["backends/redis/redis", /src\/backends\/(commands|executor)\//],
+  ["sdk/embedded", /src\/upgrade\//],
   ["sdk/embedded", /src\/(base|contract)\//],
 ];
 

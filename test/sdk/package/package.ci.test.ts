@@ -199,7 +199,7 @@ describe("the package", { timeout: 480_000 }, () => {
       "mesh/scatter",
       "sdk/environment",
     ]);
-    assert.deepEqual([...modules], ["node:crypto"]);
+    assert.deepEqual([...modules], ["node:async_hooks", "node:crypto"]);
   });
 
   test("[PKG-3] the package declares its libraries, and works without any other", () => {
