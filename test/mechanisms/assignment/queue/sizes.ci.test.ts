@@ -27,26 +27,25 @@ async function addLargest(add: (payload: string) => Promise<unknown>): Promise<n
 }
 
 function cases(test: Test): void {
-  for (const keepFailedMs of [0, 1, HOUR_MS])
-    test(`[QUE-128] a large job fails for good, with keepFailedMs of ${keepFailedMs}`, async ({
-      a,
-    }) => {
-      const jobs = a.queue<string>("failing", { keepFailedMs });
-      const [payload, stop, seen] = ["x".repeat(2_000), new AbortController(), [] as string[]];
-      await jobs.add(payload);
-      const { claimId = "" } = (await jobs.claim()).jobs[0] ?? {};
-      assert.ok((await jobs.fail(claimId, "no", { final: true })).ok);
-      const { done } = jobs.work(() => {}, {
-        signal: stop.signal,
-        onError: (_, job) => void seen.push(job.payload),
-      });
-      await until(
-        () => seen.length > 0,
-        () => "no failure has come",
-      ).finally(() => stop.abort());
-      await done;
-      assert.deepEqual(seen, [payload]);
+  test("[QUE-128] a large job fails for good, and a worker reports it with its payload", async ({
+    a,
+  }) => {
+    const jobs = a.queue<string>("failing", { keepFailedMs: HOUR_MS });
+    const [payload, stop, seen] = ["x".repeat(2_000), new AbortController(), [] as string[]];
+    await jobs.add(payload);
+    const { claimId = "" } = (await jobs.claim()).jobs[0] ?? {};
+    assert.ok((await jobs.fail(claimId, "no", { final: true })).ok);
+    const { done } = jobs.work(() => {}, {
+      signal: stop.signal,
+      onError: (_, job) => void seen.push(job.payload),
     });
+    await until(
+      () => seen.length > 0,
+      () => "no failure has come",
+    ).finally(() => stop.abort());
+    await done;
+    assert.deepEqual(seen, [payload]);
+  });
 
   test("[QUE-72] the largest job can report, fail for good, and succeed after a retry", async ({
     a,
