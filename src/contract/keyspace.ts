@@ -35,8 +35,8 @@ export interface CallOptions {
 /**
  * The place of a call in the connection's send queue.
  *
- * - `renew` keeps a lease or claim alive, and never waits. Only the library's timers use it, so the
- *   number of such calls is bounded.
+ * - `renew` keeps a lease or claim alive, and waits only for other renewals. Only the library uses it,
+ *   one call for each hold, so the number of such calls is bounded.
  * - `finish` ends or continues work that has begun. It is never refused because of an overload.
  * - `new` begins work.
  */

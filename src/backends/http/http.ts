@@ -161,7 +161,7 @@ class Http implements keyspace.Keyspace {
     });
     const { signal } = abandoned;
     const call = { request, isWrite, state: outgoing, deadlineMs: outgoing.deadline, signal };
-    // The send queue bounds the renewals, and they must not wait behind other calls.
+    // A renewal must not wait behind other calls. The send queue bounds those of each namespace.
     const limiters = { new: this.#limiter, finish: this.#urgentLimiter, renew: undefined };
     void this.#sendUntilReply(call, limiters[outgoing.priority]).then((reply) => {
       stopListening();

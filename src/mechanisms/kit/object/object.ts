@@ -116,7 +116,7 @@ export class PrimitiveObject {
     return (this.#urgent ??= this.#copy(this.#kind, "finish"));
   }
 
-  /** A copy for the renewals that a timer of the library sends. They pass all other calls. */
+  /** A copy for the renewals that the library sends by itself. They pass all other calls. */
   get renewing(): PrimitiveObject {
     return (this.#renewing ??= this.#copy({ ...this.#kind, isStaged: false }, "renew"));
   }

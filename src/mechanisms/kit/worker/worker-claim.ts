@@ -84,7 +84,7 @@ export class WorkerClaim {
   #confirm(sentAt: number, claimMs: number): void {
     const claim = this.held;
     const safeUntil = sentAt + claimMs * SAFE_SHARE;
-    // The backend never shortens a claim: neither for a late reply, nor for a smaller `claimMs`.
+    // The backend does not shorten a claim that continues, even for a smaller `claimMs`.
     if (claim !== undefined && safeUntil <= this.#safeUntil) return;
     this.#safeUntil = safeUntil;
     if (claim !== undefined) claim.renewed(sentAt, claimMs);

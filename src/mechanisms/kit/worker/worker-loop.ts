@@ -32,7 +32,7 @@ import { WorkerClaim } from "./worker-claim.ts";
 const TURN_MS = { min: 1_000, usual: 3_000, max: 30_000 };
 /** Even with short claims, the pause between failed turns grows to this. */
 const PAUSE_MS_MIN = 500;
-/** A busy worker takes a turn shortly before its timer would renew the claim, so it needs only one request. */
+/** A busy worker takes a turn shortly before its timer would renew the claim, so it usually needs one request. */
 const BUSY_TURN_SHARE = 0.9 * RENEW_SHARE;
 
 export interface WorkerSettings<T extends Task, J, D> {
@@ -203,7 +203,7 @@ export class WorkerLoop<T extends Task, J, D> implements WorkerEvents<T> {
     this.#pollAt = Math.min(this.#pollAt, request.want === 0 ? 0 : now + reply.pollInMs);
     // A worker with long jobs must still learn of a new policy, and of failures that it should report.
     if (this.#attempts.size > 0)
-      this.#flushAt = Math.min(this.#flushAt, sentAt + this.#source.claimMs * BUSY_TURN_SHARE);
+      this.#flushAt = Math.min(this.#flushAt, now + this.#source.claimMs * BUSY_TURN_SHARE);
 
     // A batch starts only after a turn, so that a pause of the queue applies to it.
     const hasMore = reply.tasks.length > 0 && reply.pollInMs === 0;

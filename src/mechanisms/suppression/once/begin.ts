@@ -99,7 +99,7 @@ export async function claimKey(
   const hasSql = step.salt === undefined && (await sqlOf(on, wait.call())) !== undefined;
   for (let isHeld = isRenewal; ; isHeld = false) {
     const sentAt = clock.monotonicMs();
-    const via = isHeld ? on.unordered.urgent : on.unordered;
+    const via = isHeld ? on.renewing : on.unordered;
     let mayHold = isHeld;
     const begun = hasSql
       ? beginBesideTransactions(on, via, step, wait, () => (mayHold = true))
