@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { connect } from "../../src/sdk/index.ts";
 import { startGateway } from "../../src/server/gateway.ts";
 import { startServer } from "../../src/server/index.ts";
+import { Caller } from "../protocol/secured.ts";
 import type { OpenTab } from "./browser.ts";
 import { nginxMissing, startNginx } from "./nginx.ts";
 
@@ -32,7 +33,7 @@ export function proxies(open: OpenTab): void {
       const tokenFile = join(directory, "tokens");
       writeFileSync(
         tokenFile,
-        JSON.stringify([{ token: TOKEN, access: "write", namespace: "acme", keyspace: true }]),
+        JSON.stringify([{ token: TOKEN, access: "write", namespace: "acme" }]),
       );
       const options = { listen: "127.0.0.1:0", tokenFile, warn: () => {} };
       const server = await startServer({ ...options, basePath: "/kept" });
@@ -54,10 +55,9 @@ export function proxies(open: OpenTab): void {
         `http://ops.example:${nginx.port}`,
         `https://ops.example:${nginx.tlsPort}`,
       ];
-      await using service = await connect(`${url}/kept`, { token: TOKEN });
-      const jobs = service.namespace("acme").queue("jobs");
-      for (const each of [jobs, q.namespace("acme").queue("jobs")])
-        await each.add(1, { id: "first-job" });
+      const tenant = new Caller(`${url}/kept`, TOKEN);
+      await tenant.post("queue/add", { name: "jobs", id: "first-job", payload: 1 });
+      await q.namespace("acme").queue("jobs").add(1, { id: "first-job" });
       await using tab = await open({ ignoreHTTPSErrors: true });
       const bases = ["rewritten", "forwarded", "kept", "gateway", "any"].map(
         (path) => `${plain}/${path}/`,
@@ -83,7 +83,8 @@ export function proxies(open: OpenTab): void {
       const attack = `document.cookie = "quorate-origin=" + location.origin;
       fetch("${plain}/any/v1/queue/pause", ${JSON.stringify(request)}).then(({ status }) => status)`;
       assert.equal(await tab.page.evaluate(attack), 403);
-      assert.equal((await jobs.explain()).paused, false);
+      const { object } = (await tenant.send("queue?name=jobs")).body;
+      assert.equal((object as { readonly paused: boolean }).paused, false);
     },
   );
 }
