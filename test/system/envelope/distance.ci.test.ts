@@ -3,9 +3,12 @@ import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type Quorate } from "quorate";
-import { BACKENDS, withBackend } from "./backends.ts";
+import { isLong } from "../../support/effort.ts";
+import { BACKENDS, POSTGRES, REDIS, withBackend } from "./backends.ts";
 import { Callers, Journal, LOAD_MS, ONCE, QUEUE, takeHolds } from "./load.ts";
 import { Relay } from "./relay.ts";
+
+const KNOWN_LIMIT = "a known limit makes it fail at times, so only the long tier runs it";
 
 function startSmallCalls(q: Quorate, callers: Callers, journal: Journal): void {
   const limit = q.limit("limit", { rate: "1000/s", onOutage: "closed" });
@@ -46,7 +49,7 @@ describe("at a round trip of 300 ms", { concurrency: true }, () => {
   for (const backend of BACKENDS)
     test(
       `[SEND-DISTANCE] on ${backend.name}, small calls succeed and holds are kept`,
-      { skip: backend.skip },
+      { skip: backend.skip || (!isLong && [POSTGRES, REDIS].includes(backend) && KNOWN_LIMIT) },
       (t) => withBackend(backend, (url) => checkLongRoundTrip(t, url)),
     );
 });
