@@ -50,7 +50,8 @@ export async function topicBench(options: BenchOptions, report: Report): Promise
 }
 
 async function besideRedis(options: BenchOptions, report: Report): Promise<void> {
-  const [quorate, redis] = [await startQuorate(), await startRedis()];
+  const quorate = await startQuorate();
+  const redis = await startRedis();
   const ours = await startSide("quorate", `quorate://127.0.0.1:${quorate.port}`, 1);
   const peer = await startSide("redis", `redis://127.0.0.1:${redis.port}`, 1);
   const sides = [

@@ -69,7 +69,8 @@ test("[WRK-8] refused payloads of many tenants do not starve another tenant", as
 
 /** Leaves 21 ready jobs that were first refused `ageMs` ago, and a valid job behind them. */
 async function addRefused({ q, clock }: Virtual, ageMs: number): Promise<void> {
-  const [jobs, stop] = [q.queue("a"), new AbortController()];
+  const jobs = q.queue("a");
+  const stop = new AbortController();
   await many(() => jobs.add("no number"), 21);
   q.queue(Numbers).work(() => {}, { concurrency: 64, signal: stop.signal });
   await clock.advance(2_000);

@@ -79,7 +79,7 @@ export class Pump {
   }
 
   enqueue(contention: string, call: QueuedCall): void {
-    // A queue can stand still for seconds: while it pauses for another writer, or waits for a reply
+    // A queue can be blocked for seconds: while it pauses for another writer, or waits for a reply
     // that was lost. A claim must not expire meanwhile, so renewals do not share it.
     const name = `${call.isRenewal ? "renew" : "call"} ${call.prefix}\n${contention}`;
     const entry = this.#entries.get(name) ?? this.#createEntry();

@@ -53,7 +53,8 @@ function rows(
   keyspace: Keyspace,
   roundTripMs: number,
 ): readonly (readonly string[])[] {
-  const [{ guarantee }, shortfall] = [keyspace, keyspace.status().shortfall];
+  const { guarantee } = keyspace;
+  const { shortfall } = keyspace.status();
   const used =
     status.quotaBytes === 0 ? "" : ` (${((100 * status.bytes) / status.quotaBytes).toFixed(1)} %)`;
   const common = [

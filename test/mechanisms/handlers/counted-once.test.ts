@@ -13,10 +13,12 @@ for (const [whose, attempts, losesClaim] of [
 ] as const)
   test(`[WRK-22] a failure that has counted without a reply does not count again for ${whose}`, async () => {
     await using world = await virtual({ strict: true });
-    const [{ clock, q }, stop] = [world, new AbortController()];
+    const { clock, q } = world;
+    const stop = new AbortController();
     const policy = { keepResultMs: 600_000, retry: { attempts, minMs: 1, maxMs: 1 } };
     const { id } = await q.queue("q", policy).add(0);
-    let [reports, runs] = [0, 0];
+    let reports = 0;
+    let runs = 0;
     // The first report counts, but its reply is lost. The second is refused, so later turns go without it.
     const on = wrapped(q, (inner) => ({
       run: async (...all) => {
@@ -50,11 +52,13 @@ for (const [whose, attempts, losesClaim] of [
 
 test("[WRK-22] the error of a handler from before an operator's retry does not use up that retry", async () => {
   await using world = await virtual();
-  const [{ clock, q }, stop] = [world, new AbortController()];
+  const { clock, q } = world;
+  const stop = new AbortController();
   const policy = { keepResultMs: 600_000, claimMs: 1_000, retry: { attempts: 1 } };
   const jobs = q.queue("q", policy);
   const { id } = await jobs.add(0);
-  let [isCutOff, runs] = [false, 0];
+  let isCutOff = false;
+  let runs = 0;
   const on = wrapped(q, (inner) => ({
     run: (...all) => (isCutOff ? Promise.reject(lostReply()) : inner.run(...all)),
   }));

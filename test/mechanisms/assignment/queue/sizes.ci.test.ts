@@ -31,7 +31,9 @@ function cases(test: Test): void {
     a,
   }) => {
     const jobs = a.queue<string>("failing", { keepFailedMs: HOUR_MS });
-    const [payload, stop, seen] = ["x".repeat(2_000), new AbortController(), [] as string[]];
+    const payload = "x".repeat(2_000);
+    const stop = new AbortController();
+    const seen: string[] = [];
     await jobs.add(payload);
     const { claimId = "" } = (await jobs.claim()).jobs[0] ?? {};
     assert.ok((await jobs.fail(claimId, "no", { final: true })).ok);
