@@ -116,9 +116,12 @@ export function onCall(open: OpenTab): void {
     test("[CONSOLE-4] one click shows a deadlock", async () => {
       await using tab = await firstPage();
       await tab.link(/Deadlock/).click();
+      // The first page also says "probably a deadlock", so only the figure shows that the click has worked.
+      const arrows = tab.page.locator("svg .bad .note");
+      await arrows.first().waitFor();
       await tab.sees("Probably a deadlock");
-      const arrows = await tab.page.locator("svg .bad .note").allTextContents();
-      assert.deepEqual(arrows.sort(), ["waits for customers/7", "waits for orders/42"]);
+      const labels = await arrows.allTextContents();
+      assert.deepEqual(labels.sort(), ["waits for customers/7", "waits for orders/42"]);
     });
 
     test("[TOP-16] the events of a topic are shown page by page", async () => {
