@@ -48,7 +48,7 @@ export class WorkerClaim {
     this.#renewals ??= this.#startRenewals(sentAt);
   }
 
-  /** Call it when the worker holds no more tasks. */
+  /** Call it when no handler relies on the claim any more. A later turn begins a new one. */
   end(): void {
     this.#claim?.end();
     this.#renewals?.stop();

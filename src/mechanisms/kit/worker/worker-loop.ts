@@ -249,7 +249,8 @@ export class WorkerLoop<T extends Task, J, D> implements WorkerEvents<T> {
   /** Takes the tasks of a reply. Nothing may be awaited here, or a cancellation could pass unseen. */
   #accept(reply: TurnReply<T> & { readonly is: "ok" }, sentAt: number, now: number): void {
     const attempts = this.#attempts;
-    if (attempts.size === 0) this.#claim.end();
+    // The backend has kept the earlier, possibly longer claim only if it still covers a task.
+    if (!attempts.all.some((each) => each.isHeld && each.outcome === undefined)) this.#claim.end();
     for (const task of reply.tasks) {
       const counted = attempts.add(task, now);
       if (counted !== undefined) {

@@ -212,6 +212,41 @@ test("[POL-8] a running handler follows a shorter claimMs, and is aborted before
   await clock.advance(60_000);
 });
 
+test("[POL-8] a new job gets the shorter claimMs, also beside a handler whose claim has expired", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  await using worker = faultyConnection(q, { warn: () => {} });
+  const jobs = q.queue<number>("jobs", { claimMs: 30_000 });
+  const signals = new Map<string, AbortSignal>();
+  worker.q.queue<number>("jobs").work(
+    ({ id, payload: takesMs, signal }) => {
+      signals.set(id, signal);
+      return clock.sleep(takesMs);
+    },
+    { concurrency: 2, onError: () => {} },
+  );
+  await jobs.add(300_000, { id: "expired" });
+  await clock.advance(100);
+  worker.refuse("UNAVAILABLE");
+  await clock.advance(90_000);
+  await jobs.cancel("expired");
+  worker.heal();
+  await clock.advance(30_000);
+
+  await jobs.add(1, { id: "under the long claim" });
+  await clock.advance(100);
+  await jobs.setPolicy({ claimMs: 3_000 });
+  await jobs.add(50_000, { id: "under the short claim" });
+  await clock.advance(100);
+  worker.refuse("UNAVAILABLE");
+  await clock.advance(3_100);
+  const state = (await jobs.get("under the short claim"))?.state;
+  const isAborted = signals.get("under the short claim")?.aborted;
+  worker.heal();
+  await clock.advance(300_000);
+  assert.deepEqual({ state, isAborted }, { state: "ready", isAborted: true });
+});
+
 test("[POL-1] a saga that is used by its name gets the stored retries and retention", async () => {
   await using world = await virtual();
   const [{ q, clock }, Named, attempts] = [world, define.saga("s"), [] as number[]];
