@@ -175,6 +175,11 @@ export interface Status {
 export interface RunOptions extends SendOptions {
   /** A prefix for every key that the procedure uses. */
   readonly prefix?: Bytes | undefined;
+  /**
+   * Set if the arguments are a list with one small, valid step. The send queue then combines the
+   * steps of concurrent calls with this function. The result must have an entry for each of them.
+   */
+  readonly fold?: ((steps: never) => unknown) | undefined;
 }
 
 export interface ProcedureResult<R> {

@@ -145,8 +145,6 @@ export interface Procedure<A, R> {
    * queue may then combine the steps of several calls.
    */
   readonly hasSteps?: true | undefined;
-  /** Shortens a list of steps, by stating once what neighbours have in common. */
-  readonly fold?: ((steps: never) => unknown) | undefined;
   /**
    * True if the procedure does not depend on the revisions or ages of keys. It can then read keys
    * that another call creates in the same commit.

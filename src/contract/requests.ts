@@ -410,3 +410,8 @@ export function changesState(request: Request): boolean {
   if (request.kind !== "txn") return !READS.has(request.kind);
   return [...request.success, ...request.failure].some(changesState);
 }
+
+/** Reports whether `request` is a read whose reply has keys and values. */
+export function readsKeys(request: Request): boolean {
+  return request.kind === "range" || (request.kind === "txn" && !changesState(request));
+}

@@ -12,7 +12,7 @@
  * `executor/runner.ts`.
  */
 import { asFailure, failure, QuorateError, type Failure } from "../../base/errors.ts";
-import { idle, sleep, toBeat, type Clock } from "../../base/ports/clock.ts";
+import { type Cancel, idle, sleep, toBeat, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { changesState } from "../../contract/requests.ts";
 import { closedError } from "../../contract/connection-errors.ts";
@@ -29,7 +29,7 @@ import { watchStream } from "../../contract/watch-stream.ts";
 import { PollDelay } from "../executor/poll-delay.ts";
 import type { Runner } from "../executor/runner.ts";
 import type { ForeignKeyspace } from "../foreign.ts";
-import type { Send } from "../send-queue/call.ts";
+import type { Outgoing, Send } from "../send-queue/call.ts";
 import { SendQueue } from "../send-queue/send-queue.ts";
 import { addPage, Command, type Executed, type Reader, type Result } from "./commands.ts";
 import type { Dialect, Faults } from "./dialect.ts";
@@ -213,10 +213,17 @@ export abstract class CommandClient implements ForeignKeyspace {
     options?: keyspace.RunOptions,
   ): Promise<keyspace.ProcedureResult<R>> {
     // The executor's answer may come in a notification, so no reply has recorded its revision.
-    return this.#queue.run(procedure, args, options, this.runner.send).then((done) => {
+    return this.#queue.run(procedure, args, options, this.#sendRun).then((done) => {
       this.losses.saw(done.revision);
       return done;
     });
+  }
+
+  readonly #sendRun: Send = (outgoing) => this.sendRun(outgoing);
+
+  /** Takes a call of a procedure from the send queue. */
+  protected sendRun(outgoing: Outgoing): Cancel {
+    return this.runner.send(outgoing);
   }
 
   watch(request: keyspace.WatchRequest, options?: keyspace.CallOptions): keyspace.Watch {
@@ -264,32 +271,40 @@ export abstract class CommandClient implements ForeignKeyspace {
     if (command.changes) this.requireWritable();
     const bytes = requestBytes(request as contract.Command);
     if (bytes > COMMIT_BYTES_MAX) return Promise.reject(new QuorateError(tooLarge(bytes)));
-    const send: Send = (outgoing) => {
-      const { done, deadline } = outgoing;
-      const onError = (reason: Failure): void => done({ ok: false, failure: reason });
-      const onResult = (result: Result): void => {
-        try {
-          done({ ok: true, response: read(command.unwrap(result)) });
-        } catch (error) {
-          onError(asFailure(error, this.label));
-        }
-      };
-      const entry: Entry = {
-        command,
-        bytes,
-        state: outgoing,
-        isWanted: true,
-        isRenewal: outgoing.priority === "renew",
-        deadline,
-        onResult,
-        onError,
-      };
-      lane.add(entry);
-      return () => {
-        entry.isWanted = false;
-      };
-    };
+    const send: Send = (outgoing) => this.sendCommand(outgoing, lane, { command, bytes }, read);
     return this.#queue.call(request, options, send);
+  }
+
+  /** Takes a request from the send queue, and sends it as a command. */
+  protected sendCommand(
+    outgoing: Outgoing,
+    lane: Lane,
+    { command, bytes }: Pick<Entry, "command" | "bytes">,
+    read: Reader<contract.Response>,
+  ): Cancel {
+    const { done, deadline } = outgoing;
+    const onError = (reason: Failure): void => done({ ok: false, failure: reason });
+    const onResult = (result: Result): void => {
+      try {
+        done({ ok: true, response: read(command.unwrap(result)) });
+      } catch (error) {
+        onError(asFailure(error, this.label));
+      }
+    };
+    const entry: Entry = {
+      command,
+      bytes,
+      state: outgoing,
+      isWanted: true,
+      isRenewal: outgoing.priority === "renew",
+      deadline,
+      onResult,
+      onError,
+    };
+    lane.add(entry);
+    return () => {
+      entry.isWanted = false;
+    };
   }
 
   /**

@@ -10,25 +10,20 @@
  *
  * Not supported: users, alarms and quotas. Use the ACL and `maxmemory` of Redis instead.
  */
-import { type Bytes, EMPTY } from "../../base/bytes.ts";
+import type { Bytes } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { retry } from "../../base/ports/backoff.ts";
-import { type Clock, sleep } from "../../base/ports/clock.ts";
+import { type Cancel, type Clock, sleep } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { RedisConnect } from "../../base/ports/redis.ts";
 import { connectStep } from "../await-reply.ts";
 import type { Guarantee, Shortfall } from "../../contract/guarantee.ts";
-import type {
-  CallOptions,
-  Keyspace,
-  ProcedureResult,
-  RunOptions,
-  Status,
-} from "../../contract/keyspace.ts";
+import { decodeData, encodeArgs } from "../../contract/json-data.ts";
+import type { CallOptions, Keyspace, Status } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { HistoryDropper } from "../../contract/object-history.ts";
-import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
+import type { ProcedureSet } from "../../contract/procedure.ts";
 import { selectRange } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
@@ -47,6 +42,7 @@ import type { MoveLink } from "../commands/moves.ts";
 import { isPaged } from "../commands/paged-range.ts";
 import type { RolePolicy } from "../executor/role.ts";
 import { Runner } from "../executor/runner.ts";
+import type { Outgoing } from "../send-queue/call.ts";
 import { Capacity } from "./capacity.ts";
 import { CommitLock } from "./commit-lock.ts";
 import { Connection } from "./connection.ts";
@@ -66,8 +62,6 @@ const CONNECT_MS = 5_000;
  * the deletion might otherwise never finish.
  */
 const DROP_MS = 2_000;
-
-const TAKE = { kind: "run", procedure: take.name, args: EMPTY, prefix: EMPTY } as const;
 
 const NO_NOTIFICATIONS =
   "refuses SSUBSCRIBE on the channels of its prefix. This process polls instead, and cannot use the executor. Allow these channels to make it faster.";
@@ -242,15 +236,15 @@ class Redis extends CommandClient {
     return procedure.name === take.name;
   }
 
-  override run<A, R>(
-    procedure: Procedure<A, R>,
-    args: A,
-    options?: RunOptions,
-  ): Promise<ProcedureResult<R>> {
-    const command = this.runsApart(procedure) ? takeCommand(args, options?.prefix) : undefined;
-    if (command === undefined) return super.run(procedure, args, options);
-    const read = ({ answers }: Executed) => ({ revision: this.losses.seen, result: answers });
-    return this.submit(TAKE, command, read, options, this.#limits) as Promise<ProcedureResult<R>>;
+  protected override sendRun(outgoing: Outgoing): Cancel {
+    const { procedure: name, args, prefix } = outgoing.request as contract.RunRequest;
+    const command = name === take.name ? takeCommand(decodeData(args), prefix) : undefined;
+    if (command === undefined) return super.sendRun(outgoing);
+    const read = ({ answers }: Executed): contract.RunResponse => ({
+      revision: this.losses.seen,
+      result: encodeArgs(answers, name),
+    });
+    return this.sendCommand(outgoing, this.#limits, { command, bytes: args.length }, read);
   }
 
   /** Redis runs one script at a time, so it is healthy if it answers and has not refused commits. */

@@ -2,7 +2,7 @@
 import { fail, type QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import { causeSuffix } from "../../contract/connection-errors.ts";
-import type { Priority } from "../../contract/keyspace.ts";
+import type { Priority, RunOptions } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import { changesState, type Reply, type Request } from "../../contract/requests.ts";
 
@@ -43,7 +43,7 @@ export interface Call {
   readonly request: Request;
   readonly procedure: Procedure<never, unknown> | undefined;
   /** Set if the call may share a request with its neighbours. */
-  readonly step: { readonly value: unknown } | undefined;
+  readonly step: { readonly value: unknown; readonly fold: RunOptions["fold"] } | undefined;
   readonly bytes: number;
   readonly timeoutMs: number;
   /** When the call was made, by the monotonic clock. */

@@ -7,11 +7,12 @@ import type { Call } from "./call.ts";
 
 export function mergeSteps(first: Call, calls: readonly Call[]): RunRequest {
   const request = first.request as RunRequest;
-  const fold = first.procedure?.fold;
+  const fold = first.step?.fold;
   if (fold !== undefined) {
     const steps = calls.map((call) => call.step?.value);
     return { ...request, args: encodeArgs(fold(steps as never), request.procedure) };
   }
+  if (calls.length === 1) return request;
   // The arguments of each call are a JSON list with one step, so their text can be joined.
   const steps = calls.map((call) => (call.request as RunRequest).args.slice(1, -1));
   return { ...request, args: `[${steps.join(",")}]` as Bytes };

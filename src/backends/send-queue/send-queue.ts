@@ -15,6 +15,7 @@
  *
  * Source: the two fixed limits are those of `Inflights` in etcd-io/raft.
  */
+import { EMPTY } from "../../base/bytes.ts";
 import { asFailure, fail, type Failure, QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
@@ -31,6 +32,7 @@ import {
 import { isOverloaded, overloadedError } from "../../contract/overload.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
+import { readsKeys } from "../../contract/requests.ts";
 import {
   abortedError,
   type Call,
@@ -41,7 +43,7 @@ import {
 } from "./call.ts";
 import { Lane, laneName, TURN_CALLS_MAX } from "./lane.ts";
 import { mergeSteps, shouldSplit } from "./merge.ts";
-import { readsKeys, replyBytes, sizeOf } from "./sizes.ts";
+import { replyBytes, sizeOf } from "./sizes.ts";
 
 /** At 50 Mbit/s, this delays a renewal by 0.17 s. */
 const WINDOW_BYTES = 1 << 20;
@@ -62,7 +64,7 @@ export interface SendQueueOptions {
    * runtime needs that, because it stops the timers and I/O of a request that has ended.
    */
   readonly callsMax?: number;
-  /** True if the steps of a batch procedure should share requests. Other engines combine them later. */
+  /** True if the steps of a batch procedure should share requests. Those with `fold` always do. */
   readonly merges: boolean;
   /** Returns the reason why the backend is not replying, if known. */
   readonly connectionError?: () => QuorateError | undefined;
@@ -105,20 +107,23 @@ export class SendQueue {
     send: Send,
   ): Promise<ProcedureResult<R>> {
     const { name } = procedure;
-    let request: contract.RunRequest;
+    const fold = options?.fold;
+    const isStep = procedure.hasSteps === true && Array.isArray(args) && args.length === 1;
+    // Steps that fold are small and many. So they merge on every backend, and are encoded only then.
+    const merges = fold !== undefined || (isStep && this.#options.merges);
+    let encoded = EMPTY;
     try {
-      request = {
-        kind: "run",
-        procedure: name,
-        args: encodeArgs(args, name),
-        prefix: options?.prefix,
-      };
+      if (fold === undefined) encoded = encodeArgs(args, name);
     } catch (error) {
       return Promise.reject(error);
     }
-    const isStep = procedure.hasSteps === true && Array.isArray(args) && args.length === 1;
-    const step = isStep && this.#options.merges ? { value: args[0] as unknown } : undefined;
-    const work = { request, procedure: procedure as never, step, bytes: request.args.length, send };
+    const work: Work = {
+      request: { kind: "run", procedure: name, args: encoded, prefix: options?.prefix },
+      procedure: procedure as never,
+      step: merges ? { value: (args as readonly unknown[])[0], fold } : undefined,
+      bytes: encoded.length,
+      send,
+    };
     return this.#enter(work, options) as Promise<ProcedureResult<R>>;
   }
 
@@ -273,7 +278,7 @@ export class SendQueue {
       deadline = Math.max(deadline, call.calledAt + call.timeoutMs);
     }
     const flight: Flight = {
-      request: calls.length === 1 ? first.request : mergeSteps(first, calls),
+      request: first.step === undefined ? first.request : mergeSteps(first, calls),
       procedure: first.procedure,
       priority,
       timeoutMs: first.timeoutMs,

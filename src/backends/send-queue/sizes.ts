@@ -1,5 +1,5 @@
 /** Estimates how many bytes a request or its reply takes on the link. */
-import { changesState, type Command, type Request } from "../../contract/requests.ts";
+import type { Command, Request } from "../../contract/requests.ts";
 import { requestBytes } from "../../contract/validate.ts";
 
 export function sizeOf(request: Request): number {
@@ -9,11 +9,6 @@ export function sizeOf(request: Request): number {
     // The engine refuses a malformed request with a clear error.
     return 0;
   }
-}
-
-/** Reports whether `request` is a read whose reply has keys and values. */
-export function readsKeys(request: Request): boolean {
-  return request.kind === "range" || (request.kind === "txn" && !changesState(request));
 }
 
 /** Counts the text in a reply of any form. On PostgreSQL, a read can return the answer of a statement. */

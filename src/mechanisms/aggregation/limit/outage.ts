@@ -117,8 +117,12 @@ export class OutageDetector {
     const giveUp = (either ?? group.giveUp).signal;
     try {
       // The handle has checked the options, so this skips the check of `on.step`.
-      const call = { signal: onLate ? signal : giveUp, timeoutMs: leftMs, prefix: on.layer.prefix };
-      const sent = on.layer.keyspace.run(take, [step], call);
+      const sent = on.layer.keyspace.run(take, [step], {
+        signal: onLate ? signal : giveUp,
+        timeoutMs: leftMs,
+        prefix: on.layer.prefix,
+        fold: take.fold,
+      });
       const response = await (onLate ? unlessAborted(sent, group.giveUp.signal) : sent);
       if (response === undefined) {
         sent.then(replyOf).then(onLate, () => {});

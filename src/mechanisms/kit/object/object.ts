@@ -161,7 +161,8 @@ export class PrimitiveObject {
     if (this.#waitsForStaged)
       call = await waitForStaged(this, options, { ...this.inSql, scope: items && scopeOf(items) });
     try {
-      const { result } = await this.layer.keyspace.run(procedure, [step], runOptions(this, call));
+      const sending = runOptions(this, call, procedure.fold);
+      const { result } = await this.layer.keyspace.run(procedure, [step], sending);
       return unwrapStep(result[0]);
     } catch (error) {
       throw attachObjectName(this, error);
@@ -281,6 +282,7 @@ export function asUrgent({ signal, timeoutMs }: CallOptions = {}): RunOptions {
 function runOptions(
   on: Pick<PrimitiveObject, "layer"> & SendOptions,
   call?: CallOptions,
+  fold?: RunOptions["fold"],
 ): RunOptions {
   const { priority } = on;
   return {
@@ -288,6 +290,7 @@ function runOptions(
     timeoutMs: call?.timeoutMs,
     priority,
     prefix: on.layer.prefix,
+    fold,
   };
 }
 

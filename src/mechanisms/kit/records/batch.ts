@@ -26,6 +26,8 @@ export interface BatchProcedure<S, R> extends Procedure<readonly S[], readonly S
    * invalid, because no caller would see that error later.
    */
   defer(step: S): DeferredCall;
+  /** A handle passes this as `RunOptions.fold`. */
+  readonly fold: Folding<S>["fold"] | undefined;
 }
 
 /**
@@ -52,7 +54,8 @@ export function batchProcedure<S, R>(
   const batch: BatchProcedure<S, R> = {
     name,
     isBatch: true,
-    hasSteps: true,
+    // A folded step has many results. A gateway that merged two of them could not tell whose they are.
+    hasSteps: folding === undefined ? true : undefined,
     fold: folding?.fold,
     contention: () => name,
     run: (tx, given) => {
