@@ -3,8 +3,8 @@
  * driver, and encodes the replies.
  *
  * Invariants:
- * - I1 Reading pauses when `IN_FLIGHT_MAX` requests are in flight or the send buffer is full. It
- *   can pause in the middle of a received chunk.
+ * - I1 Reading pauses when `IN_FLIGHT_MAX` requests are in flight, or when too much waits behind a
+ *   full send buffer. It can pause in the middle of a received chunk.
  * - I2 If a client stops acknowledging a watch, the server keeps the watch's position instead of
  *   buffering events.
  * - I3 The replies of one event-loop turn are batched into a few writes.
@@ -13,15 +13,24 @@
  * - I6 A request is not submitted if its client is known to have given up.
  * - I7 Without valid credentials, a client gets short frames, few requests in flight and one login.
  *   It learns nothing about the members.
- * - I8 While `CONGESTED_BYTES` of output are unread, no reply or watch event is encoded. A reply
- *   from the leader shares no memory with the store, so it is encoded and counted at once.
+ * - I8 While `CONGESTED_BYTES` of output are unread, no watch event and no large reply is encoded. A
+ *   reply from the leader shares no memory with the store, so it is encoded and counted at once.
+ * - I9 While the send buffer is full, reads wait and other requests pass them. Otherwise a burst of
+ *   large reads would delay a renewal until its lease has expired.
  */
 import { fromArray } from "../../base/bytes.ts";
 import { Malformed, type ByteReader } from "../../base/codec.ts";
 import { QuorateError, asFailure, failure, type Failure } from "../../base/errors.ts";
 import type { Identity } from "../../contract/auth.ts";
 import type { ClusterCommand } from "../../contract/cluster.ts";
-import type { Reply } from "../../contract/requests.ts";
+import {
+  type Command,
+  readsKeys,
+  type Reply,
+  type Request,
+  type RunResponse,
+} from "../../contract/requests.ts";
+import { requestBytes } from "../../contract/validate.ts";
 import type { Driver } from "../driver/api.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Meter } from "../../base/ports/meter.ts";
@@ -54,6 +63,10 @@ import {
 const IN_FLIGHT_MAX = 8_192;
 const STRANGER_IN_FLIGHT_MAX = 4;
 const CONGESTED_BYTES: number = 2 << 20;
+/** Reading pauses when this many reads and replies wait. The SDK has fewer reads in flight. */
+const DEFERRED_MAX = 1_024;
+/** A procedure's result of this size passes deferred replies. It may confirm many renewals. */
+const SMALL_RESULT_BYTES = 16 << 10;
 /** A connection ends if more than this piles up behind its congested output. */
 const PILED_BYTES_MAX: number = 64 << 20;
 /** A ping waits behind a login or a long frame, so the server then sends `alive` (REM-12). */
@@ -82,6 +95,8 @@ export interface ServiceContext {
    */
   readonly cluster?: (ClusterView & Pick<Cluster, "submitCommand" | "isLeader">) | undefined;
 }
+
+type RequestMessage = ClientMessage & { readonly kind: "request" };
 
 /** Thrown when the connection closes during a snapshot transfer. */
 class ConnectionClosed extends Error {}
@@ -114,10 +129,11 @@ export class ServiceConnection implements StreamHandler {
   #blocked = false;
   /** The bytes written since the send buffer was last empty. */
   #unsentBytes = 0;
-  /** The part of `#unsentBytes` that was written while the connection was congested. */
+  /** The bytes that were written or deferred while the connection was congested, and those of `#waitingReads`. */
   #piledBytes = 0;
   /** Sends the replies that arrived while the connection was congested. */
   readonly #deferred: (() => void)[] = [];
+  readonly #waitingReads: RequestMessage[] = [];
   #paused = false;
   #reading = false;
   /** Set when a stranger has sent input. Reading it takes a turn, even if it is discarded. */
@@ -222,7 +238,10 @@ export class ServiceConnection implements StreamHandler {
   }
 
   #full(): boolean {
-    const busy = this.#blocked || this.#authenticating || this.#task.waits;
+    const waiting = this.#deferred.length + this.#waitingReads.length;
+    const hasRoom =
+      !this.#isStranger && waiting < DEFERRED_MAX && this.#piledBytes < CONGESTED_BYTES;
+    const busy = (this.#blocked && !hasRoom) || this.#authenticating || this.#task.waits;
     const inFlightMax = this.#isStranger ? STRANGER_IN_FLIGHT_MAX : IN_FLIGHT_MAX;
     return busy || this.#closed || this.#inFlight >= inFlightMax;
   }
@@ -239,6 +258,7 @@ export class ServiceConnection implements StreamHandler {
     this.#unsentBytes = this.#piledBytes = 0;
     for (const send of this.#deferred.splice(0)) send();
     for (const watch of this.#watches.values()) watch.resume();
+    for (const read of this.#waitingReads.splice(0)) this.#request(read);
     this.#onWritable?.();
     this.#updateBackpressure();
   }
@@ -404,8 +424,13 @@ export class ServiceConnection implements StreamHandler {
     });
   }
 
-  #request(message: ClientMessage & { readonly kind: "request" }): void {
+  #request(message: RequestMessage): void {
     const { id, request, caller, forward, timing } = message;
+    if (this.#blocked && readsKeys(request)) {
+      this.#waitingReads.push(message);
+      this.#piledBytes += requestBytes(request as Command);
+      return this.#updateBackpressure();
+    }
     this.#requests.add();
     const isLate =
       timing !== undefined && this.#clientClock.isLate(timing, this.#context.clock.monotonicMs());
@@ -424,8 +449,11 @@ export class ServiceConnection implements StreamHandler {
     const respond = (reply: Reply): void => {
       if (this.#closed) return;
       if (isForwarded && this.#piledBytes > PILED_BYTES_MAX) return this.#stream.destroy();
-      if (!isForwarded && this.#owner.isCongested)
-        return void this.#deferred.push(() => respond(reply));
+      if (!isForwarded && this.#owner.isCongested && !isSmall(request, reply)) {
+        this.#deferred.push(() => respond(reply));
+        this.#piledBytes += resultBytes(request, reply);
+        return this.#updateBackpressure();
+      }
       this.#inFlight--;
       const cluster = this.#isStranger ? undefined : this.#context.cluster;
       const payload: Reply = reply.ok
@@ -597,6 +625,17 @@ export class ServiceConnection implements StreamHandler {
     this.end();
     this.closed();
   }
+}
+
+/** Reports whether `reply` may be that of a renewal. */
+function isSmall(request: Request, reply: Reply): boolean {
+  if (request.kind !== "run") return request.kind === "leaseKeepAlive";
+  return resultBytes(request, reply) <= SMALL_RESULT_BYTES;
+}
+
+/** The result of a procedure shares no memory with the store, unlike the keys that a read returns. */
+function resultBytes({ kind }: Request, reply: Reply): number {
+  return kind === "run" && reply.ok ? (reply.response as RunResponse).result.length : 0;
 }
 
 function lateRequest(kind: string): Failure {
