@@ -22,6 +22,8 @@ export interface Call {
 export interface OwnCall extends Call {
   /** The monotonic time at which the call times out. */
   readonly deadline: number;
+  /** The monotonic time at which half of its timeout has passed. */
+  readonly lateAt: number;
   readonly isRenewal: boolean;
   readonly state: CallState;
   /** How often the call may still be posted. With 0, only this process runs it. */

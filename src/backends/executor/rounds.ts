@@ -173,7 +173,8 @@ export class Rounds {
       const plan = this.#plan(input);
       const { misses, reads } = plan.evaluation;
       if (isFresh && isComplete(plan)) return this.#finish(plan, -plan.headroom);
-      if (isFresh && this.#shouldYield(calls, isLocked && bid === undefined)) return undefined;
+      if (isFresh && !isBypassing && this.#shouldYield(calls, isLocked && bid === undefined))
+        return undefined;
       if (isBypassing && resets >= RESETS_MAX) return undefined;
       // The executor cannot renew its term under the lock. So it fetches first, or it would seem silent.
       const mayLock =
@@ -300,7 +301,7 @@ export class Rounds {
     // A read-only round omits its reads if its post came from a notification. The next attempt
     // lists them, so this refusal is no reason to take the commit lock.
     const wasEarly = round.writes.length === 0 && !this.#areListed;
-    if (isOvertaken && !wasEarly) this.#noteRefusal();
+    if (isOvertaken && !wasEarly) this.#noteRefusal(writers);
     this.#wasRefused = true;
     this.#observe(reply);
     if (isCommitted) this.#goneRows.add(round.external);
@@ -358,8 +359,11 @@ export class Rounds {
     this.#role.noteContention(hasWaited ? this.#options.clock.monotonicMs() - sentAt : 0);
   }
 
-  #noteRefusal(): void {
-    if (this.#commitsSinceRefusal < REFUSALS_APART) this.#lockedRounds = LOCKED_ROUNDS;
+  #noteRefusal(calls: readonly OwnCall[]): void {
+    // A call that has waited long, as for an unanswered post, may not survive a second refusal.
+    const now = this.#options.clock.monotonicMs();
+    const isLate = calls.some(({ lateAt }) => lateAt < now);
+    if (isLate || this.#commitsSinceRefusal < REFUSALS_APART) this.#lockedRounds = LOCKED_ROUNDS;
     this.#commitsSinceRefusal = 0;
   }
 

@@ -5,6 +5,7 @@
  * Without contention, the client commits its calls directly (`rounds.ts`). Under contention, one
  * client becomes the executor (`role.ts`). The others post their calls to it (`posts.ts`), and it
  * commits the calls of all clients together. Calls on independent keys can bypass it (`bypass.ts`).
+ * Renewals get rounds of their own first, because a post can take several rounds of the executor.
  *
  * Invariants:
  * - I1 A call takes effect at most once. A call that fails with a definite error has no effect.
@@ -34,6 +35,8 @@ const ARGS_BYTES_MAX = 1 << 20;
 const LOOK_MS_MAX = 64;
 /** The longest pause of an executor that gets no notifications. */
 const UNNOTIFIED_LOOK_MS_MAX = 16;
+/** The first round of a renewal often only brings the mirror up to date. */
+const RENEWAL_ROUNDS = 2;
 
 /** A bypass is a round that this client commits while another client is the executor. */
 type Way = "post" | "round" | "bypass";
@@ -55,6 +58,8 @@ export class Runner {
   readonly #posts: Posts;
   readonly #bypass: Bypass;
   readonly #calls = new OwnCalls();
+  /** The renewals that have not had their own rounds yet. If those fail, they join `#calls`. */
+  readonly #renewals = new Set<OwnCall>();
   #running: Promise<void> | undefined;
   #lastCallEndedAt: number | undefined;
   #isClosing = false;
@@ -91,6 +96,7 @@ export class Runner {
       prefix,
       args,
       deadline,
+      lateAt: deadline - outgoing.timeoutMs / 2,
       isRenewal: outgoing.priority === "renew",
       state: outgoing,
       postsLeft: procedures.get(name)?.run === procedure?.run ? POSTS_MAX : 0,
@@ -101,11 +107,11 @@ export class Runner {
         outgoing.done(reply);
       },
     };
-    if (this.#calls.size === 0 && this.#lastCallEndedAt !== undefined)
+    if (!this.#hasCalls && this.#lastCallEndedAt !== undefined)
       this.#role.noteIdle(clock.monotonicMs() - this.#lastCallEndedAt);
-    this.#calls.add(call);
+    (call.isRenewal ? this.#renewals : this.#calls).add(call);
     this.#wake?.();
-    if (this.#bypass.allows(call)) this.#wakeBesidePost?.();
+    if (call.isRenewal || this.#bypass.allows(call)) this.#wakeBesidePost?.();
     this.#running ??= this.#work();
     return () => this.#abandon(call);
   };
@@ -137,8 +143,12 @@ export class Runner {
 
   /** Fails every call with `reason`, which must be definite. Calls that were sent fail as indefinite. */
   end(reason: Failure): void {
-    for (const { state, finish } of this.#calls)
+    for (const { state, finish } of [...this.#renewals, ...this.#calls])
       finish({ ok: false, failure: state.sent ? { ...reason, outcome: "indefinite" } : reason });
+  }
+
+  get #hasCalls(): boolean {
+    return this.#calls.size + this.#renewals.size > 0;
   }
 
   #abandon(call: OwnCall): void {
@@ -149,6 +159,7 @@ export class Runner {
 
   #remove(call: OwnCall): void {
     call.isOver = true;
+    this.#renewals.delete(call);
     this.#calls.delete(call);
     this.#lastCallEndedAt = this.#options.clock.monotonicMs();
   }
@@ -158,7 +169,7 @@ export class Runner {
     const backoff = new Backoff({ clock: idle(clock), entropy }, PAUSES);
     let lookMs = 1;
     do {
-      if (this.#calls.size > 0 || this.#rounds.hasPosts || this.#isNudged) lookMs = 1;
+      if (this.#hasCalls || this.#rounds.hasPosts || this.#isNudged) lookMs = 1;
       else {
         await this.#awaitWork(backend.announcesPosts === true ? LOOK_MS_MAX : lookMs);
         lookMs = Math.min(2 * lookMs, backend.isNotified ? LOOK_MS_MAX : UNNOTIFIED_LOOK_MS_MAX);
@@ -170,7 +181,7 @@ export class Runner {
       } catch {
         await backoff.pause();
       }
-    } while (this.#calls.size > 0 || this.#role.isHeld);
+    } while (this.#hasCalls || this.#role.isHeld);
     this.#running = undefined;
   }
 
@@ -193,6 +204,10 @@ export class Runner {
       (this.#isClosing || !canUseExecutor || role.review(this.#rounds.postCount, this.#calls.size))
     )
       return await this.#resign();
+    if (this.#renewals.size > 0) {
+      await this.#renew(role.isHeld ? "round" : "bypass");
+      if (this.#calls.size === 0) return;
+    }
     this.#bypass.review();
     const first = this.#bypass.firstForExecutor(this.#calls);
     if (canPost(first, role, this.#options))
@@ -209,26 +224,65 @@ export class Runner {
     };
     posting.then(end, end);
     while (!post.hasEnded) {
+      if (this.#renewals.size > 0) await this.#renew("bypass").catch(() => backoff.pause());
       if (this.#bypass.take(this.#calls, 1).length > 0)
         await this.#send("bypass").catch(() => backoff.pause());
-      else await new Promise<void>((wake) => (this.#wakeBesidePost = wake));
+      else if (this.#renewals.size === 0 && !post.hasEnded)
+        await new Promise<void>((wake) => (this.#wakeBesidePost = wake));
       this.#wakeBesidePost = undefined;
     }
     await posting;
   }
 
+  /** Commits the oldest renewals without other calls, whose reads and conflicts would delay them. */
+  async #renew(way: Exclude<Way, "post">): Promise<void> {
+    const renewals = this.#oldestRenewals();
+    const left = (): OwnCall[] => renewals.filter(({ isOver }) => !isOver);
+    try {
+      for (let round = 0; round < RENEWAL_ROUNDS && left().length > 0; round++)
+        await this.#attempt(way, () => fitting(left()));
+    } finally {
+      for (const call of left()) {
+        this.#renewals.delete(call);
+        this.#calls.add(call);
+      }
+    }
+  }
+
+  #oldestRenewals(): OwnCall[] {
+    return this.#renewals.values().take(CALLS_MAX).toArray();
+  }
+
+  /** Sends the next calls in their order. */
   async #send(way: Way): Promise<void> {
-    const { backend, clock, label } = this.#options;
-    const beganAt = clock.monotonicMs();
+    const beganAt = this.#options.clock.monotonicMs();
+    const isBypassing = way === "bypass";
+    let taken: readonly OwnCall[] = [];
+    const take = (): readonly OwnCall[] => {
+      const next = isBypassing
+        ? this.#bypass.take(this.#calls, CALLS_MAX)
+        : this.#take(way === "post");
+      taken = fitting(next);
+      return taken;
+    };
+    try {
+      await this.#attempt(way, take);
+    } finally {
+      if (isBypassing) this.#bypass.noteRound(taken, beganAt);
+      else this.#noteSurvivors(taken);
+      if (taken.some((call) => call.isOver && firesDeadline(call))) this.#moveDeadlinesToBack();
+    }
+  }
+
+  /** Sends one post or round. It calls `choose` when the link is free, so that later calls can join. */
+  async #attempt(way: Way, choose: () => readonly OwnCall[]): Promise<void> {
+    const { backend, label } = this.#options;
     const role = this.#role;
     const posts = way === "post";
     const isBypassing = way === "bypass";
     const wasHeld = role.isHeld;
     let taken: readonly OwnCall[] = [];
-    const take = (): readonly OwnCall[] =>
-      (taken = fitting(
-        isBypassing ? this.#bypass.take(this.#calls, CALLS_MAX) : this.#take(posts),
-      ));
+    const take = (): readonly OwnCall[] => (taken = choose());
     if (posts) this.#rounds.forgetRefusals();
     try {
       if (posts) return await this.#posts.attempt(take);
@@ -246,10 +300,6 @@ export class Runner {
       else if (posts) for (const call of taken) call.postsLeft = 0;
       else for (const call of taken) call.finish({ ok: false, failure: asFailure(error, label) });
       throw error;
-    } finally {
-      if (isBypassing) this.#bypass.noteRound(taken, beganAt);
-      else this.#noteSurvivors(taken);
-      if (taken.some((call) => call.isOver && firesDeadline(call))) this.#moveDeadlinesToBack();
     }
   }
 
@@ -263,7 +313,7 @@ export class Runner {
 
   #noteSurvivors(taken: readonly OwnCall[]): void {
     const now = this.#options.clock.monotonicMs();
-    const left = taken.filter(({ isOver }) => !isOver);
+    const left = taken.filter((call) => !call.isOver && !this.#renewals.has(call));
     const spoilers = taken.filter(({ isAbandoned, deadline }) => isAbandoned || deadline <= now);
     // Leave out the calls that share an order with a late or aborted call. They would probably time
     // out soon too, and cancel one message after another.
@@ -278,7 +328,9 @@ export class Runner {
 
   /** Returns the oldest calls. For a post, it stops at the first call that cannot be posted. */
   #take(forPost: boolean): readonly OwnCall[] {
-    const calls: OwnCall[] = [];
+    // Renewals may have come while the message waited for the link. In a post, they would wait too long.
+    const takesRenewals = !forPost && this.#survivors === undefined;
+    const calls = takesRenewals ? this.#oldestRenewals() : [];
     for (const call of this.#survivors ?? this.#calls) {
       if (call.isOver || (forPost && this.#bypass.allows(call))) continue;
       if (calls.length === CALLS_MAX || (forPost && call.postsLeft === 0)) break;

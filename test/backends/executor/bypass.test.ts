@@ -113,3 +113,17 @@ test("[EXE-23] a posted read takes neither a revision nor the commit lock", asyn
   assert.equal(scene.store.revision, scene.store.history.length + 1);
   scene.history.check();
 });
+
+test("[EXE-33] a renewal takes one round trip while its client's post waits for a frozen executor", async () => {
+  const scene = new Scene();
+  const executor = await scene.addExecutor();
+  const caller = await scene.addCaller(NEVER);
+  executor.machine.pause(300);
+  const posted = scene.history.call(caller, UPDATE);
+  await scene.run(10);
+  const options = { priority: "renew" } as const;
+  assert.deepEqual((await scene.call(caller, OWN, options)).requests, ["commit"]);
+  assert.equal(scene.history.pending.length, 1);
+  assert.ok((await scene.finish(posted)).reply);
+  scene.history.check();
+});

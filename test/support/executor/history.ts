@@ -190,7 +190,7 @@ function checkError(call: Call, error: QuorateError, states: States, store: Stor
 function checkOrder(calls: readonly Call[]): void {
   const latest = new Map<string, number>();
   for (const call of calls) {
-    if (call.reply === undefined) continue;
+    if (call.reply === undefined || call.options.priority === "renew") continue;
     const { name } = call.procedure === SIBLING ? INDEPENDENT : call.procedure;
     const queue = `${call.client.caller} ${name}`;
     const isInOrder = call.reply.revision >= (latest.get(queue) ?? 0);

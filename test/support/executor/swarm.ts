@@ -150,6 +150,7 @@ class Swarm {
   #randomOptions({ machine }: Client): RunOptions {
     const { random } = machine;
     const options = { timeoutMs: Infinity, ...(random.chance(1, 10) && { prefix: "a/" as Bytes }) };
+    if (random.chance(1, 12)) return { ...options, priority: "renew", timeoutMs: 3_000 };
     if (random.chance(1, 12)) return { ...options, timeoutMs: 1 + random.below(30) };
     if (!random.chance(1, 12)) return options;
     const controller = new AbortController();

@@ -3,12 +3,9 @@ import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type Quorate } from "quorate";
-import { isLong } from "../../support/effort.ts";
-import { BACKENDS, POSTGRES, REDIS, withBackend } from "./backends.ts";
+import { BACKENDS, withBackend } from "./backends.ts";
 import { Callers, Journal, LOAD_MS, ONCE, QUEUE, takeHolds } from "./load.ts";
 import { Relay } from "./relay.ts";
-
-const KNOWN_LIMIT = "a known limit makes it fail at times, so only the long tier runs it";
 
 function startSmallCalls(q: Quorate, callers: Callers, journal: Journal): void {
   const limit = q.limit("limit", { rate: "1000/s", onOutage: "closed" });
@@ -49,7 +46,7 @@ describe("at a round trip of 300 ms", { concurrency: true }, () => {
   for (const backend of BACKENDS)
     test(
       `[SEND-DISTANCE] on ${backend.name}, small calls succeed and holds are kept`,
-      { skip: backend.skip || (!isLong && [POSTGRES, REDIS].includes(backend) && KNOWN_LIMIT) },
+      { skip: backend.skip },
       (t) => withBackend(backend, (url) => checkLongRoundTrip(t, url)),
     );
 });
