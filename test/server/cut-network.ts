@@ -23,6 +23,7 @@ class End implements ByteStream {
   readonly #budget: { left: number };
   handler: StreamHandler | undefined;
   other: End | undefined;
+  isFull: (() => boolean) | undefined;
   #incoming: Uint8Array[] = [];
   #paused = false;
   #over = false;
@@ -38,7 +39,7 @@ class End implements ByteStream {
     const { other } = this;
     if (passes > 0) other?.arrive(bytes.slice(0, passes));
     if (this.#budget.left <= 0) hostClock.soon(() => this.destroy());
-    return true;
+    return this.isFull?.() !== true;
   }
   arrive(bytes: Uint8Array): void {
     this.#incoming.push(bytes);
@@ -76,13 +77,15 @@ class End implements ByteStream {
  * Creates the network.
  *
  * - `bytes` returns how many bytes the next connection carries before it closes.
- * - `overrides` can make the service a cluster member, or replace its clock.
+ * - `overrides` can make the service a cluster member, replace its clock, or fill its send buffer.
  * - `accepted` is called with the server side of each connection.
  */
 export function cutNetwork(
   driver: Driver,
   bytes: () => number,
-  overrides: Partial<Pick<ServiceContext, "cluster" | "forwarding" | "clock">> = {},
+  overrides: Partial<
+    Pick<ServiceContext, "cluster" | "forwarding" | "clock"> & Pick<End, "isFull">
+  > = {},
   accepted: (connection: ServiceConnection) => void = () => {},
 ): Network {
   const context = { driver, clock: hostClock, meter: registry(), ...overrides };
@@ -93,6 +96,7 @@ export function cutNetwork(
       const server = new End("client", budget);
       client.other = server;
       server.other = client;
+      server.isFull = overrides.isFull;
       const connection = new ServiceConnection(context, server);
       server.handler = connection;
       accepted(connection);

@@ -383,6 +383,8 @@ export class SendQueue {
     if (flight.sent && others.length > 0) return;
     if (flight.sent && lane !== undefined) this.#reserveWindow(flight.bytes);
     // An unsent request still has the step of this call. So the other calls need a new request (I5).
+    // Newer calls stay out of it, because they could give up too, and cancel one request after another.
+    if (lane !== undefined && others.length > 0) lane.callsMax = others.length;
     this.#land(flight, lane, others);
     flight.cancel?.();
   }

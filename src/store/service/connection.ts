@@ -30,7 +30,7 @@ import {
   type Request,
   type RunResponse,
 } from "../../contract/requests.ts";
-import { requestBytes } from "../../contract/validate.ts";
+import { requestBytes, validateRequest } from "../../contract/validate.ts";
 import type { Driver } from "../driver/api.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Meter } from "../../base/ports/meter.ts";
@@ -129,11 +129,10 @@ export class ServiceConnection implements StreamHandler {
   #blocked = false;
   /** The bytes written since the send buffer was last empty. */
   #unsentBytes = 0;
-  /** The bytes that were written or deferred while the connection was congested, and those of `#waitingReads`. */
+  /** The bytes of `#deferred`, and those that were written while the connection was congested. */
   #piledBytes = 0;
-  /** Sends the replies that arrived while the connection was congested. */
+  /** Continues the reads and replies that wait for the send buffer, oldest first. */
   readonly #deferred: (() => void)[] = [];
-  readonly #waitingReads: RequestMessage[] = [];
   #paused = false;
   #reading = false;
   /** Set when a stranger has sent input. Reading it takes a turn, even if it is discarded. */
@@ -238,7 +237,7 @@ export class ServiceConnection implements StreamHandler {
   }
 
   #full(): boolean {
-    const waiting = this.#deferred.length + this.#waitingReads.length;
+    const waiting = this.#deferred.length;
     const hasRoom =
       !this.#isStranger && waiting < DEFERRED_MAX && this.#piledBytes < CONGESTED_BYTES;
     const busy = (this.#blocked && !hasRoom) || this.#authenticating || this.#task.waits;
@@ -258,7 +257,6 @@ export class ServiceConnection implements StreamHandler {
     this.#unsentBytes = this.#piledBytes = 0;
     for (const send of this.#deferred.splice(0)) send();
     for (const watch of this.#watches.values()) watch.resume();
-    for (const read of this.#waitingReads.splice(0)) this.#request(read);
     this.#onWritable?.();
     this.#updateBackpressure();
   }
@@ -426,11 +424,9 @@ export class ServiceConnection implements StreamHandler {
 
   #request(message: RequestMessage): void {
     const { id, request, caller, forward, timing } = message;
-    if (this.#blocked && readsKeys(request)) {
-      this.#waitingReads.push(message);
-      this.#piledBytes += requestBytes(request as Command);
-      return this.#updateBackpressure();
-    }
+    // An invalid request may be huge, and its refusal is small.
+    if (this.#blocked && readsKeys(request) && validateRequest(request as Command) === undefined)
+      return this.#deferRead(message);
     this.#requests.add();
     const isLate =
       timing !== undefined && this.#clientClock.isLate(timing, this.#context.clock.monotonicMs());
@@ -464,6 +460,17 @@ export class ServiceConnection implements StreamHandler {
       if (this.#draining !== undefined) this.#onDrained();
     };
     driver.submit(request, caller, respond);
+    this.#updateBackpressure();
+  }
+
+  #deferRead(message: RequestMessage): void {
+    this.#inFlight++;
+    this.#piledBytes += requestBytes(message.request as Command);
+    this.#deferred.push(() => {
+      this.#inFlight--;
+      this.#request(message);
+      if (this.#draining !== undefined) this.#onDrained();
+    });
     this.#updateBackpressure();
   }
 

@@ -256,6 +256,18 @@ test("[SEND-OUTCOME] a request that waits for a connection is made again without
   assert.deepEqual(await sent(), [[1, 3]]);
 });
 
+test("[SEND-OUTCOME] later calls that give up cannot cancel the request of a patient call again", async () => {
+  const { call, sent, inFlight, clock } = setUp();
+  void call("patient");
+  void call("hasty", { timeoutMs: 100 });
+  await sent();
+  (inFlight[0] as Outgoing).sent = false;
+  await clock.advance(50);
+  void call("later", { timeoutMs: 100 });
+  await clock.advance(50);
+  assert.deepEqual(await sent(), [["patient"]]);
+});
+
 test("[SEND-OUTCOME] a request whose reply is lost frees its room soon after its calls have timed out", async () => {
   const { call, sent, clock } = setUp();
   void call(MIB, { timeoutMs: 100 });
