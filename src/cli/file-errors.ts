@@ -1,5 +1,5 @@
 /** The errors for a file or directory that the user has named. */
-import { fail, type QuorateError } from "../base/errors.ts";
+import { fail, QuorateError } from "../base/errors.ts";
 
 export function cannotRead(
   object: string,
@@ -7,6 +7,7 @@ export function cannotRead(
   remedy: string,
   code: "INVALID" | "CONFIG" = "INVALID",
 ): QuorateError {
+  if (QuorateError.is(error)) return fail(code, { ...error.failure, object }, error);
   return fail(code, { object, what: `cannot be read: ${(error as Error).message}`, remedy }, error);
 }
 

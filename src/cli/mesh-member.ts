@@ -5,8 +5,8 @@
  * - I1 The key comes from a file or the environment. No error shows it.
  * - I2 Callers that ask at the same time share one request.
  */
-import { readFileSync } from "node:fs";
 import { fail } from "../base/errors.ts";
+import { readTextFile } from "../host/text.ts";
 import { requireKeys } from "../mesh/arguments.ts";
 import type { MeshExplanation } from "../mesh/explanation.ts";
 import { parseHostPort } from "../mesh/transport.ts";
@@ -45,12 +45,12 @@ function keysOf({ environment, tls }: Context, flags: Flags): readonly Uint8Arra
   if (tls?.key !== undefined && tls.cert === undefined)
     throw fail("INVALID", { object: "--key", what: "is for TLS, not for a mesh", remedy });
   try {
-    const key = file === undefined ? environment[object] : readFileSync(file, "utf8");
+    const key = file === undefined ? environment[object] : readTextFile(file);
     return key === undefined ? undefined : requireKeys(object, [key]);
   } catch (error) {
     // The path is left out, because a user may have given the key in its place.
     const { syscall, code } = error as NodeJS.ErrnoException;
-    const what = syscall ? `cannot be read (${code})` : "does not have 32 bytes in base64";
+    const what = syscall ? `cannot be read (${code})` : "is not UTF-8 with 32 bytes in base64";
     throw fail("CONFIG", { object, what, remedy });
   }
 }

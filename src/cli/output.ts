@@ -7,7 +7,7 @@
  *   appear as \xNN, which `--escapes` accepts as input.
  * - I3 In JSON, bytes that are not UTF-8 appear as `{"base64": "…"}` instead of a string.
  */
-import { type Bytes, fromArray, printable, text, toArray, utf8 } from "../base/bytes.ts";
+import { type Bytes, printable, text, toArray, utf8 } from "../base/bytes.ts";
 import { type Failure, fail } from "../base/errors.ts";
 import type { KeyValue } from "../contract/requests.ts";
 
@@ -129,13 +129,6 @@ function unescapePart(part: string, argument: string): Bytes {
     what: "has a backslash that is not followed by xNN",
     remedy: "Write a backslash as \\\\, a byte as \\xNN, or leave out --escapes.",
   });
-}
-
-/** Reads standard input to the end. */
-export async function readStdin(): Promise<Bytes> {
-  const chunks: Uint8Array[] = [];
-  for await (const chunk of process.stdin as AsyncIterable<Uint8Array>) chunks.push(chunk);
-  return fromArray(Buffer.concat(chunks));
 }
 
 /** Formats a lease or member id as unsigned hexadecimal. */

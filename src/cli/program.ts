@@ -33,9 +33,11 @@ type Run = (
 /** Runs one command line and returns its exit code. Never rejects. */
 export async function main(
   argv: readonly string[],
-  environment: Environment,
+  variables: Environment,
   interrupt: AbortSignal,
 ): Promise<ExitCode> {
+  // Compose files and shell scripts often pass an unset variable as an empty one.
+  const environment = Object.fromEntries(Object.entries(variables).filter(([, value]) => value));
   let code: ExitCode = EXIT.ok;
   const words = normalizeArgv(argv);
   const word = commandWord(words);

@@ -47,6 +47,8 @@ export async function runHolding(
 ): Promise<ExitCode> {
   const hasOwnGroup = !process.stdin.isTTY;
   const environment = {
+    // The context lacks the empty variables.
+    ...process.env,
     ...context.environment,
     QUORATE_TOKEN: String(held.token),
     QUORATE_LOCK: name,

@@ -129,11 +129,6 @@ test("[CLI-2] an unknown key in the file fails with CONFIG and suggests the clos
   assert.match(configErrorOf({ ...none, file: file({ colour: 1 }) }).help, /Known keys: listen, /);
 });
 
-test("[CLI-2] a configuration file may begin with a byte order mark", () => {
-  const text = '\uFEFF{"dataDir": "d"}';
-  assert.equal(resolveServeSettings({ ...none, file: { path: "q.json", text } }).dataDir, "d");
-});
-
 test("[CLI-2] a file that is not a JSON object fails with CONFIG", () => {
   assert.match(
     configErrorOf({ ...none, file: { path: "q.json", text: "{" } }).message,

@@ -10,6 +10,7 @@
  * The caller reads the file and the environment.
  */
 import { fail, type QuorateError } from "../base/errors.ts";
+import { locateJsonError } from "../host/text.ts";
 import type { InitialMember } from "../server/cluster/membership.ts";
 import { redactQuoted } from "../sdk/address.ts";
 import { suggest } from "./suggest.ts";
@@ -392,19 +393,6 @@ function resolveSetting(
   }
 }
 
-/**
- * Converts the position in a JSON parse error to a line and column:
- * `line 3, column 19: Expected …`.
- */
-function locateError(text: string, why: string): string {
-  const found = /^(.*?),? (?:in JSON )?at position (\d+)/.exec(why);
-  if (found === null && !why.includes("end of JSON")) return why;
-  const position = found === null ? text.trimEnd().length : Number(found[2]);
-  const before = text.slice(0, position).split("\n");
-  const column = (before.at(-1) ?? "").length + 1;
-  return `line ${before.length}, column ${column}: ${found?.[1] ?? why}`;
-}
-
 /** Returns the location of a key, such as `serve.json, line 3`. */
 function locateKey(file: ConfigFile | undefined, key: string): string {
   if (file === undefined) return "the file";
@@ -414,16 +402,14 @@ function locateKey(file: ConfigFile | undefined, key: string): string {
 
 function parseFile(file: ConfigFile): Readonly<Record<string, unknown>> {
   const object = `configuration file ${file.path}`;
-  // Some editors begin a file with a byte order mark.
-  const text = file.text.replace(/^\uFEFF/, "");
+  const { text } = file;
   let value: unknown;
   try {
     value = JSON.parse(text);
   } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
     throw configError(
       object,
-      `is not JSON, ${locateError(text, why)}`,
+      `is not JSON, ${locateJsonError(text, error as SyntaxError)}`,
       "Correct the file; quorate serve --help lists its keys.",
     );
   }

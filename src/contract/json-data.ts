@@ -3,7 +3,7 @@
  * stored as text. Each reader parses its own copy. The empty string represents undefined.
  */
 import { EMPTY, text, utf8, type Bytes } from "../base/bytes.ts";
-import { fail } from "../base/errors.ts";
+import { fail, type QuorateError } from "../base/errors.ts";
 
 /** Encodes the arguments of the procedure `name`. Throws INVALID if JSON cannot represent them. */
 export function encodeArgs(args: unknown, name: string): Bytes {
@@ -85,19 +85,27 @@ export type JsonOf<T> = unknown extends T
 
 type Method = (...args: never[]) => unknown;
 
+/** Why a value has no JSON form. */
+export interface NotJson {
+  /** Starts with the path of the part at fault: `result.parcel is a bigint`. */
+  readonly problem: string;
+  readonly isTooLarge?: true;
+}
+
 /**
- * Returns the JSON form of a user's value, or a problem if JSON would lose a part of it. The
- * problem starts with the path of that part below `name`: `result.parcel is a bigint`. A field that
+ * Returns the JSON form of a user's value, or a problem if JSON would lose a part of it. A field that
  * is undefined is left out. Never throws.
  */
-export function toJsonData(
-  value: unknown,
-  name: string,
-): { readonly value: unknown } | { readonly problem: string } {
-  const path: Path = [name];
+export function toJsonData(value: unknown, name: string): { readonly value: unknown } | NotJson {
+  const walk: Walk = { path: [name], values: 0, characters: 0 };
   try {
-    return { value: copy(value, path) };
+    return { value: copy(value, walk) };
   } catch (error) {
+    const { path, values, characters } = walk;
+    if (values > VALUES_MAX)
+      return { problem: `${name} has more than a million values or bytes`, isTooLarge: true };
+    if (characters > CHARACTERS_MAX)
+      return { problem: `${name} has more than 32 million characters`, isTooLarge: true };
     if (path.length > DATA_DEPTH_MAX + 1)
       return { problem: `${name} is circular, or nested deeper than ${DATA_DEPTH_MAX} levels` };
     const what = typeof error === "string" ? `is ${error}` : `cannot be read: ${String(error)}`;
@@ -105,19 +113,41 @@ export function toJsonData(
   }
 }
 
+/** Returns the error for a value that was given to `object`: TOO_LARGE or INVALID. */
+export function notJsonError(object: string, { problem: what, isTooLarge }: NotJson): QuorateError {
+  if (isTooLarge !== true) return fail("INVALID", { object, what, remedy: JSON_REMEDY });
+  const remedy = "Store the data elsewhere, and give its address.";
+  return fail("TOO_LARGE", { object, what, remedy });
+}
+
 export const JSON_REMEDY =
   "Use plain objects, arrays, strings, finite numbers, booleans, null, and values with toJSON.";
 
-type Path = (string | number)[];
+/** These are far above what a backend stores. They end a copy before it fills the heap. */
+const VALUES_MAX = 1_000_000;
+const CHARACTERS_MAX = 32_000_000;
+
+/** The progress of a copy. */
+interface Walk {
+  readonly path: (string | number)[];
+  values: number;
+  characters: number;
+}
 
 const { isRawJSON: isRawJson } = JSON as { readonly isRawJSON?: (value: unknown) => boolean };
 
-/** Throws a description of the first part that JSON would lose. `path` then leads to that part. */
-function copy(given: unknown, path: Path): unknown {
+/** Throws a description of the first part that JSON would lose. `walk.path` then leads to that part. */
+function copy(given: unknown, walk: Walk): unknown {
+  const { path } = walk;
+  // The `toJSON` of a Buffer makes a list with a number for each byte.
+  walk.values += ArrayBuffer.isView(given) && given.byteLength > VALUES_MAX ? given.byteLength : 1;
+  if (walk.values > VALUES_MAX) throw "too large";
   const toJSON: unknown = (given as { readonly toJSON?: unknown } | null | undefined)?.toJSON;
   const value: unknown = typeof toJSON === "function" ? toJSON.call(given) : given;
   if (value === null && given !== null && classOf(given) === "Date") throw "an invalid Date";
   if (value === null || value === undefined) return value;
+  if (typeof value === "string" && (walk.characters += value.length) > CHARACTERS_MAX)
+    throw "too long";
   if (typeof value === "string" || typeof value === "boolean") return value;
   if (typeof value === "number") {
     if (Number.isFinite(value)) return value;
@@ -125,17 +155,18 @@ function copy(given: unknown, path: Path): unknown {
   }
   if (typeof value !== "object") throw `a ${typeof value}`;
   if (path.length > DATA_DEPTH_MAX) throw path.push("");
-  if (Array.isArray(value)) return copyList(value, path);
+  if (Array.isArray(value)) return copyList(value, walk);
   if (classOf(value) !== "Object") throw `of type ${classOf(value)}`;
   if (isRawJson?.(value) === true) throw "raw JSON";
-  return copyObject(value as Record<string, unknown>, path);
+  return copyObject(value as Record<string, unknown>, walk);
 }
 
-function copyList(list: readonly unknown[], path: Path): unknown[] {
+function copyList(list: readonly unknown[], walk: Walk): unknown[] {
+  const { path } = walk;
   const items: unknown[] = [];
   for (let at = 0; at < list.length; at++) {
     path.push(at);
-    const item = copy(list[at], path);
+    const item = copy(list[at], walk);
     if (item === undefined) throw "undefined";
     items.push(item);
     path.pop();
@@ -143,11 +174,12 @@ function copyList(list: readonly unknown[], path: Path): unknown[] {
   return items;
 }
 
-function copyObject(object: Readonly<Record<string, unknown>>, path: Path): object {
+function copyObject(object: Readonly<Record<string, unknown>>, walk: Walk): object {
+  const { path } = walk;
   let fields: Record<string, unknown> = {};
   for (const name of Object.keys(object)) {
     path.push(name);
-    const field = copy(object[name], path);
+    const field = copy(object[name], walk);
     path.pop();
     if (field === undefined) continue;
     // An assignment to this name would set the prototype.

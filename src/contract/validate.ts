@@ -302,6 +302,7 @@ export function keyTooLong(key: Bytes, bytesMax: number): Error {
     object: `key ${printable(key.slice(0, 60) as Bytes)}…`,
     what: `has ${key.length} bytes, and on this backend a key has at most ${bytesMax}`,
     remedy: "Use a shorter name, or a hash of it.",
+    details: { isKey: true },
   });
 }
 

@@ -18,6 +18,7 @@ import {
 } from "../base/ports/network.ts";
 import { openInRotation } from "./address-rotation.ts";
 import { awaitStream } from "./network.ts";
+import { decodeText } from "./text.ts";
 
 const PEM = "-----BEGIN ";
 
@@ -111,7 +112,7 @@ export async function loadTlsOptions(
 async function loadPem(given: string | undefined): Promise<string | undefined> {
   // Text that is taken for a path would appear in the error, and it may be a private key.
   if (given === undefined || given.includes(PEM)) return given;
-  const text = await readFile(given, "utf8");
+  const text = decodeText(await readFile(given), `file ${given}`);
   // Check the format here, because Node silently accepts any text as a list of CA certificates.
   if (!text.includes(PEM)) throw new Error(`${given} is not PEM`);
   return text;

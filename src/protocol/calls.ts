@@ -26,7 +26,7 @@ import { withTraceContext } from "./trace-context.ts";
 export const WAIT_MS_MAX = 60_000;
 
 const ADDRESSING = {
-  name: is.word.describe("the name of the object, such as orders/42"),
+  name: is.objectName.describe("the name of the object, such as orders/42"),
   client: is
     .object({
       service: is.word.max(200),

@@ -34,7 +34,7 @@ const IDLE_MS = 5_000;
 
 export const eventsInput: z.ZodObject<{ kind: typeof kindSchema; name: z.ZodString }> = is.object({
   kind: kindSchema,
-  name: is.word,
+  name: is.objectName,
 });
 
 type Subject = z.output<typeof eventsInput>;

@@ -115,7 +115,7 @@ async function objects(
 function objectsOfKind({ kind, explanation }: (typeof explainable)[number]): Query {
   return query({
     summary: `Explain one ${kind}, or list all`,
-    input: { name: is.word.optional().describe("explain this object"), ...objectListing },
+    input: { name: is.objectName.optional().describe("explain this object"), ...objectListing },
     result: z.union([
       is.ok({ object: explanation }),
       is.refused(["not-found"]),

@@ -7,9 +7,10 @@
  * - I3 Tokens are compared by their digests, so the time of a comparison reveals nothing.
  */
 import { createHash } from "node:crypto";
-import { readFileSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import * as z from "zod";
-import { fail } from "../base/errors.ts";
+import { fail, QuorateError } from "../base/errors.ts";
+import { locateJsonError, readTextFile } from "../host/text.ts";
 import * as is from "../mechanisms/kit/methods/method-schemas.ts";
 import { cannotAuthorize, type Permission, permissionSchema } from "../protocol/access.ts";
 import type { RequestHead } from "../protocol/exchange.ts";
@@ -72,12 +73,14 @@ function readTokens(path: string, warn: (message: string) => void): Tokens {
     const remedy = 'Write a list such as [{"token":"…","access":"write","namespace":"acme"}].';
     return fail("CONFIG", { object: `token file ${path}`, what, remedy });
   };
+  let text = "";
   let json: unknown;
   try {
-    json = JSON.parse(readFileSync(path, "utf8"));
+    text = readTextFile(path);
+    json = JSON.parse(text);
   } catch (error) {
-    // The message of a syntax error quotes the text, which has secrets.
-    throw invalid(error instanceof SyntaxError ? "is not JSON" : (error as Error).message);
+    if (error instanceof SyntaxError) throw invalid(`is not JSON, ${locateJsonError(text, error)}`);
+    throw invalid(QuorateError.is(error) ? error.failure.what : (error as Error).message);
   }
   if (!Array.isArray(json)) throw invalid("is not a list");
   const places = new Map<string, string>();

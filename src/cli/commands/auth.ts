@@ -3,16 +3,17 @@
  * input, because other users of the machine can see the command line. Only a hash of the new
  * password is sent to the server.
  */
-import { text } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import type { Access, AuthCommand } from "../../contract/auth.ts";
 import { OPEN_END, type AuthShowRequest, type AuthShowResponse } from "../../contract/requests.ts";
 import { hostPasswords } from "../../host/passwords.ts";
+import { decodeText } from "../../host/text.ts";
 import { callOptions, withKeyspace, type Context, type CommandHandler } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { keyRange } from "../key-range.ts";
-import { jsonBytes, escapeBytes, readStdin, table } from "../output.ts";
+import { jsonBytes, escapeBytes, table } from "../output.ts";
+import { readInput } from "../standard-input.ts";
 
 async function sendCommand(
   context: Context,
@@ -49,9 +50,9 @@ function namePrinter(context: Context, key: string): (reply: AuthShowResponse) =
   };
 }
 
-/** Reads a password from the first line of standard input and returns its hash. */
+/** Reads a password from the first line of standard input that is not empty, and returns its hash. */
 async function readPasswordHash(): Promise<string> {
-  const password = text(await readStdin()).split(/\r?\n/)[0] ?? "";
+  const password = /[^\r\n]+/.exec(decodeText(await readInput(), "password"))?.[0] ?? "";
   if (password !== "") return await hostPasswords.hash(password);
   throw fail("INVALID", {
     object: "password",

@@ -33,6 +33,7 @@ import { formatViolations, sanitize } from "../../testing/checker/timeline/text.
 import { timeline } from "../../testing/checker/timeline/timeline.ts";
 import type { Context } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
+import { decodeText } from "../../host/text.ts";
 import { cannotRead, cannotWrite } from "../file-errors.ts";
 import type { Flags } from "../flags.ts";
 import { table } from "../output.ts";
@@ -108,7 +109,7 @@ async function read(
   let number = 0;
   try {
     for await (const bytes of createInterface({ input, crlfDelay: Infinity })) {
-      const line = decodeLine(bytes, ++number);
+      const line = decodeText(Buffer.from(bytes, "latin1"), `line ${++number}`);
       if (reader === undefined && line.trim() !== "") {
         format ??= formatOf(line);
         reader = historyReader(format, keyed);
@@ -123,18 +124,6 @@ async function read(
   }
   const last = format ?? "quorate";
   return { history: (reader ?? historyReader(last, keyed)).end(), format: last };
-}
-
-const UTF_8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-
-/** Decodes a line that was read as latin1. Throws INVALID if its bytes are not UTF-8. */
-function decodeLine(bytes: string, number: number): string {
-  try {
-    return /[\x80-\xff]/.test(bytes) ? UTF_8.decode(Buffer.from(bytes, "latin1")) : bytes;
-  } catch (error) {
-    const remedy = 'Write bytes that are not text as {"base64": …}.';
-    throw fail("INVALID", { object: `line ${number}`, what: "is not UTF-8", remedy }, error);
-  }
 }
 
 async function writeTimeline(path: string, page: string): Promise<void> {

@@ -18,7 +18,7 @@ import type { Primitives } from "../../sdk/quorate.ts";
 import { askToConfirm, requireTerminal } from "../confirm.ts";
 import { callOptions, type CommandHandler, type Context, withPrimitives } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
-import { formatValue } from "../explain-format.ts";
+import { escapeText, formatValue } from "../explain-format.ts";
 import { DELAY_MAX_MS, type Flags } from "../flags.ts";
 import { type Input, invalid, parseInput, validate } from "../methods/arguments.ts";
 import {
@@ -33,6 +33,7 @@ import {
 import { callPerLine } from "../methods/lines.ts";
 import { printResult, printStream } from "../methods/results.ts";
 import { showProgress } from "../progress.ts";
+import { hasInput } from "../standard-input.ts";
 import { printByName, printKind, requireObject } from "./explain.ts";
 
 /** One parsed command line. */
@@ -43,6 +44,8 @@ interface Call<M extends Method | Stream = Method | Stream> {
   readonly input: Input;
   /** The command line without its flags, for messages. */
   readonly line: string;
+  /** True if the operand of the method comes from the lines of standard input. */
+  readonly readsLines: boolean;
 }
 
 /** Returns the handler of a primitive's command. It refuses `otherFlags` unless a method takes them. */
@@ -77,7 +80,10 @@ export function createHandler(api: Api, otherFlags: readonly string[] = []): Com
       const what = word === undefined ? "needs a method" : `has no method ${JSON.stringify(word)}`;
       throw invalid(`${kind} ${name}`, what, `Use ${["explain", ...calls.keys()].join(", ")}.`);
     }
-    const parsed = { api, name, method, input: parse(method), line: [call, ...values].join(" ") };
+    const line = escapeText([call, ...values].join(" "));
+    const takesLines = isMethod(method) && method.perLine !== undefined;
+    const readsLines = takesLines && (values[0] === "-" || (values.length === 0 && hasInput()));
+    const parsed = { api, name, method, input: parse(method), line, readsLines };
     const creates = isMethod(method) && method.creates;
     return await withPrimitives(context, (q) => run(context, q, parsed, flags), { creates });
   };
@@ -99,14 +105,8 @@ async function run(context: Context, q: Primitives, call: Call, flags: Flags): P
     const code = await requireObject(context, q, api.descriptor, name);
     if (code !== EXIT.ok) return code;
   }
-  const operand = fieldsOf(api.descriptor, method).find((each) => each.name === method.perLine);
-  if (operand !== undefined && !(operand.name in input)) {
-    const target = targetOf(context, q, call);
-    const count = await callPerLine(context.interrupt, (text) => {
-      const value = validate(operand, text);
-      return () => method.call(target, { ...input, [operand.name]: value });
-    });
-    const result = { ok: true, lines: count };
+  if (call.readsLines) {
+    const result = { ok: true, lines: await callWithLines(context, q, { ...call, method }) };
     return await printResult(terminal, subject, result);
   }
   if (flags.on("dry-run")) {
@@ -121,6 +121,25 @@ async function run(context: Context, q: Primitives, call: Call, flags: Flags): P
   const confirmed = { ...call, method, input: asks ? await confirm(context, q, call) : input };
   if (api.descriptor.name === "queue") await notePauses(context, q, call);
   return await printResult(terminal, subject, await resultOf(context, q, confirmed));
+}
+
+/** Calls the method with each line of standard input as its operand. Returns the number of calls. */
+function callWithLines(context: Context, q: Primitives, call: Call<Method>): Promise<number> {
+  const { api, method, input } = call;
+  const fields = fieldsOf(api.descriptor, method);
+  const operand = must(
+    fields.find(({ name }) => name === method.perLine),
+    "perLine names a field",
+  );
+  const target = targetOf(context, q, call);
+  let started = 0;
+  const start = (text: string): Promise<unknown> => {
+    // The later lines would be dropped as duplicates.
+    if (++started > 1 && "id" in input)
+      throw invalid("--id", "is given for more than one line", "Leave it out, or give one line.");
+    return method.call(target, { ...input, [operand.name]: validate(operand, text) });
+  };
+  return callPerLine(context.interrupt, start, showProgress(context.terminal, "read"));
 }
 
 function effectOf({ method, input: { tenant } }: Call): string {

@@ -2,10 +2,12 @@
  * `quorate put` writes one key in one request. The backend determines how durable the acknowledged
  * write is.
  */
+import { fromArray } from "../../base/bytes.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
-import { argumentBytes, jsonKeyValue, escapeBytes, readStdin } from "../output.ts";
+import { argumentBytes, jsonKeyValue, escapeBytes } from "../output.ts";
+import { readInput } from "../standard-input.ts";
 import { callOptions, type Context, withKeyspace } from "../context.ts";
 
 export async function run(
@@ -15,7 +17,8 @@ export async function run(
 ): Promise<ExitCode> {
   const escapes = flags.on("escapes");
   const key = argumentBytes(keyText, escapes);
-  const value = valueText === "-" ? await readStdin() : argumentBytes(valueText, escapes);
+  const value =
+    valueText === "-" ? fromArray(await readInput()) : argumentBytes(valueText, escapes);
   const lease = flags.id("lease");
   const use = async (keyspace: Keyspace): Promise<ExitCode> => {
     const reply = await keyspace.call(

@@ -7,13 +7,13 @@
  * - I3 If the replica stops by itself, the process reports the error and exits.
  */
 import { existsSync } from "node:fs";
-import { readFile } from "node:fs/promises";
 import { delimiter, join } from "node:path";
 import { QuorateError } from "../../base/errors.ts";
 import { serveProbes } from "../../server/http/probes.ts";
 import { type RunningServer, startServer } from "../../server/index.ts";
 import { type Context, report } from "../context.ts";
 import { EXIT, type ExitCode, exitCodeOf } from "../exit-codes.ts";
+import { readTextFile } from "../../host/text.ts";
 import { cannotRead } from "../file-errors.ts";
 import type { Flags } from "../flags.ts";
 import { quoteForShell } from "../output.ts";
@@ -97,8 +97,7 @@ async function loadSettings(
   environment: Context["environment"],
 ): Promise<ServeSettings> {
   const path = flags.text("config") ?? environment["QUORATE_CONFIG"];
-  const file =
-    path === undefined || path === "" ? undefined : { path, text: await readConfigFile(path) };
+  const file = path === undefined || path === "" ? undefined : { path, text: readConfigFile(path) };
   return resolveServeSettings({
     flags: flags.only(SETTINGS.map((each) => each.key)),
     environment,
@@ -106,9 +105,9 @@ async function loadSettings(
   });
 }
 
-async function readConfigFile(path: string): Promise<string> {
+function readConfigFile(path: string): string {
   try {
-    return await readFile(path, "utf8");
+    return readTextFile(path);
   } catch (error) {
     throw cannotRead(`configuration file ${path}`, error, "Give a file that exists.", "CONFIG");
   }

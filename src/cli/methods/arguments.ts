@@ -48,7 +48,8 @@ export function validate(field: Field, text: string | undefined): unknown {
 
 /** Parses an argument as its field's type. For example, `42` stays a string if it is an id. */
 function valueOf(field: Field, text: string): unknown {
-  const json = tryParseJson(text);
+  // An argument such as "$(cat file)" may begin with a byte order mark, which `trim` removes.
+  const json = tryParseJson(text.trim());
   const exact = (): unknown => (requireLimits(text), json);
   if (/^\s*[{[]/.test(text) && accepts(field, "unknown", "array", "object", "record")) {
     if (json !== undefined) return exact();

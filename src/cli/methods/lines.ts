@@ -2,60 +2,72 @@
  * Calls a method once for each line of standard input.
  *
  * Invariants:
- * - I1 Calls start in line order. The calls for one chunk of input run concurrently.
- * - I2 After an error, no further chunk is read. The error names its line, and says how many lines
+ * - I1 Calls start in line order. At most `CALLS_MAX` run at a time.
+ * - I2 After an error, no further calls start. The error names its line, and says how many lines
  *   succeeded. It is definite only if no line succeeded and all errors were definite.
  */
-import { addAbortSignal } from "node:stream";
-import { fail, QuorateError } from "../../base/errors.ts";
+import { QuorateError } from "../../base/errors.ts";
 import { plural } from "../../base/plural.ts";
+import { decodeText } from "../../host/text.ts";
+import { readLines } from "../standard-input.ts";
 
-/** Skips empty lines. Returns the number of calls. */
+/** A larger backlog could wait so long that the connection sheds it. */
+const CALLS_MAX = 1_000;
+
+interface Failed {
+  readonly line: number;
+  readonly error: unknown;
+}
+
+/** Skips blank lines. `start` throws for an invalid line. Returns the number of calls. */
 export async function callPerLine(
   interrupt: AbortSignal,
-  prepare: (line: string) => () => Promise<unknown>,
+  start: (text: string) => Promise<unknown>,
+  onProgress: (done: number) => void,
 ): Promise<number> {
-  let [read, done] = [0, 0];
-  for await (const lines of chunksOfLines(interrupt)) {
-    const calls: Promise<{ readonly line: number; readonly error: unknown } | undefined>[] = [];
-    for (const text of lines) {
+  let read = 0;
+  let done = 0;
+  const callAll = async (lines: readonly Uint8Array[]): Promise<Failed[]> => {
+    const calls: Promise<Failed | undefined>[] = [];
+    for (const bytes of lines) {
       const line = ++read;
-      if (text.trim() === "") continue;
       try {
+        const text = decodeText(bytes, "standard input").replace(/\r$/, "");
+        if (text.trim() === "") continue;
         const succeeded = (): undefined => void done++;
-        calls.push(prepare(text)().then(succeeded, (error: unknown) => ({ line, error })));
+        calls.push(start(text).then(succeeded, (error: unknown) => ({ line, error })));
       } catch (error) {
         calls.push(Promise.resolve({ line, error }));
         break;
       }
     }
-    const failures = (await Promise.all(calls)).filter((each) => each !== undefined);
-    const [failed] = failures;
-    if (failed === undefined) continue;
-    const { line, error } = failed;
-    if (!QuorateError.is(error)) throw error;
-    const what = `line ${line}: ${error.failure.what}; ${plural(done, "other line was", "other lines were")} done`;
-    const isDefinite = failures.every(
-      (each) => QuorateError.is(each.error) && each.error.outcome === "definite",
-    );
-    const outcome = done === 0 && isDefinite ? "definite" : "indefinite";
-    throw new QuorateError({ ...error.failure, what, outcome }, error);
-  }
-  return done;
-}
+    return (await Promise.all(calls)).filter((each) => each !== undefined);
+  };
 
-async function* chunksOfLines(interrupt: AbortSignal): AsyncGenerator<readonly string[], void> {
-  let rest = "";
+  let failures: readonly Failed[] = [];
   try {
-    for await (const chunk of addAbortSignal(interrupt, process.stdin.setEncoding("utf8"))) {
-      const lines = (rest + String(chunk)).split(/\r?\n/);
-      rest = lines.pop() ?? "";
-      yield lines;
+    for await (const lines of readLines(interrupt)) {
+      for (let at = 0; at < lines.length && failures.length === 0; at += CALLS_MAX) {
+        failures = await callAll(lines.slice(at, at + CALLS_MAX));
+        onProgress(done);
+      }
+      if (failures.length > 0) break;
     }
   } catch (error) {
-    if (!interrupt.aborted) throw error;
-    const [what, remedy] = ["was interrupted", "The lines that were read are done."];
-    throw fail("ABORTED", { object: "standard input", what, remedy }, error);
+    failures = [{ line: read + 1, error }];
   }
-  yield [rest];
+  const [first] = failures;
+  if (first === undefined) return done;
+  throw errorOf(first, failures, done);
+}
+
+function errorOf({ line, error }: Failed, failures: readonly Failed[], done: number): unknown {
+  if (!QuorateError.is(error)) return error;
+  const others = plural(done, "other line was", "other lines were");
+  const what = `line ${line}: ${error.failure.what}; ${others} done`;
+  const isDefinite = failures.every(
+    (each) => QuorateError.is(each.error) && each.error.outcome === "definite",
+  );
+  const outcome = done === 0 && isDefinite ? "definite" : "indefinite";
+  return new QuorateError({ ...error.failure, what, outcome }, error);
 }

@@ -14,6 +14,7 @@ import type { Socket } from "node:net";
 import { createServer, TLSSocket, type SecureContextOptions, type Server } from "node:tls";
 import { fail } from "../../base/errors.ts";
 import { RoundRobin } from "../../base/round-robin.ts";
+import { readTextFile } from "../../host/text.ts";
 import {
   DEFERRED_COST_MS,
   type Task,
@@ -230,20 +231,18 @@ function revocationsOf({ clientCrlFile, trustedCaFile }: Files): Revocations | u
 }
 
 export function readCertificates(path: string): readonly X509Certificate[] {
-  const blocks = readFileSync(path, "latin1").match(
-    /-+BEGIN [\w ]*CERTIFICATE-+[^-]+-+END [\w ]+-{5}/g,
-  );
+  const blocks = readTextFile(path).match(/-+BEGIN [\w ]*CERTIFICATE-+[^-]+-+END [\w ]+-{5}/g);
   return (blocks ?? []).map((pem) => new X509Certificate(pem));
 }
 
 function read({ certFile, keyFile, trustedCaFile, clientCrlFile }: Files): SecureContextOptions {
   // Validate the CA file. Node silently accepts a file without certificates, and then rejects every
   // client.
-  if (trustedCaFile !== undefined) new X509Certificate(readFileSync(trustedCaFile));
+  if (trustedCaFile !== undefined) new X509Certificate(readTextFile(trustedCaFile));
   return {
-    cert: readFileSync(certFile),
-    key: readFileSync(keyFile),
-    ...(trustedCaFile === undefined ? {} : { ca: readFileSync(trustedCaFile) }),
+    cert: readTextFile(certFile),
+    key: readTextFile(keyFile),
+    ...(trustedCaFile === undefined ? {} : { ca: readTextFile(trustedCaFile) }),
     // A resumed session has no chain to check against the list.
     ...(clientCrlFile === undefined ? {} : { secureOptions: constants.SSL_OP_NO_TICKET }),
   };

@@ -5,7 +5,7 @@
  * because releases with different schemas run together.
  */
 import { fail } from "../../../base/errors.ts";
-import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { notJsonError, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
@@ -58,7 +58,7 @@ export class ConfigDocument<Out> extends PrimitiveObject {
   /** Returns the JSON form of a value to store. Throws INVALID if JSON or the schema refuses it. */
   async toStored(given: unknown, what: string): Promise<unknown> {
     const copy = toJsonData(given, "value");
-    if ("problem" in copy) throw this.invalid(copy.problem, JSON_REMEDY);
+    if ("problem" in copy) throw notJsonError(this.object, copy);
     if (copy.value === undefined)
       throw this.invalid("value is undefined", "Give null, or call delete().");
     await this.#requireValid(copy.value, what);

@@ -11,7 +11,7 @@ import { QuorateError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
-import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { notJsonError, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { scopeOf } from "../../../contract/sql.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
@@ -647,7 +647,7 @@ class Saga extends PolicyCalls implements SagaHandle {
   async #storable(what: string, given: unknown, schema?: StandardSchema) {
     const on = this.#on;
     const copy = toJsonData(given, what);
-    if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
+    if ("problem" in copy) throw notJsonError(on.object, copy);
     requireFits(on.object, sizeProblem(`the ${what}`, jsonBytes(copy.value)));
     const parsed = await validateWithSchema(schema, copy.value);
     if (!("problem" in parsed)) return { stored: copy.value, parsed: parsed.value };

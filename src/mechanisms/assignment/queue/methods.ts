@@ -65,6 +65,7 @@ export const queueApi: Api = {
       summary: "add a job",
       creates: true,
       positional: ["payload"],
+      perLine: "payload",
       input: { ...rootFields, children: childrenOf(CHILD_LEVELS) },
       result: added,
       call: (at, { payload, ...options }) => handle(at).add(payload, { ...options, ...at.options }),

@@ -12,7 +12,7 @@ import {
   formatValue,
 } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { notJsonError, toJsonData } from "../../../contract/json-data.ts";
 import {
   parseRetry,
   requireHandlerTimeout,
@@ -121,7 +121,7 @@ export async function prepareJob<Out>(
   if (!Array.isArray(children))
     throw on.invalid(`children is ${formatValue(children)}`, "Give a list of { queue, payload }.");
   const copy = toJsonData(given, "payload");
-  if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
+  if ("problem" in copy) throw notJsonError(on.object, copy);
   const payload = copy.value;
   const parsed = await validateWithSchema(definition.payload, payload);
   if ("problem" in parsed)
@@ -194,7 +194,7 @@ export function deferAdd(
 
 /** Returns `error`. If the backend has refused a job as too large, names the size of its payload. */
 export function explainSize(on: PrimitiveObject, payload: unknown, error: unknown): unknown {
-  if (!QuorateError.is(error, "TOO_LARGE")) return error;
+  if (!QuorateError.is(error, "TOO_LARGE") || error.details["isKey"] === true) return error;
   const limit = error.failure.what.replace(/^(?!the limit)/, "the request ");
   const what = `the payload has ${Number((jsonBytes(payload) / 1e6).toFixed(1))} MB; ${limit}`;
   const remedy = `Store the data elsewhere, and put its address in the ${on.itemName}.`;

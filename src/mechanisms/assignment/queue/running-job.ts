@@ -1,6 +1,6 @@
 /** The argument of a job handler, and what the handler leaves in it for the worker to report. */
 import { fail } from "../../../base/errors.ts";
-import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { notJsonError, toJsonData } from "../../../contract/json-data.ts";
 import { WRITE_BYTES_MAX } from "../../../contract/procedure.ts";
 import { dateOf, optionalDate } from "../../kit/values/date-of.ts";
 import { errorText } from "../../kit/values/error-text.ts";
@@ -195,7 +195,7 @@ class LazyFields {
 
 export function progressOf(on: PrimitiveObject, given: unknown): unknown {
   const copy = toJsonData(given, "progress");
-  if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
+  if ("problem" in copy) throw notJsonError(on.object, copy);
   if (jsonBytes(copy.value) <= PROGRESS_BYTES_MAX) return copy.value;
   throw on.invalid("progress is larger than 64 KiB", "Store large data elsewhere.");
 }

@@ -3,6 +3,7 @@ import * as z from "zod";
 import { DURATION_MS_MAX } from "../../../contract/retry-options.ts";
 import { dateOf } from "../values/date-of.ts";
 import { date } from "../records/schema.ts";
+import { NAME_LENGTH_MAX } from "../values/name.ts";
 
 type Strict<Shape extends z.ZodRawShape> = z.ZodObject<Shape, z.core.$strict>;
 type Optional<S extends z.ZodType> = z.ZodOptional<S>;
@@ -38,8 +39,10 @@ export const durationMs: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INT
 export const WORD_LENGTH_MAX = 1_024;
 /** Short text that may be empty. */
 export const key: z.ZodString = z.string().max(WORD_LENGTH_MAX);
-/** Short text that is not empty, such as a name or an id. */
+/** Short text that is not empty, such as an id. */
 export const word: z.ZodString = key.min(1);
+/** The name of an object. */
+export const objectName: z.ZodString = z.string().min(1).max(NAME_LENGTH_MAX);
 /** Text for people, such as an error or a reason. */
 export const text: z.ZodString = z.string().max(65_536);
 /** The most items in a list of the input, unless a method says otherwise. */

@@ -40,7 +40,7 @@ interface Traits<Field extends string> {
   readonly summary: string;
   /** The fields that the CLI takes as operands. The others are flags. */
   readonly positional?: readonly Field[] | undefined;
-  /** If this operand is absent, the CLI calls the method with each line of its standard input. */
+  /** If this first operand is `-` or absent, the CLI calls the method with each line of its input. */
   readonly perLine?: Field | undefined;
   /** The cost in round trips and flushes. Default: 1 round trip, and 1 flush for a write. */
   readonly cost?: string | undefined;

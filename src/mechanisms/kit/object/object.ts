@@ -21,7 +21,7 @@ import type { Procedure } from "../../../contract/procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "../../../contract/requests.ts";
 import { type Item, type JoinOptions, scopeOf, type SqlSupport } from "../../../contract/sql.ts";
 import { type BatchProcedure, unwrapStep } from "../records/batch.ts";
-import { nameText, prefixEnd, prefixOf, type Name } from "../values/name.ts";
+import { NAME_LENGTH_MAX, nameText, prefixEnd, prefixOf, type Name } from "../values/name.ts";
 
 /** The static properties of a primitive that its handles need. */
 export interface Kind {
@@ -75,6 +75,11 @@ export function requireConnection(object: string, on: OnCommitment): void {
   throw fail("INVALID", { object, what, remedy: "Give the result of await connect()." });
 }
 
+function nameTooLong(kind: string, name: string): QuorateError {
+  const what = `has a name of ${name.length} characters, and ${NAME_LENGTH_MAX} are allowed`;
+  return fail("INVALID", { object: kind, what, remedy: "Use a shorter name, or a hash of it." });
+}
+
 export class PrimitiveObject {
   readonly name: string;
   /** The kind and name for use in messages, such as `latch deploy`. */
@@ -96,6 +101,7 @@ export class PrimitiveObject {
     const { name: kind, keyPrefix = kind, itemName = "item" } = given;
     requireConnection(kind, on);
     this.name = nameText(name, kind);
+    if (this.name.length > NAME_LENGTH_MAX) throw nameTooLong(kind, this.name);
     this.object = `${kind} ${this.name}`;
     this.itemName = itemName;
     this.layer = on.commitment;

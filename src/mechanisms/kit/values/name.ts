@@ -9,6 +9,9 @@ import { formatValue } from "../../../contract/call-options.ts";
  */
 export type Name = string | readonly (string | number)[];
 
+/** The longest name of an object, by every way in. */
+export const NAME_LENGTH_MAX = 4_096;
+
 /** The first key segment of every namespace. */
 export const NAMESPACES = "ns";
 

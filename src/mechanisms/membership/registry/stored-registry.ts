@@ -1,6 +1,6 @@
 /** Converts between a registry's records and the members that users see. */
 import { type Bytes, text } from "../../../base/bytes.ts";
-import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { notJsonError, toJsonData } from "../../../contract/json-data.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { dateOf } from "../../kit/values/date-of.ts";
@@ -47,7 +47,7 @@ export class StoredRegistry<T> extends PrimitiveObject {
   /** Returns the JSON form of `meta`. Throws INVALID or TOO_LARGE (both definite). */
   async toStored(meta: unknown): Promise<unknown> {
     const copy = toJsonData(meta, "meta");
-    if ("problem" in copy) throw this.invalid(copy.problem, JSON_REMEDY);
+    if ("problem" in copy) throw notJsonError(this.object, copy);
     requireSmall(copy.value, this.object);
     const checked = await validateWithSchema(this.#schema, copy.value);
     if (!("problem" in checked)) return copy.value;

@@ -8,7 +8,7 @@
  * Rules: GAPLESS-1 to GAPLESS-6.
  */
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
-import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-data.ts";
+import { notJsonError, type JsonOf, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
@@ -131,7 +131,7 @@ export function sequence<T = unknown>(
       requireCallOptions(object.object, given, { data: true });
       const { data, ...call } = given;
       const copy = toJsonData(data, "data");
-      if ("problem" in copy) throw object.invalid(copy.problem, JSON_REMEDY);
+      if ("problem" in copy) throw notJsonError(object.object, copy);
       const step = { prefix, key, data: copy.value, start };
       return { ok: true, ...(await object.step(issue, step, call)) };
     },

@@ -2,7 +2,7 @@
 import { utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { formatValue } from "../../../contract/call-options.ts";
-import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { notJsonError, toJsonData } from "../../../contract/json-data.ts";
 import { dateOf } from "../../kit/values/date-of.ts";
 import { currentTraceparent } from "../../kit/object/diagnostics.ts";
 import type { PrimitiveObject } from "../../kit/object/object.ts";
@@ -61,7 +61,7 @@ export function prepareEvent<Out>(
   { key: givenKey, partition }: EventRouting = {},
 ): EventLines | Promise<EventLines> {
   const copy = toJsonData(given, "payload");
-  if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
+  if ("problem" in copy) throw notJsonError(on.object, copy);
   const traceparent = currentTraceparent(on.layer);
   const encode = (parsed: Out): EventLines => {
     const key = givenKey === undefined ? definition.key?.(parsed) : givenKey;

@@ -2,7 +2,7 @@
 import { must } from "../../../base/assert.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
-import { encodeArgs, JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { encodeArgs, notJsonError, toJsonData } from "../../../contract/json-data.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { requireDuration, requireId } from "../../kit/values/arguments.ts";
 import { epochOf } from "../../../contract/epoch.ts";
@@ -152,7 +152,7 @@ function parseSearch(on: PrimitiveObject, options: OfferOptions): Search {
   requireDuration(on, "respondMs", respondMs);
   requireDuration(on, "holdMs", holdMs);
   const copy = toJsonData(options.payload, "payload");
-  if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
+  if ("problem" in copy) throw notJsonError(on.object, copy);
   const data = copy.value;
   const payload = encodeArgs(data, jobSteps.name);
   if (payload.length > PAYLOAD_BYTES_MAX)

@@ -3,7 +3,7 @@
  * process keeps nothing between two calls.
  */
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
-import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { notJsonError, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { boundedKey } from "../../kit/values/bounded-key.ts";
 import { dateOf } from "../../kit/values/date-of.ts";
@@ -82,7 +82,7 @@ export function claimMethods(on: PrimitiveObject, policy: OnceOptions): OnceClai
       })),
     finish: async (claimId, result, options) => {
       const copy = toJsonData(result, "result");
-      if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
+      if ("problem" in copy) throw notJsonError(on.object, copy);
       return await send(
         on,
         claimMs,

@@ -13,7 +13,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { requireCallback, requireCallOptions } from "../../../contract/call-options.ts";
-import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-data.ts";
+import { notJsonError, type JsonOf, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
@@ -311,7 +311,7 @@ async function resolve(
   if (decision !== "rerun" && !Object.hasOwn(Object(decision) as object, "result"))
     throw on.invalid("the decision has no result", 'Pass "rerun" or { result }.');
   const copy = toJsonData(decision, "decision");
-  if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
+  if ("problem" in copy) throw notJsonError(on.object, copy);
   const { kv } = await on.read(key, options);
   if (kv === undefined) return notFound(`key ${name}`);
   const state = onceState.decode(kv);
