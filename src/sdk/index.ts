@@ -19,6 +19,7 @@ export type { ListObjectsOptions } from "../mechanisms/list-objects.ts";
 export type { RetryOptions } from "../contract/retry-options.ts";
 export { guard } from "../mechanisms/selection/guard/guard.ts";
 export { httpOf } from "../mechanisms/aggregation/limit/result.ts";
+export { ipKey, type IpKeyOptions } from "../mechanisms/aggregation/limit/ip-key.ts";
 export { otServer } from "../mechanisms/convergence/ot/server.ts";
 export type { CallOptions } from "../contract/keyspace.ts";
 export type { UserCredentials } from "./address.ts";

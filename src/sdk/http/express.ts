@@ -57,7 +57,7 @@ export type Middleware = (req: ExpressRequest, res: NodeResponse, next: Next) =>
 /**
  * Returns middleware that runs the following handlers once per `Idempotency-Key`. A repeated
  * request gets the stored response. Pass `res.locals.once.effectKey` to downstream services.
- * Install the middleware after the body parser. GET, HEAD and OPTIONS need no key.
+ * Install the middleware after the body parser. GET, HEAD, OPTIONS and QUERY need no key.
  */
 export function idempotent<R = ExpressRequest>(
   once: OnceHandle,

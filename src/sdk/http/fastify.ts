@@ -70,7 +70,7 @@ export type Hook = (request: FastifyRequest, reply: FastifyReply, done: Done) =>
 
 /**
  * Returns a `preHandler` hook that runs the handler once per `Idempotency-Key`. A repeated request
- * gets the stored response. Pass `request.once.effectKey` to downstream services. GET, HEAD and
+ * gets the stored response. Pass `request.once.effectKey` to downstream services. GET, HEAD, QUERY and
  * OPTIONS need no key.
  */
 export function idempotent<R = FastifyRequest>(

@@ -37,7 +37,7 @@ export type {
 
 /**
  * Wraps `handler` so that it runs once per `Idempotency-Key`. A repeated request gets the stored
- * response. GET, HEAD and OPTIONS need no key.
+ * response. GET, HEAD, OPTIONS and QUERY need no key.
  *
  * The handler receives the request, `once`, and then any further arguments from the framework. Pass
  * `once.effectKey` to downstream services.

@@ -72,7 +72,7 @@ export type Middleware = (c: HonoContext, next: () => Promise<void>) => Promise<
 /**
  * Returns middleware that runs the following handlers once per `Idempotency-Key`. A repeated
  * request gets the stored response. Pass `c.get("once").effectKey` to downstream services. GET,
- * HEAD and OPTIONS need no key.
+ * HEAD, OPTIONS and QUERY need no key.
  */
 export function idempotent<C = ScopeContext>(
   once: OnceHandle,

@@ -94,7 +94,7 @@ export interface StorageOptions extends Pick<IdempotentOptions<never>, "replayHe
 
 /** Reports whether the HTTP method has no side effects, and therefore needs no idempotency key. */
 export function isSafe(method: string): boolean {
-  return ["GET", "HEAD", "OPTIONS"].includes(method.toUpperCase());
+  return ["GET", "HEAD", "OPTIONS", "QUERY"].includes(method.toUpperCase());
 }
 
 /**
@@ -222,10 +222,13 @@ function parseKey(field: string | undefined): string | HttpResponse {
       "Send an Idempotency-Key header with a unique value for each operation, such as a UUID.";
     return problem(400, "key-missing", "The request has no Idempotency-Key", detail);
   }
-  const quoted = /^"((?:[^"\\]|\\["\\])*)"$/.exec(field)?.[1];
+  // Parameters may follow a quoted string. They are not part of the key.
+  const quoted = /^"((?:[^"\\]|\\["\\])*)"(?:;.*)?$/.exec(field)?.[1];
   const key = quoted?.replaceAll(/\\(.)/g, "$1") ?? field;
-  if (/^[\x21-\x7e]{1,255}$/.test(key)) return key;
-  const detail = "A key has 1 to 255 visible ASCII characters, without spaces.";
+  // An unquoted space is what remains of two headers that a server has joined.
+  const form = quoted === undefined ? /^[\x21-\x7e]{1,255}$/ : /^[\x20-\x7e]{1,255}$/;
+  if (form.test(key)) return key;
+  const detail = "A key has 1 to 255 visible ASCII characters. Spaces need quotes.";
   return problem(400, "key-invalid", "The Idempotency-Key is invalid", detail);
 }
 

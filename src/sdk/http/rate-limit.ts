@@ -27,9 +27,11 @@ type Key = Name | number;
 export interface RateLimitOptions<R> {
   /**
    * Returns the key that the request counts against, such as the user id. Every request needs one:
-   * for a client that is not logged in, return its address or a fixed key.
+   * for a client that is not logged in, return `ipKey(address)` or a fixed key.
    */
   readonly key: (request: R) => Key | Promise<Key>;
+  /** Returns true for a request that the limit ignores, such as a health check. Default: none. */
+  readonly skip?: ((request: R) => boolean | Promise<boolean>) | undefined;
   /** How many calls a request counts as. Default: 1. A cost above the burst throws INVALID. */
   readonly cost?: number | ((request: R) => number | Promise<number>) | undefined;
   /** How long the backend may be silent before the `onOutage` policy applies. Default: 1 s. */
@@ -38,7 +40,7 @@ export interface RateLimitOptions<R> {
 
 /** Throws INVALID for an unknown option. */
 export function requireLimitOptions<R>(options: RateLimitOptions<R>): void {
-  requireKnownOptions("rateLimit", options, { key: true, cost: true, timeoutMs: true });
+  requireKnownOptions("rateLimit", options, { key: true, skip: true, cost: true, timeoutMs: true });
 }
 
 export interface Admission {
@@ -57,6 +59,8 @@ export async function checkLimit<R>(
   options: RateLimitOptions<R>,
   request: R,
 ): Promise<Admission> {
+  if (options.skip !== undefined && (await options.skip(request)))
+    return { headers: [], refusal: undefined };
   const key = await options.key(request);
   const cost = typeof options.cost === "function" ? await options.cost(request) : options.cost;
   const { timeoutMs } = options;

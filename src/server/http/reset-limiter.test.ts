@@ -1,7 +1,7 @@
 /** Tests the per-address limit on stream resets. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { subnetOf, ResetLimiter } from "./reset-limiter.ts";
+import { subscriberOf, ResetLimiter } from "./reset-limiter.ts";
 
 /** Records `tries` resets at one instant, and returns how many were allowed. */
 function allowed(
@@ -50,13 +50,13 @@ test("[H2-11] IPv6 addresses are grouped by their /64 prefix", () => {
   for (const [address, network] of [
     ["127.0.0.1", "127.0.0.1"],
     ["::ffff:127.0.0.1", "127.0.0.1"],
-    ["2001:db8:1:2:3:4:5:6", "2001:db8:1:2"],
-    ["2001:db8:1:2::6", "2001:db8:1:2"],
-    ["2001:db8::6", "2001:db8:0:0"],
-    ["2001:db8::3:4:5:6", "2001:db8:0:0"],
-    ["fe80::1", "fe80:0:0:0"],
-    ["::1", "0:0:0:0"],
+    ["2001:db8:1:2:3:4:5:6", "2001:db8:1:2::/64"],
+    ["2001:db8:1:2::6", "2001:db8:1:2::/64"],
+    ["2001:db8::6", "2001:db8:0:0::/64"],
+    ["2001:db8::3:4:5:6", "2001:db8:0:0::/64"],
+    ["fe80::1", "fe80:0:0:0::/64"],
+    ["::1", "0:0:0:0::/64"],
     ["", ""],
   ] as const)
-    assert.equal(subnetOf(address), network);
+    assert.equal(subscriberOf(address), network);
 });

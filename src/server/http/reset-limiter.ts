@@ -9,6 +9,7 @@
  *   penalty is short because other clients may share the address.
  */
 import { LeakyBucket } from "../../base/leaky-bucket.ts";
+import { subnetOf } from "../../base/subnet.ts";
 
 /**
  * The number of stream resets that one address may cause in a burst. It lets two clients cancel all
@@ -38,12 +39,12 @@ export class ResetLimiter {
 
   /** Returns how long to wait before reading a new connection from `address`. */
   penaltyMs(address: string, nowMs: number): number {
-    const state = this.#byNetwork.get(subnetOf(address)) ?? this.#byNetwork.get(OTHERS);
+    const state = this.#byNetwork.get(subscriberOf(address)) ?? this.#byNetwork.get(OTHERS);
     return Math.max(0, (state?.penaltyUntilMs ?? -Infinity) - nowMs);
   }
 
   #stateOf(address: string, nowMs: number): AddressState {
-    const network = subnetOf(address);
+    const network = subscriberOf(address);
     const known = this.#byNetwork.get(network);
     if (known !== undefined) return known;
     if (this.#byNetwork.size >= ADDRESSES_MAX) this.#evictIdle(nowMs);
@@ -64,13 +65,6 @@ export class ResetLimiter {
 }
 
 /** Returns an IPv4 address in full, or the /64 prefix of an IPv6 address. */
-export function subnetOf(address: string): string {
-  const mapped = /^::ffff:([\d.]+)$/i.exec(address)?.[1];
-  if (mapped !== undefined) return mapped;
-  if (!address.includes(":")) return address;
-  const [front = [], back = []] = address
-    .split("::")
-    .map((half) => half.split(":").filter(Boolean));
-  const zeros = new Array<string>(Math.max(0, 8 - front.length - back.length)).fill("0");
-  return [...front, ...zeros, ...back].slice(0, 4).join(":");
+export function subscriberOf(address: string): string {
+  return subnetOf(address, 64) ?? address;
 }

@@ -15,7 +15,7 @@
 import type { Socket } from "node:net";
 import { must } from "../../base/assert.ts";
 import type { Client } from "../../base/ports/network.ts";
-import { subnetOf } from "../http/reset-limiter.ts";
+import { subscriberOf } from "../http/reset-limiter.ts";
 import { peerNameOf } from "./tls.ts";
 
 const STRANGER_MS = 20_000;
@@ -44,7 +44,7 @@ export class ClientConnection implements Client {
 
   constructor(socket: Socket, needsLogin: () => boolean) {
     this.socket = socket;
-    this.address = subnetOf(socket.remoteAddress ?? "");
+    this.address = subscriberOf(socket.remoteAddress ?? "");
     this.#user = this.peerName = peerNameOf(socket);
     this.#needsLogin = needsLogin;
   }

@@ -5,7 +5,7 @@
  * neither locks out new clients nor cuts off other addresses.
  */
 import type { Socket } from "node:net";
-import { subnetOf } from "../http/reset-limiter.ts";
+import { subscriberOf } from "../http/reset-limiter.ts";
 
 export class SocketLimit {
   readonly #countMax: number;
@@ -18,7 +18,7 @@ export class SocketLimit {
   }
 
   add(socket: Socket): void {
-    const address = subnetOf(socket.remoteAddress ?? "");
+    const address = subscriberOf(socket.remoteAddress ?? "");
     this.#addresses.set(socket, address);
     this.#counts.set(address, (this.#counts.get(address) ?? 0) + 1);
     socket.on("error", () => socket.destroy()).once("close", () => this.delete(socket));

@@ -20,7 +20,7 @@ import {
   type Task,
   type FairScheduler,
 } from "../../store/service/fair-scheduler.ts";
-import { subnetOf } from "../http/reset-limiter.ts";
+import { subscriberOf } from "../http/reset-limiter.ts";
 import { waitForClientHello } from "./client-hello.ts";
 import { isRevoked, readRevocations, type Revocations } from "./crl.ts";
 import { SocketLimit } from "./socket-limit.ts";
@@ -144,7 +144,7 @@ export class TlsGate {
       if (this.#unfinished.delete(socket)) socket.destroy();
     }, HANDSHAKE_TIMEOUT_MS);
     timer.unref();
-    const address = subnetOf(socket.remoteAddress ?? "");
+    const address = subscriberOf(socket.remoteAddress ?? "");
     socket.once("close", () => {
       clearTimeout(timer);
       this.#ready.delete(address, socket);

@@ -103,3 +103,17 @@ test("[HTT-4] a stream of strings is replayed as text", async () => {
   await serve(new Request("http://shop/", POST));
   assert.equal(await (await serve(new Request("http://shop/", POST))).text(), "paid 42 €");
 });
+
+test("[HTT-1] a quoted key may have spaces and parameters, and QUERY needs no key", async () => {
+  await using q = await connect("memory:");
+  let runs = 0;
+  const once = q.once("orders", { keepMs: 60_000, onUnknown: "rerun" });
+  const handle = forFetch.idempotent(once, { scope: () => "all" }, () => Response.json(++runs));
+  const send = async (method: string, key?: string): Promise<unknown> => {
+    const headers = key === undefined ? {} : { "idempotency-key": key };
+    return await (await handle(new Request("http://shop/", { method, headers }))).json();
+  };
+  assert.equal(await send("POST", '"order 7"'), 1);
+  assert.equal(await send("POST", '"order 7";v=1'), 1);
+  assert.equal(await send("QUERY"), 2);
+});

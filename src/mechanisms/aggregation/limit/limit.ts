@@ -279,6 +279,6 @@ function requireKey(on: PrimitiveObject, key: Name): void {
   const [what, given] = at < 0 ? ["the key", key] : [`part ${at + 1} of the key`, parts[at]];
   throw on.invalid(
     `${what} is ${formatValue(given)}`,
-    'Give every call a key as text or as parts, such as "ann" or ["user", 42]. For a client that is not logged in, use its address.',
+    'Give every call a key as text or as parts, such as "ann" or ["user", 42]. For a client that is not logged in, use ipKey(address).',
   );
 }
