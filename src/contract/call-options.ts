@@ -126,5 +126,7 @@ export function formatValue(value: unknown): string {
     return JSON.stringify(value.length > 1_000 ? `${value.slice(0, 1_000)}…` : value);
   if (typeof value === "function") return "a function";
   if (typeof value !== "object" || value === null) return String(value);
-  return Array.isArray(value) ? "an array" : Object.prototype.toString.call(value);
+  if (Array.isArray(value)) return "an array";
+  const tag = Object.prototype.toString.call(value);
+  return tag === "[object Date]" && Number.isNaN(Number(value)) ? "an invalid Date" : tag;
 }

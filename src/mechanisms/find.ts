@@ -14,7 +14,7 @@ import { type CallOptions, TIMEOUT_MS } from "../contract/keyspace.ts";
 import type { OnCommitment } from "../contract/layer.ts";
 import { EXPLAINABLE, type Primitive } from "./explain.ts";
 import type { Descriptor, Match } from "./kit/methods/descriptor.ts";
-import { shorten } from "./kit/values/error-text.ts";
+import { abridge } from "./kit/values/error-text.ts";
 import { isPart } from "./kit/values/name.ts";
 import { withObjectName } from "./kit/object/object.ts";
 import { withoutUndefined } from "./kit/object/results.ts";
@@ -132,7 +132,7 @@ async function findInObject(search: Search, of: Descriptor, name: string): Promi
       kind,
       name,
       ...match,
-      detail: match.detail && shorten(match.detail, DETAIL_LENGTH_MAX),
+      detail: match.detail && abridge(match.detail, DETAIL_LENGTH_MAX),
     }),
   );
 }

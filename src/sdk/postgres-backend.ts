@@ -16,7 +16,7 @@ export function postgresBackend(
   createsSchema: boolean,
   policy: RolePolicy,
 ): Backend {
-  const { label, id, schema, database, driver } = postgresTarget(options);
+  const { label, id, schema, database, warning, driver } = postgresTarget(options);
   const besidePool: SqlConnect = async (events) => await (await driver())(events);
   return {
     label,
@@ -30,6 +30,7 @@ export function postgresBackend(
       return async (...args) => await (await join)(...args);
     },
     open: async (signal, logger, identity) => {
+      if (warning !== undefined) (logger ?? console).warn(`${label} ${warning}`);
       const [connect, { openPostgres }, { allProcedures }, { pollerProcedures }] =
         await Promise.all([
           driver(),

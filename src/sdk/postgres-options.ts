@@ -27,6 +27,8 @@ export interface PostgresTarget {
   readonly schema: string;
   /** The name of the database, or "" if the options do not give it. */
   readonly database: string;
+  /** Set if the URL may not mean what its author expects. */
+  readonly warning?: string | undefined;
   /** Loads the driver. */
   readonly driver: () => Promise<SqlConnect>;
 }
@@ -39,9 +41,19 @@ const PARAMETERS = [
   ...["statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout", "query_timeout"],
   ...["fallback_application_name", "client_encoding"],
 ];
-/** `fromUrl` uses the first. The others are hints of Prisma and Supabase that ask for no change. */
-const OTHER_PARAMETERS =
-  /^(channel_binding=(require|prefer|disable)|schema=public|pgbouncer=true|supa=.*)$/;
+/**
+ * `fromUrl` uses the first. The others tune the pools, sockets and queries of other clients, or ask
+ * for what Quorate does anyway. Any further parameter may be a misspelt demand for TLS, so it is refused.
+ */
+const OTHER_PARAMETERS = [
+  /^channel_binding=(require|prefer|disable)$/,
+  /^(connect|pool|socket|idle|tcp_user)_timeout=/,
+  /^(connection_limit|max_connections|pool|pgbouncer|prepare|statement_cache_size|supa)=/,
+  /^keepalives(_idle|_interval|_count)?=/,
+  /^(schema|timezone)=/,
+  /^target_session_attrs=(any|read-write|primary)$/,
+  /^gssencmode=(disable|prefer)$/,
+];
 
 /** Resolves the options to a connection target. Throws INVALID for an invalid option. */
 export function postgresTarget(options: PostgresOptions = {}): PostgresTarget {
@@ -49,9 +61,12 @@ export function postgresTarget(options: PostgresOptions = {}): PostgresTarget {
   const { pool, url } = options;
   if (pool === undefined && typeof url === "string" && isPostgresUrl(url)) {
     requireEncodedPassword(url);
+    requireOneHost(url);
     requireKnownParameters(url);
     const schema = schemaName(options.schema ?? schemaIn(url));
-    return { ...namesOf(url, schema), schema, driver: () => fromUrl(url) };
+    const isChosen = (options.schema ?? schemaIn(url)) !== undefined;
+    const warning = isChosen ? undefined : schemaWarning(url);
+    return { ...namesOf(url, schema), schema, warning, driver: () => fromUrl(url) };
   }
   if (url !== undefined || !isPool(pool)) {
     const remedy = 'Give { pool } with a pg.Pool, or { url: "postgres://USER@HOST/DATABASE" }.';
@@ -67,12 +82,26 @@ function schemaIn(url: string): string | undefined {
   return /[?&]quorate_schema=([^&]*)/.exec(url)?.[1];
 }
 
+/** Applications that Prisma's `schema` keeps apart would share their queues and locks. */
+function schemaWarning(url: string): string | undefined {
+  if (!/[?&]schema=(?!public(&|$))/.test(url)) return undefined;
+  return "has the parameter schema, but Quorate uses the schema quorate, as does every application in this database. To confirm or change that, add quorate_schema=NAME.";
+}
+
+function requireOneHost(url: string): void {
+  if (!/^[a-z]+:\/\/([^/?@]*@)?[^/?@]*,[^/?@]*([/?]|$)/.test(url)) return;
+  const remedy = "Give one address that always leads to the primary, such as that of a proxy.";
+  const what = "has several hosts, which pg does not support";
+  throw fail("CONFIG", { object: `url ${redactUrl(url)}`, what, remedy });
+}
+
 function requireKnownParameters(url: string): void {
   const query = /\?(.*)/s.exec(url)?.[1] ?? "";
   const given = new URLSearchParams(query);
   const isUsed = (name: string): boolean =>
     given.getAll(name).length === 1 &&
-    (PARAMETERS.includes(name) || OTHER_PARAMETERS.test(`${name}=${given.get(name)}`));
+    (PARAMETERS.includes(name) ||
+      OTHER_PARAMETERS.some((pattern) => pattern.test(`${name}=${given.get(name)}`)));
   const names = [...new Set(given.keys())].filter((name) => !isUsed(name));
   if (names.length === 0) return;
   // Before an @, the name may be part of a password.

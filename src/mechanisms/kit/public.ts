@@ -8,7 +8,7 @@ export type { Held } from "./holds/session-hold.ts";
 export type { QueueingOptions } from "./holds/sessions.ts";
 export type { Wait } from "./methods/slowness.ts";
 export type { FencingToken } from "./holds/token.ts";
-export type { When } from "./values/when.ts";
+export type { Delay, Instant, When } from "./values/when.ts";
 export type { Work, WorkOptions } from "./worker/worker.ts";
 export type { Refused } from "./object/object.ts";
 export type { Party } from "./methods/explanation.ts";

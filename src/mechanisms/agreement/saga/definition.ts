@@ -30,7 +30,7 @@ export type SchemasOf<T> = unknown extends T
 /** `T` is the input that the steps receive. */
 export interface SagaOptions<T = never> extends Pick<QueueOptions<T>, "weight" | "perTenant"> {
   /** Returns the tenant of a run. The steps of different tenants take turns. */
-  readonly tenant?: ((input: T) => string) | undefined;
+  readonly tenant?: ((input: T) => string | number) | undefined;
   /**
    * While this many steps wait for a worker or a retry, `start` without `tx` throws OVERLOADED
    * (definite). The steps and compensations of open runs are never refused. Default: no limit.

@@ -19,7 +19,7 @@ import { encodeInstant, queueOf, tenantFields } from "../../assignment/queue/lay
 import { policySchema } from "../../assignment/queue/policy.ts";
 import { attemptFields } from "../../kit/worker/attempt-history.ts";
 import { traceparentField } from "../../kit/object/diagnostics.ts";
-import { shorten } from "../../kit/values/error-text.ts";
+import { abridge } from "../../kit/values/error-text.ts";
 import { record, type StoredRecord } from "../../kit/records/record.ts";
 import * as is from "../../kit/records/schema.ts";
 
@@ -513,7 +513,7 @@ export function jsonBytes(value: unknown): number {
 /** Shortens a text for a run's record. JSON needs up to six bytes for one character. */
 export function shortened(text: string): string {
   let kept = text;
-  while (jsonBytes(kept) > TEXT_BYTES_MAX) kept = shorten(kept, Math.floor(kept.length * 0.75));
+  while (jsonBytes(kept) > TEXT_BYTES_MAX) kept = abridge(kept, Math.floor(kept.length * 0.75));
   return kept;
 }
 

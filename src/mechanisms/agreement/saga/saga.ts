@@ -107,7 +107,7 @@ export interface StartOptions extends TxOptions {
   /** The run's id, up to 512 bytes. Default: a random id. Set it to repeat `start` safely. */
   readonly id?: string | undefined;
   /** The run's tenant. Default: the result of `tenant` of the definition. */
-  readonly tenant?: string | undefined;
+  readonly tenant?: string | number | undefined;
 }
 
 /** `duplicate` is true if a run with this id is open or still kept, so nothing was started. */
@@ -532,7 +532,7 @@ class Saga extends PolicyCalls implements SagaHandle {
       if (step !== undefined && !mayNeed(found, step))
         return isScan ? { ...infoOf(id, found), isPassedOver: true } : undefined;
       const run = await this.#typed(infoOf(id, found));
-      return tenant === undefined || run.tenant === given.tenant ? run : undefined;
+      return tenant === undefined || run.tenant === String(given.tenant) ? run : undefined;
     };
     yield* listItems(on, options, {
       states: RUN_STATES,

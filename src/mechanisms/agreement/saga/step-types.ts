@@ -4,6 +4,7 @@ import type { RetryOptions } from "../../../contract/retry-options.ts";
 import type { Name } from "../../kit/values/name.ts";
 import type { InputOf, OutputOf } from "../../kit/values/standard-schema.ts";
 import type { FencingToken } from "../../kit/holds/token.ts";
+import type { Delay, Instant } from "../../kit/values/when.ts";
 import type { NamedSchemas, SagaDefinition } from "./definition.ts";
 import type { StepAction } from "./layout.ts";
 
@@ -182,9 +183,9 @@ export interface SleepOptions<I, R> extends Conditional<I, R> {
   /**
    * When the pause ends. Give one of `at` and `delayMs`, as a value or as a function of the run.
    */
-  readonly at?: Date | Given<I, R, Date> | undefined;
+  readonly at?: Instant | Given<I, R, Instant> | undefined;
   /** How long to pause, in ms. Give one of `at` and `delayMs`. */
-  readonly delayMs?: number | Given<I, R, number> | undefined;
+  readonly delayMs?: Delay | Given<I, R, Delay> | undefined;
 }
 
 type With<R, N extends string, T> = R & { readonly [K in N]: T };

@@ -214,11 +214,12 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const on = this.#on;
     requireCallOptions(on.object, options, { stack: true, final: true, at: true, delayMs: true });
     const { stack = shortStack(error), final, at, delayMs } = options;
-    const { atMs: retryAtMs } = parseWhen(on.object, options);
+    const start = parseWhen(on.object, options);
+    const retryAtMs = start.atMs;
+    const retryAfterMs = delayMs === undefined ? undefined : start.delayMs;
     if (final === true && (at ?? delayMs) !== undefined)
       throw on.invalid("was given final and a time for the retry", "Give one of them.");
-    const retry =
-      (final ?? at ?? delayMs) === undefined ? {} : { final, retryAtMs, retryAfterMs: delayMs };
+    const retry = (final ?? at ?? delayMs) === undefined ? {} : { final, retryAtMs, retryAfterMs };
     const outcome = { ...failureOf(error), stack: stack && errorText(stack), ...retry };
     return await this.#report(claimId, outcome, options);
   }

@@ -49,13 +49,13 @@ export interface QueueOptions<T> {
    * Later jobs may start while a job waits for a delay, for its children or for a running job with
    * its id.
    */
-  readonly key?: ((payload: T) => string) | undefined;
+  readonly key?: ((payload: T) => string | number) | undefined;
   /** Limits for each key: the number of concurrent jobs (default 1), and the rate of job starts. */
   readonly perKey?:
     | { readonly concurrency?: number | undefined; readonly rate?: Rate | undefined }
     | undefined;
   /** Returns the tenant of a job. Tenants take turns, regardless of how many jobs each has. */
-  readonly tenant?: ((payload: T) => string) | undefined;
+  readonly tenant?: ((payload: T) => string | number) | undefined;
   /**
    * Returns the weight of a tenant, from 0.1 to 10,000. A tenant with weight 2 starts twice as many
    * jobs as a tenant with the default weight of 1.

@@ -4,7 +4,7 @@
  * Invariant: for `ENDING_MS` after its end, a deleted job has an ending unless it is done, or
  * its queue was deleted.
  */
-import { shorten } from "../../kit/values/error-text.ts";
+import { abridge } from "../../kit/values/error-text.ts";
 import * as is from "../../kit/records/schema.ts";
 import type { Jobs } from "./jobs.ts";
 import { type Job, keys } from "./layout.ts";
@@ -33,7 +33,7 @@ export function storeEnding(jobs: Jobs, name: string, job: Job, how: HowEnded): 
   const until = how.endedAt + Math.max(ENDING_MS, how.is === "failed" ? 0 : (keep[0] ?? 0));
   // A `JobOwner`, such as a saga, keeps its own record of how its jobs ended.
   if (jobs.owner !== undefined || jobs.isDeleting || until <= jobs.tx.now) return false;
-  const why = how.why && shorten(how.why, WHY_LENGTH_MAX);
+  const why = how.why && abridge(how.why, WHY_LENGTH_MAX);
   jobs.putJson(keys.ending(name), { ...how, why, id, addedAt } satisfies Ending);
   jobs.put(keys.timed("ending", until, name), "");
   jobs.scheduleRipen("ending", until);

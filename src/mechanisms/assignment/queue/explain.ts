@@ -8,7 +8,7 @@
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue, RangeRequest } from "../../../contract/requests.ts";
-import { shorten } from "../../kit/values/error-text.ts";
+import { abridge } from "../../kit/values/error-text.ts";
 import {
   type Explanation,
   explanationOf,
@@ -283,6 +283,6 @@ function describeStuck(
     { count: ended, error: oldest?.error },
   ];
   const stuck = all.find((each) => each.count >= STUCK_ATTEMPTS);
-  const error = shorten(stuck?.error ?? "no error", ERROR_LENGTH_MAX);
+  const error = abridge(stuck?.error ?? "no error", ERROR_LENGTH_MAX);
   return stuck && `a ${itemName} has failed ${stuck.count} times (${error})`;
 }

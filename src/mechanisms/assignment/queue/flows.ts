@@ -31,7 +31,7 @@ import {
   type Job,
   type JobRef,
 } from "./layout.ts";
-import { shorten } from "../../kit/values/error-text.ts";
+import { abridge } from "../../kit/values/error-text.ts";
 import * as is from "../../kit/records/schema.ts";
 
 /** The counts that a parent job keeps about its child jobs. */
@@ -225,7 +225,7 @@ export function notifyParent(own: Jobs, name: string, job: Job, outcome: Outcome
     family.hasLeftovers = true;
   const what = outcome.state === "failed" ? `failed: ${outcome.error ?? ""}` : "was cancelled";
   if (family.failing > failing)
-    family.error = shorten(`child ${formatJobNumber(name)} of ${queueOf(entry)} ${what}`, 2_000);
+    family.error = abridge(`child ${formatJobNumber(name)} of ${queueOf(entry)} ${what}`, 2_000);
   jobs.putJson(key, { prefix, name, onFailure, ...outcome });
   updateParent(jobs, parent.name, family);
 }

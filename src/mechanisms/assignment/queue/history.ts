@@ -12,7 +12,7 @@ import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { dateOf } from "../../kit/values/date-of.ts";
-import { shorten } from "../../kit/values/error-text.ts";
+import { abridge } from "../../kit/values/error-text.ts";
 import { prefixEnd } from "../../kit/values/name.ts";
 import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { readJson } from "../../kit/records/record.ts";
@@ -95,7 +95,7 @@ export class History {
       now,
       ranMs,
       tries.count,
-      shorten(why, ERROR_LENGTH_MAX),
+      abridge(why, ERROR_LENGTH_MAX),
       job.recurs ? 1 : 0,
     ];
     this.#ends = `${JSON.stringify(end)}\n${this.#ends}`;

@@ -50,9 +50,9 @@ export interface JobPolicy {
    * The ordering key. Jobs with the same key start in the order they were added. Default: the
    * result of `key` of the definition.
    */
-  readonly key?: string | undefined;
+  readonly key?: string | number | undefined;
   /** Tenants take turns. Default: the result of `tenant` of the definition. */
-  readonly tenant?: string | undefined;
+  readonly tenant?: string | number | undefined;
   /** The weight of the tenant, from 0.1 to 10,000. Default: that of the definition, or 1. */
   readonly weight?: number | undefined;
   /** The timeout of one attempt. Default: `timeoutMs` of the queue's policy. */
@@ -157,9 +157,10 @@ export function tenantFor<T>(
   definition: QueueOptions<T>,
   value: T,
   options: JobPolicy,
-): Pick<JobPolicy, "tenant" | "weight"> {
+): { readonly tenant: string | undefined; readonly weight: number | undefined } {
   const { tenant = definition.tenant?.(value) } = options;
-  const { weight = tenant === undefined ? undefined : definition.weight?.(tenant) } = options;
+  const { weight = tenant === undefined ? undefined : definition.weight?.(String(tenant)) } =
+    options;
   if (weight !== undefined && !(typeof weight === "number" && weight >= 0.1 && weight <= 10_000))
     throw on.invalid(`weight is ${formatValue(weight)}`, "Give a number, 0.1 to 10,000.");
   if (weight !== undefined && tenant === undefined)
@@ -210,7 +211,8 @@ export function partOf(
 ): string | undefined {
   if (given === undefined && !isRequired) return undefined;
   // An id is always the last part of a key, so it needs no escaping.
-  const read = typeof given === "string" ? given : "";
+  const isNumeric = Number.isSafeInteger(given) && (what === "key" || what === "tenant");
+  const read = typeof given === "string" || isNumeric ? String(given) : "";
   const part = utf8(what === "id" ? read : keyPart(read));
   if (part !== "" && part.length <= 512) return part;
   throw on.invalid(`${what} is ${formatValue(given)}`, "Give a string of 1 to 512 bytes.");

@@ -169,9 +169,9 @@ export interface RetryJobOptions<In = unknown> extends IfMatchOptions {
   /** Replaces the payload. It is validated as in `add`. Default: the payload stays. */
   readonly payload?: In | undefined;
   /** The key for the new payload. Default: the result of `key` of the definition, or else the old key. */
-  readonly key?: string | undefined;
+  readonly key?: string | number | undefined;
   /** The tenant for the new payload. Default: the result of `tenant` of the definition, or else the old tenant. */
-  readonly tenant?: string | undefined;
+  readonly tenant?: string | number | undefined;
 }
 
 export type Retried =
@@ -589,8 +589,10 @@ export class Queue<K extends string> extends Claims<unknown> {
         Promise.all(kvs.map(({ key }) => this.#getStored(this.#numberAt(part, key), call))),
     });
     // After a deletion of the queue, a listed number can belong to another tenant.
-    for await (const job of jobs)
-      if (!tenant || (job.tenant ?? given.tenant) === given.tenant) yield await this.#typed(job);
+    for await (const job of jobs) {
+      const isSelected = !tenant || job.tenant === undefined || job.tenant === String(given.tenant);
+      if (isSelected) yield await this.#typed(job);
+    }
   }
 
   async *children(

@@ -13,7 +13,7 @@ export interface TenantOptions extends CallOptions {
    * Limits the call to this tenant. Its cost then does not depend on the others. The value `undefined`
    * throws INVALID, so that a missing value cannot select all tenants. Default: no limit.
    */
-  readonly tenant?: string | undefined;
+  readonly tenant?: string | number | undefined;
 }
 
 /** The unfinished jobs of a tenant, or its steps in a saga. */
@@ -34,7 +34,7 @@ export function splitTenant<O extends TenantOptions>(
   if (!Object.hasOwn(options ?? {}, "tenant")) return [undefined, options];
   const { tenant, ...others } = options;
   if (on.itemName === "message") throw on.invalid("has no tenants", "Leave out tenant.");
-  return [partOf(on, "tenant", tenant, true) && keyPart(tenant ?? ""), others];
+  return [partOf(on, "tenant", tenant, true) && keyPart(String(tenant)), others];
 }
 
 /** Describes the `maxWaiting` that refuses new work now, if any. */

@@ -4,6 +4,7 @@
  */
 import { Cron, CronPattern } from "croner";
 import { dateOf } from "../../kit/values/date-of.ts";
+import { onceInZone } from "./fixed-times.ts";
 import type { NextTime } from "./times.ts";
 
 /**
@@ -14,6 +15,9 @@ const PARSED = new Map<string, NextTime>();
 /** A parsed expression takes 85 kB. */
 const PARSED_MAX = 100;
 const WEEKDAYS = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
+/** Croner knows only the first three letters of these. */
+const WHOLE_NAME =
+  /\b((sun|mon|tues|wednes|thurs|fri|satur)day|january|february|march|april|june|july|august|september|october|november|december)\b/gi;
 /** A weekday's number. A number after `/` or `#` is a count. */
 const WEEKDAY_NUMBER = /(?<![/#\d])\d+/g;
 
@@ -29,7 +33,8 @@ export function cronTimes(cron: string, timeZone: string): NextTime {
   return next;
 }
 
-function parse(cron: string, timeZone: string): NextTime {
+function parse(given: string, timeZone: string): NextTime {
+  const cron = given.replaceAll(WHOLE_NAME, (name) => name.slice(0, 3));
   // Croner also accepts dates and aliases such as @daily. Reject the dates.
   if (cron.includes(":")) throw new TypeError("a date is not a cron expression");
   const fields = cron.trim().split(/\s+/);
@@ -37,12 +42,17 @@ function parse(cron: string, timeZone: string): NextTime {
     requireQuestionMarksInDays(fields);
     requireOneReadingOfDays(fields);
   }
+  // As in cron(8), an expression has fixed times unless its minute or hour begins with a star.
+  const hasFixedTimes = fields.length > 1 && !fields.slice(-5, -3).some((each) => each[0] === "*");
   // UTC needs no time zone data, which is slow to load and to consult. Croner keeps a formatter for
   // each spelling of a zone forever.
-  const zone = timeZone === "UTC" ? { utcOffset: 0 } : { timezone: timeZone.toLowerCase() };
-  const parsed = new Cron(cron, { ...zone, mode: "5-or-6-parts" });
+  const zone =
+    timeZone === "UTC" || hasFixedTimes ? { utcOffset: 0 } : { timezone: timeZone.toLowerCase() };
+  // Croner calls a step from a number, such as 0/15, sloppy.
+  const parsed = new Cron(cron, { ...zone, mode: "5-or-6-parts", sloppyRanges: true });
   if (fields.length === 6 && fields[3] === "?") requireOneReadingOfWeekdays(fields);
-  return (after) => parsed.nextRun(dateOf(after))?.getTime();
+  const next: NextTime = (after) => parsed.nextRun(dateOf(after))?.getTime();
+  return hasFixedTimes && timeZone !== "UTC" ? onceInZone(next, timeZone) : next;
 }
 
 /**
@@ -86,7 +96,8 @@ function requireOneReadingOfWeekdays(fields: readonly string[]): void {
     return [...fields.slice(0, 5), names].join(" ");
   };
   const [unix, quartz] = [spell(0), spell(1)];
-  const daysOf = (cron: string): string => new CronPattern(cron).dayOfWeek.join();
+  const daysOf = (cron: string): string =>
+    new CronPattern(cron, undefined, { sloppyRanges: true }).dayOfWeek.join();
   if (daysOf(unix) === daysOf(quartz)) return;
   throw new TypeError(
     `its weekday has two readings. Write "${quartz}" if 1 is Sunday, as in Quartz, or "${unix}" if 1 is Monday, as in Unix cron`,

@@ -26,7 +26,7 @@ import {
 /** The holder is the worker that has claimed the current run. */
 export interface ScheduleExplanation extends Explanation<"schedule">, ScheduleStatus {
   /** The policy in force, with `at` in place of a delay. Undefined if the schedule does not exist. */
-  readonly policy?: SchedulePolicy | undefined;
+  readonly policy?: SchedulePolicy<Date, number> | undefined;
   /** The queue that the schedule adds jobs to. */
   readonly queue?: string | undefined;
   /** The next five planned times. Empty while the schedule is paused. */

@@ -11,7 +11,7 @@ import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import { dateOf } from "../../kit/values/date-of.ts";
-import { shorten } from "../../kit/values/error-text.ts";
+import { abridge } from "../../kit/values/error-text.ts";
 import { prefixEnd } from "../../kit/values/name.ts";
 import { relatedObject, type PrimitiveObject } from "../../kit/object/object.ts";
 import { record } from "../../kit/records/record.ts";
@@ -58,7 +58,7 @@ export function keepRun(tx: Tx, key: string, { ended, done = 0, failed = 0 }: Sc
   const { at, startedAt, endedAt, attempt, by, ok } = ended;
   const [number, error] = [
     done + failed - 1,
-    ended.error && shorten(ended.error, ERROR_LENGTH_MAX),
+    ended.error && abridge(ended.error, ERROR_LENGTH_MAX),
   ];
   const slot = ok ? `d${done % KEPT}` : `f${failed % KEPT}`;
   tx.put(
@@ -128,7 +128,7 @@ async function readFailedJobs(
     const end = {
       ...(last && { startedAt: dateOf(last.startedAt) }),
       endedAt: dateOf(endedAtOf(job) ?? job.addedAt),
-      ...(tries.error && { error: shorten(tries.error, ERROR_LENGTH_MAX) }),
+      ...(tries.error && { error: abridge(tries.error, ERROR_LENGTH_MAX) }),
     };
     return [{ id: formatJobId(name, job), state: "failed", attempts: tries.count, ...end }];
   });

@@ -8,12 +8,12 @@ import {
   requireHandlerTimeout,
   type RetryOptions,
 } from "../../../contract/retry-options.ts";
-import { parseWhen, type When } from "../../kit/values/when.ts";
+import { parseWhen, type When, type Delay, type Instant } from "../../kit/values/when.ts";
 import { type Plan, RETRY } from "./state.ts";
 import { type FormerTimes, latestTime, loadPlannedTimes, oneShotTime } from "./times.ts";
 
-/** When a schedule runs. */
-export type ScheduleTimes =
+/** When a schedule runs. In a result, `At` is a `Date`, and `Wait` is a number. */
+export type ScheduleTimes<At = Instant, Wait = Delay> =
   | {
       /** A cron expression with five fields, or six with seconds first. */
       readonly cron: string;
@@ -32,7 +32,7 @@ export type ScheduleTimes =
        * Runs once at this time. A time in the past counts as missed (see `misfire`). It does not run
        * if the schedule has already begun that time or a later one.
        */
-      readonly at: Date;
+      readonly at: At;
     }
   | {
       /**
@@ -41,11 +41,11 @@ export type ScheduleTimes =
        * processes can declare the schedule. Storing a different delay plans a new run. Once the delay
        * is over, so does `addTo` with `replace` and another queue or payload.
        */
-      readonly delayMs: number;
+      readonly delayMs: Wait;
     };
 
 /** The options that a schedule stores. `timeoutMs` and `claimMs` belong to each worker. */
-export type SchedulePolicy = ScheduleTimes & {
+export type SchedulePolicy<At = Instant, Wait = Delay> = ScheduleTimes<At, Wait> & {
   /**
    * The policy for planned times that become due before the previous run or job has ended.
    * - `skip`: skip them.
@@ -84,9 +84,27 @@ export type ScheduleOptions = SchedulePolicy & {
 /** The start of 9970. Croner searches until the end of 9999, and those 30 years cover all 14 calendars. */
 const LAST_CYCLE_AT = 252_455_616_000_000;
 
+/** `Intl` accepts these, and picks one meaning. It reads BST as Bangladesh. */
+const ABBREVIATIONS: ReadonlyMap<string, string> = new Map([
+  ["AST", "America/Halifax or Asia/Riyadh"],
+  ["BST", "Europe/London or Asia/Dhaka"],
+  ["CST", "America/Chicago or Asia/Shanghai"],
+  ["EST", "America/New_York, or -05:00 for a time without daylight saving"],
+  ["IST", "Asia/Kolkata, Europe/Dublin or Asia/Jerusalem"],
+  ["MST", "America/Denver or America/Phoenix"],
+  ["NST", "America/St_Johns or Pacific/Auckland"],
+  ["SST", "Asia/Singapore or Pacific/Pago_Pago"],
+]);
+
 /** Throws INVALID if the expression or time zone is invalid, or the expression matches no date. */
 export async function requireCron(on: PrimitiveObject, times: Plan["times"]): Promise<void> {
   if (times.cron === undefined) return;
+  const meanings = ABBREVIATIONS.get(times.timeZone?.toUpperCase() ?? "");
+  if (meanings !== undefined)
+    throw on.invalid(
+      `timeZone ${formatValue(times.timeZone)} has several meanings`,
+      `Write ${meanings}.`,
+    );
   let why = "it matches no date";
   try {
     // Check the zone with Intl first, because its error message is shorter than croner's.
@@ -132,7 +150,7 @@ export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
   if (everyMs !== undefined) on.requireCount("everyMs", everyMs);
   if (claimMs !== undefined) on.requireCount("claimMs", claimMs);
   requireHandlerTimeout(on.object, timeoutMs);
-  const { atMs } = parseWhen(on.object, { at, delayMs });
+  const start = parseWhen(on.object, { at, delayMs });
   const invalid = (what: string, value: unknown, accepted: string): Error =>
     on.invalidValue(what, value, `Give ${accepted}.`);
   if (cron !== undefined && typeof cron !== "string") throw invalid("cron", cron, '"0 2 * * *"');
@@ -151,14 +169,14 @@ export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
     cron,
     timeZone,
     everyMs: everyMs as number | undefined,
-    at: atMs,
-    delayMs: delayMs && Math.ceil(delayMs),
+    at: start.atMs,
+    delayMs: delayMs === undefined ? undefined : Math.ceil(start.delayMs),
   };
   return { times, overlap, misfire, ...parseRetry(on.object, RETRY, retry) };
 }
 
 /** Converts a plan to options. With `since`, it converts `delayMs` to `at`. */
-export function policyOf(plan: Plan, since?: number): SchedulePolicy {
+export function policyOf(plan: Plan, since?: number): SchedulePolicy<Date, number> {
   const { times, overlap, misfire, attempts, minMs, maxMs, target } = plan;
   const { cron, timeZone = "UTC", everyMs, delayMs } = times;
   const others = { overlap, misfire, ...(!target && { retry: { attempts, minMs, maxMs } }) };

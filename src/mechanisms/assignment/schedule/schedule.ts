@@ -24,7 +24,7 @@ import {
 import { prepareJob } from "../queue/producer.ts";
 import { definitionOf, QUEUE, type QueueDefinition } from "../queue/definition.ts";
 import { type Accepted, type Deleted, deleteResult, notFound } from "../../kit/object/results.ts";
-import { instantMs } from "../../kit/values/when.ts";
+import { instantMs, type Instant } from "../../kit/values/when.ts";
 import type { WorkerEvents } from "../../kit/worker/work-source.ts";
 import { startWorker, type Work, type WorkOptions } from "../../kit/worker/worker.ts";
 import { Declaration } from "./declaration.ts";
@@ -64,9 +64,9 @@ export interface AddToOptions extends CallOptions {
    */
   readonly replace?: boolean | undefined;
   /** The key of the jobs. Default: the result of `key` of the queue's definition. */
-  readonly key?: string | undefined;
+  readonly key?: string | number | undefined;
   /** The tenant of the jobs. Default: the result of `tenant` of the queue's definition. */
-  readonly tenant?: string | undefined;
+  readonly tenant?: string | number | undefined;
 }
 
 /** The id of a job has at most 512 bytes, and `jobId` adds 25 to the name. */
@@ -143,14 +143,14 @@ export interface ScheduleHandle {
    *
    * Cost: two round trips and one flush.
    */
-  backfill(from: Date, to: Date, options?: CallOptions): Promise<Backfilled>;
+  backfill(from: Instant, to: Instant, options?: CallOptions): Promise<Backfilled>;
   /**
    * Yields the planned times that `backfill` would run, without running them. Future times are
    * excluded. Cost: one round trip.
    */
   pastTimes(
-    from: Date,
-    to: Date,
+    from: Instant,
+    to: Instant,
     options?: CallOptions,
   ): AsyncGenerator<{ readonly plannedAt: Date }, void>;
   /** Prevents new runs until `resume` is called. An attempt in progress continues, and a retry waits. */
@@ -301,8 +301,8 @@ async function setPolicy(
 /** Returns the past planned times in a range, or undefined if the schedule does not exist. */
 async function pastTimes(
   on: PrimitiveObject,
-  from: Date,
-  to: Date,
+  from: Instant,
+  to: Instant,
   call?: CallOptions,
 ): Promise<readonly number[] | undefined> {
   const fromMs = instantMs(on.object, "from", from);

@@ -3,23 +3,46 @@
 const LINE_LENGTH_MAX = 1_000;
 const CAUSES_MAX = 4;
 const FRAMES_MAX = 5;
+const CAUSED_BY = "; caused by ";
 
 /**
  * Formats any value in at most 1,000 characters. Errors include their causes, and plain objects
  * become JSON. Never throws.
  */
-export function errorText(value: unknown, causesLeft: number = CAUSES_MAX): string {
+export function errorText(value: unknown): string {
+  const links = chainOf(value, CAUSES_MAX);
+  // A library may put a whole query into its message, and the database's reason into the cause. So
+  // the links share the room, and the short ones leave theirs to the long ones.
+  let room = LINE_LENGTH_MAX - CAUSED_BY.length * (links.length - 1);
+  const shortestFirst = [...links.entries()].sort(([, a], [, b]) => a.length - b.length);
+  for (const [done, [at, link]] of shortestFirst.entries()) {
+    const kept = abridge(link, Math.floor(room / (links.length - done)));
+    links[at] = kept;
+    room -= kept.length;
+  }
+  return links.join(CAUSED_BY);
+}
+
+/** Returns the text of `value`, and then that of each cause. */
+function chainOf(value: unknown, causesLeft: number): string[] {
   try {
     // A refused connection to a host with several addresses is an AggregateError without a message.
     const { errors, cause = errors?.[0] as unknown } = (value ?? {}) as Partial<AggregateError>;
-    let line = String(value);
-    if (line === "[object Object]") line = JSON.stringify(value);
-    else if (cause !== undefined && causesLeft > 0)
-      line += `; caused by ${errorText(cause, causesLeft - 1)}`;
-    return shorten(line, LINE_LENGTH_MAX);
+    const line = String(value);
+    if (line === "[object Object]") return [JSON.stringify(value) ?? line];
+    if (cause === undefined || causesLeft === 0) return [line];
+    return [line, ...chainOf(cause, causesLeft - 1)];
   } catch {
-    return "an object that cannot be shown";
+    return ["an object that cannot be shown"];
   }
+}
+
+/** Shortens the text of an error by leaving out its middle, because the reason often comes last. */
+export function abridge(text: string, lengthMax: number): string {
+  if (text.length <= lengthMax) return text;
+  const start = shorten(text, Math.ceil(lengthMax / 2));
+  const end = text.slice(text.length - (lengthMax - start.length - 1));
+  return `${start}…${end.replace(/^[\udc00-\udfff]/, "")}`;
 }
 
 /** Truncates without splitting a surrogate pair, as strict JSON parsers and `jsonb` require. */

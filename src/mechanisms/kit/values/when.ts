@@ -3,18 +3,25 @@ import { fail } from "../../../base/errors.ts";
 import { invalidValue } from "../../../contract/call-options.ts";
 import { classOf } from "../../../contract/json-data.ts";
 import { isDuration } from "../../../contract/retry-options.ts";
+import { dateOf } from "./date-of.ts";
 
 /** The limit for `at`. A queue's keys cannot encode a time after the year 5188. */
 const YEAR_5000_MS = 95_617_584_000_000;
+
+/** A `Date`, a `Temporal.Instant` or a `Temporal.ZonedDateTime`. */
+export type Instant = Date | { readonly epochMilliseconds: number };
+
+/** Milliseconds, or a `Temporal.Duration` without weeks, months and years. A day has 24 hours. */
+export type Delay = number | { total(unit: "milliseconds"): number };
 
 /**
  * A start time. Set at most one of `at` and `delayMs`. Both are measured by the backend's clock.
  */
 export interface When {
   /** Do not start before this instant, which must precede the year 5000. The past means now. */
-  readonly at?: Date | undefined;
+  readonly at?: Instant | undefined;
   /** Do not start before this many milliseconds have passed. Not with `at`. Default: no delay. */
-  readonly delayMs?: number | undefined;
+  readonly delayMs?: Delay | undefined;
 }
 
 /**
@@ -38,14 +45,31 @@ export function parseWhen(object: string, { at, delayMs }: When): Start {
     const atMs = instantMs(object, "at", at);
     if (atMs < YEAR_5000_MS) return { atMs, delayMs: 0 };
     const remedy = "Give a Date before the year 5000.";
-    throw fail("INVALID", { object, what: `at is ${at.toISOString()}`, remedy });
+    throw fail("INVALID", { object, what: `at is ${dateOf(atMs).toISOString()}`, remedy });
   }
-  if (delayMs === undefined || isDuration(delayMs)) return { delayMs: delayMs ?? 0 };
-  throw invalidValue(object, "delayMs", delayMs, "Give milliseconds, up to 100 years.");
+  if (delayMs === undefined) return { delayMs: 0 };
+  const ms = classOf(delayMs) === "Temporal.Duration" ? durationMs(object, delayMs) : delayMs;
+  if (isDuration(ms)) return { delayMs: ms };
+  throw invalidValue(object, "delayMs", ms, "Give milliseconds, up to 100 years.");
 }
 
-/** Converts a Date to ms since 1970. Throws INVALID unless `given` is a valid Date. */
+function durationMs(object: string, duration: Delay): number {
+  try {
+    return (duration as Exclude<Delay, number>).total("milliseconds");
+  } catch (error) {
+    const what = `delayMs is ${String(duration)}, and weeks, months and years have no fixed length`;
+    throw fail("INVALID", { object, what, remedy: "Give days, or use at." }, error);
+  }
+}
+
+/** Converts an `Instant` to ms since 1970. Throws INVALID for any other value. */
 export function instantMs(object: string, name: string, given: unknown): number {
-  if (classOf(given) === "Date" && !Number.isNaN(Number(given))) return Number(given);
-  throw invalidValue(object, name, given, "Give a valid Date.");
+  const type = classOf(given);
+  if (type === "Date" && !Number.isNaN(Number(given))) return Number(given);
+  if (type === "Temporal.Instant" || type === "Temporal.ZonedDateTime")
+    return (given as Exclude<Instant, Date>).epochMilliseconds;
+  const remedy = type.startsWith("Temporal.Plain")
+    ? "It has no time zone. Give it one with toZonedDateTime."
+    : "Give a valid Date or a Temporal.Instant.";
+  throw invalidValue(object, name, given, remedy);
 }

@@ -1,6 +1,5 @@
 /** The outcomes of a handler. */
 import { requireKnownOptions } from "../../../contract/call-options.ts";
-import { isDuration } from "../../../contract/retry-options.ts";
 import type { Failure } from "./attempt-history.ts";
 import { errorText, shortStack } from "../values/error-text.ts";
 import { parseWhen, type When } from "../values/when.ts";
@@ -55,10 +54,10 @@ export function failureOf(thrown: unknown): Outcome<never> & { readonly is: "fai
     if (!(BRAND in Object(thrown))) return failure;
     const { retry, hasSucceeded } = thrown as Partial<JobError> & Failure;
     if (retry === false) return { ...failure, final: true, hasSucceeded };
-    const retryAtMs = Number(retry?.at);
-    if (Number.isFinite(retryAtMs)) return { ...failure, retryAtMs };
-    // A delay often comes from a response header. If it is invalid, the retry policy applies.
-    return isDuration(retry?.delayMs) ? { ...failure, retryAfterMs: retry.delayMs } : failure;
+    // A delay often comes from a response header. If it is invalid, this throws, and the policy applies.
+    const { atMs, delayMs } = parseWhen("JobError, retry", retry ?? {});
+    if (atMs !== undefined) return { ...failure, retryAtMs: atMs };
+    return retry?.delayMs === undefined ? failure : { ...failure, retryAfterMs: delayMs };
   } catch {
     return failure;
   }

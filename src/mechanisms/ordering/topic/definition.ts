@@ -75,7 +75,7 @@ export interface TopicOptions<T> {
    */
   readonly partitions?: number | undefined;
   /** Returns the key of an event. Events with the same key go to one partition, and keep their order. */
-  readonly key?: ((payload: T) => string) | undefined;
+  readonly key?: ((payload: T) => string | number) | undefined;
   /**
    * A definition can only lengthen the stored retention. Use `setPolicy` for any other change.
    * Default: the stored retention, or 7 days for a new topic.

@@ -18,7 +18,7 @@ export interface EventRouting {
   /**
    * Events with the same key go to one partition. Default: the result of `key` of the definition.
    */
-  readonly key?: string | undefined;
+  readonly key?: string | number | undefined;
   /**
    * The partition, from 0. It overrides the partition of the key. Default: that of the key, or any
    * without a key.
@@ -64,7 +64,8 @@ export function prepareEvent<Out>(
   if ("problem" in copy) throw notJsonError(on.object, copy);
   const traceparent = currentTraceparent(on.layer);
   const encode = (parsed: Out): EventLines => {
-    const key = givenKey === undefined ? definition.key?.(parsed) : givenKey;
+    const chosen = givenKey === undefined ? definition.key?.(parsed) : givenKey;
+    const key = (Number.isSafeInteger(chosen) ? String(chosen) : chosen) as string | undefined;
     const needsKey = key !== undefined || definition.key !== undefined;
     if (needsKey && !(typeof key === "string" && key.length <= KEY_LENGTH_MAX))
       throw on.invalid(

@@ -3,7 +3,7 @@ import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { keepingAlive } from "../../kit/object/follow.ts";
 import type { PrimitiveObject } from "../../kit/object/object.ts";
-import { instantMs } from "../../kit/values/when.ts";
+import { instantMs, type Instant } from "../../kit/values/when.ts";
 import type { TopicDefinition } from "./definition.ts";
 import { applySchema, parseEvent, requirePartitionNumber, type TopicEvent } from "./events.ts";
 import { fetchEvents, positionAt, readState, type TopicState } from "./fetch.ts";
@@ -11,7 +11,7 @@ import { requirePartition } from "./log.ts";
 import { partitionsOf } from "./policy.ts";
 
 /** The oldest event that is kept, the next new event, the first event since a time, or a position. */
-export type From = "beginning" | "end" | Date | number;
+export type From = "beginning" | "end" | Instant | number;
 
 export interface ReplayOptions extends CallOptions {
   /** Default: all partitions. There is no order between the events of different partitions. */
@@ -44,7 +44,10 @@ export async function resolveFrom(
   const positions = new Map<number, number>();
   for (const [partition, head] of state.heads) {
     if (typeof from === "string") positions.set(partition, from === "end" ? head.next : head.first);
-    else positions.set(partition, await positionAt(on, partition, head, Number(from), options));
+    else {
+      const fromMs = instantMs(on.object, "from", from);
+      positions.set(partition, await positionAt(on, partition, head, fromMs, options));
+    }
   }
   return positions;
 }

@@ -25,7 +25,7 @@ export interface OutboxOptions<T> {
    * Messages with the same key are sent one at a time, in publish order. Without this option,
    * messages are unordered.
    */
-  readonly key?: ((payload: T) => string) | undefined;
+  readonly key?: ((payload: T) => string | number) | undefined;
   /**
    * The retry policy. Later messages with the same key wait for a message that is retried. If
    * `attempts` is set and all attempts fail, the relay moves on to the next message. The failed

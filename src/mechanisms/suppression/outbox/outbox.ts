@@ -39,7 +39,7 @@ export type Message<T> = JobFacts & Pick<RunningJob<T>, "payload" | "signal">;
 
 export interface OutboxPublishOptions extends TxOptions, Pick<JobPolicy, "attemptTimeoutMs"> {
   /** The ordering key of this message. Default: that of the definition. */
-  readonly key?: string | undefined;
+  readonly key?: string | number | undefined;
   /** The retry policy of this message. Default: that of the outbox. */
   readonly retry?: JobPolicy["retry"];
   /**

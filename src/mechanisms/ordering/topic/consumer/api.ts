@@ -7,12 +7,13 @@ import type { Name } from "../../../kit/values/name.ts";
 import type { Refused } from "../../../kit/object/object.ts";
 import type { Accepted } from "../../../kit/object/results.ts";
 import type { FencingToken } from "../../../kit/holds/token.ts";
+import type { Instant } from "../../../kit/values/when.ts";
 import type { WorkOptions } from "../../../kit/worker/worker.ts";
 import type { TopicDefinition } from "../definition.ts";
 import type { EventRouting, TopicEvent } from "../events.ts";
 
 /** The oldest event that is kept, the next new event, or the first event since a time. */
-export type GroupStart = "beginning" | "end" | Date;
+export type GroupStart = "beginning" | "end" | Instant;
 
 /**
  * - `stale-token`: a later owner has opened the partition.
