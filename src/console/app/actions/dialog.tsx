@@ -61,7 +61,9 @@ export function Actions({
   }, []);
   const [toast, setToast] = useState<{ readonly text: string }>();
   useEffect(() => {
-    const timer = setTimeout(() => setToast(undefined), TOAST_MS);
+    // A newer toast may be set, and not yet rendered.
+    const hide = (): void => setToast((latest) => (latest === toast ? undefined : latest));
+    const timer = setTimeout(hide, TOAST_MS);
     return () => clearTimeout(timer);
   }, [toast]);
   const report = (task: Task, outcome: Outcome): void => {
