@@ -181,6 +181,8 @@ export class QuorateError extends Error {
   readonly help: string;
   readonly details: Readonly<Record<string, string | number | boolean>>;
   readonly failure: Failure;
+  /** Set if your work has returned this value, although it had lost its lock. */
+  declare readonly value?: unknown;
 
   constructor(from: Failure, cause?: unknown) {
     super(describe(from), cause === undefined ? undefined : { cause });

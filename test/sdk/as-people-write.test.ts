@@ -88,7 +88,7 @@ test("[API-INPUT] a whole number is the same key or tenant as its digits", async
   );
   await assert.rejects(jobs.add({ user: 2 ** 60 }), { code: "INVALID" });
 
-  const topic = q.topic("events");
+  const topic = q.topic("events", { partitions: 2 });
   await topic.publish(1, { key: 42 });
   const [event] = await Array.fromAsync(topic.read({ from: "beginning", follow: false }));
   assert.equal(event?.key, "42");

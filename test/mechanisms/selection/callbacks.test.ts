@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Acquirable } from "../../../src/mechanisms/selection/contention/api.ts";
 import { lockApi } from "../../../src/mechanisms/selection/lock/methods.ts";
-import type { Held, Leadership, Quorate } from "../../../src/sdk/index.ts";
+import { type Held, type Leadership, type Quorate, QuorateError } from "../../../src/sdk/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import { faultyConnection } from "../faulty-connection.ts";
 
@@ -30,16 +30,43 @@ for (const [kind, handleOf] of Object.entries(HANDLES)) {
     assert.equal(runs, 1);
   });
 
-  test(`[SEL-36] the result of the work is returned although the ${kind} was lost and its release fails`, async () => {
+  for (const method of ["run", "tryRun"] as const)
+    test(`[SEL-36] if a ${kind} is lost before the work returns, ${method} throws LOST with the result`, async () => {
+      await using world = await virtual();
+      const paused = await world.another("paused");
+      const running = handleOf(paused.q)[method](async () => {
+        await paused.sleep(1_000);
+        return "charged";
+      });
+      const ended = running.catch((error: unknown) => error);
+      await world.clock.advance(100);
+      paused.pause(14_000);
+      const error = await world.clock.runUntil(ended);
+      assert.ok(QuorateError.is(error, "LOST"), String(error));
+      assert.deepEqual([error.outcome, error.value], ["indefinite", "charged"]);
+    });
+
+  test(`[SEL-36] the result of the work is returned although the release of its ${kind} fails`, async () => {
     await using world = await virtual();
     await using faulty = faultyConnection(world.q);
-    const running = handleOf(faulty.q).tryRun(async () => {
+    const running = handleOf(faulty.q).tryRun(() => {
       faulty.refuse("UNAVAILABLE");
-      await world.clock.sleep(15_000);
       return "charged";
     });
     const result = await world.clock.runUntil(running);
     assert.equal(result.ok && result.value, "charged");
+  });
+
+  test(`[SEL-36] work that has released its ${kind} in time may outlast the session`, async () => {
+    await using world = await virtual();
+    await using faulty = faultyConnection(world.q);
+    const running = handleOf(faulty.q).run(async (held) => {
+      await held.release();
+      faulty.refuse("UNAVAILABLE");
+      await world.clock.sleep(15_000);
+      return "sent";
+    });
+    assert.equal(await world.clock.runUntil(running), "sent");
   });
 }
 
@@ -194,8 +221,7 @@ for (const [how, fails] of Object.entries(INDIRECT))
       await world.clock.advance(100);
       paused.pause(15_000);
       const outcome = await world.clock.runUntil(ended);
-      assert.match(outcome, /(LOST|EXPIRED) \(indefinite\) lock a: /);
-      assert.equal(outcome.includes('"reason":"lost"'), method === "tryRun");
+      assert.match(outcome, /^QuorateError: (LOST|EXPIRED) \(indefinite\) lock a: /);
     }
   });
 

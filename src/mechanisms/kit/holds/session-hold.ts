@@ -53,6 +53,7 @@ export class Held implements AsyncDisposable {
   #linked: LinkedSignal | undefined;
   /** Set once the hold has been released or handed over. */
   #endReason: string | undefined;
+  #wasReleasedInTime = false;
   /** Set when the holder must stop its work: the lock was revoked, or a handover found it lost. */
   #stopReason: QuorateError | undefined;
   #ending: AbortController | undefined;
@@ -135,6 +136,16 @@ export class Held implements AsyncDisposable {
     if (QuorateError.is(lost) && hasCause(error, (each) => QuorateError.is(each, lost.code)))
       return held.#lostError(lost);
     return hasCause(error, (each) => each === layer.closing.reason) ? signal.reason : undefined;
+  }
+
+  /**
+   * Returns the error that ended the session of `held`, unless the holder had released it by then.
+   * @internal
+   */
+  static lossOf(held: Held): QuorateError | undefined {
+    const { signal } = held.#init.session;
+    if (held.#wasReleasedInTime || !signal.aborted) return undefined;
+    return held.#lostError(signal.reason) as QuorateError;
   }
 
   /** Aborts `held.signal` with `reason`, without ending the hold. */
@@ -247,6 +258,7 @@ export class Held implements AsyncDisposable {
 
   async #end(what: string): Promise<void> {
     this.#endReason = what;
+    this.#wasReleasedInTime = !this.#init.session.signal.aborted;
     if (this.#acquiredAt !== undefined) this.#publishRelease(this.#acquiredAt);
     if (this.#linked !== undefined) this.#linked.abort(this.#endedError(what));
     this.#ending?.abort();

@@ -113,11 +113,9 @@ async function run<H extends Held, C, T>(
   try {
     if (Held.isAborted(held)) throw held.signal.reason;
     try {
-      return await work(held);
+      return resultIfHeld(held, await work(held));
     } catch (error) {
-      const reason = Held.whyStopped(held, error);
-      // The work has begun, so a part of it may have happened.
-      throw reason === undefined ? error : asIndefinite(reason);
+      throw errorOfWork(held, error);
     }
   } finally {
     await held.release();
@@ -134,19 +132,42 @@ async function tryRun<H extends Held, C, T>(
   const held = await tryAcquire(recipe, options);
   if (!held.ok) return held;
   const done = recipe.on.layer.trackCallback(recipe.on.object);
-  const lost = (reason: unknown): LockRunResult<T> =>
-    notHeld("lost", reason instanceof Error ? reason.message : String(reason));
   try {
-    if (Held.isAborted(held)) return lost(held.signal.reason);
-    return { ok: true, value: await work(held), token: held.token };
+    if (Held.isAborted(held)) {
+      const reason: unknown = held.signal.reason;
+      return notHeld("lost", reason instanceof Error ? reason.message : String(reason));
+    }
+    return { ok: true, value: resultIfHeld(held, await work(held)), token: held.token };
   } catch (error) {
-    const reason = Held.whyStopped(held, error);
-    if (reason === undefined) throw error;
-    return lost(asIndefinite(reason));
+    throw errorOfWork(held, error);
   } finally {
     await held.release();
     done();
   }
+}
+
+/** If the hold has stopped the work, the error is indefinite, because a part of the work may have happened. */
+function errorOfWork(held: Held, error: unknown): unknown {
+  // This error of a nested lock, or of `resultIfHeld`, has a result that the caller needs.
+  if (QuorateError.is(error) && "value" in error) return error;
+  const reason = Held.whyStopped(held, error);
+  return reason === undefined ? error : asIndefinite(reason);
+}
+
+/** Returns the result of the work. Throws LOST if the hold has ended before the work did. */
+function resultIfHeld<T>(held: Held, value: T): T {
+  const loss = Held.lossOf(held);
+  if (loss === undefined) return value;
+  const { object, what } = loss.failure;
+  const remedy =
+    "Another holder may have run at the same time. Check what both have written. The result of the work is in error.value.";
+  const error = fail(
+    "LOST",
+    { object, what: `was lost before the work returned: ${what}`, remedy, outcome: "indefinite" },
+    loss,
+  );
+  // The value may be private or large, so logs leave it out.
+  throw Object.defineProperty(error, "value", { value });
 }
 
 export async function acquire<H extends Held, C>(

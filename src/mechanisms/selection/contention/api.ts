@@ -24,8 +24,8 @@ export interface Acquirable<H extends Held = Held, C = unknown> {
   /** Waits until the lock is acquired. Throws ABORTED if `signal` aborts first. */
   acquire(options?: LockWaitOptions & C): Promise<H>;
   /**
-   * Acquires like `tryAcquire`, calls `work`, and releases. Returns `ok: false` if the lock is
-   * taken, or if `work` failed because `held.signal` aborted. Rethrows any other error of `work`.
+   * Acquires like `tryAcquire`, calls `work`, and releases. `ok: false` means that `work` has not
+   * run. Once it has begun, the errors are those of `run`.
    */
   tryRun<T>(
     work: (held: H) => T | Promise<T>,
@@ -34,7 +34,8 @@ export interface Acquirable<H extends Held = Held, C = unknown> {
   /**
    * Acquires like `acquire`, calls `work`, and releases. Returns the result of `work` or rethrows
    * its error. If `work` failed because `held.signal` aborted, throws the signal's reason as an
-   * indefinite error, because a part of the work may have happened.
+   * indefinite error, because a part of the work may have happened. If the lock is lost before
+   * `work` returns, throws an indefinite LOST, whose `value` is the result.
    */
   run<T>(work: (held: H) => T | Promise<T>, options?: LockWaitOptions & C): Promise<T>;
 }
@@ -74,8 +75,8 @@ export interface NotHeld {
 }
 
 /**
- * The result of `tryRun`. The reason `lost` means that the work stopped because the lock was lost
- * or revoked. A part of the work may have happened.
+ * The result of `tryRun`. The reason `lost` means that the lock was lost or revoked before the work
+ * could begin.
  */
 export type LockRunResult<T> =
   | { readonly ok: true; readonly value: T; readonly token: FencingToken }

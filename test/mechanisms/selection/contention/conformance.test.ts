@@ -142,7 +142,7 @@ for (const variant of variants) {
       await c.close();
     });
 
-    test("[SEL-27] if the callback stops because of revoke(), tryRun() returns `lost` and run() throws REVOKED", async ({
+    test("[SEL-27] if the callback stops because of revoke(), tryRun() and run() throw REVOKED", async ({
       a,
       b,
     }) => {
@@ -150,9 +150,8 @@ for (const variant of variants) {
         await b.lock("work").revoke({ reason: "deploy" });
         throw await waitForAbort(signal);
       };
-      const ran = await a.lock("work").tryRun(work, { revocable: true });
-      assert.ok(!ran.ok && ran.reason === "lost", JSON.stringify(ran));
-      assert.match(ran.why, /^REVOKED .*lock work/);
+      const revoked = { code: "REVOKED", outcome: "indefinite", object: "lock work" };
+      await assert.rejects(a.lock("work").tryRun(work, { revocable: true }), revoked);
       await assert.rejects(a.lock("work").run(work, { revocable: true }), { code: "REVOKED" });
       await expectHeld(await b.lock("work").tryAcquire()).release();
     });

@@ -47,7 +47,7 @@ export function lockMethodConformance(variant: Variant): void {
       await expectHeld(await b.lock("run").tryAcquire()).release();
     });
 
-    test("[SEL-27] if the callback stops because the lock was lost, tryRun() returns `lost` and run() throws", async ({
+    test("[SEL-27] if the callback stops because the lock was lost, tryRun() and run() throw", async ({
       open,
     }) => {
       const c = await open.client("cat", REVOKED_TTL_MS);
@@ -55,14 +55,13 @@ export function lockMethodConformance(variant: Variant): void {
         await revokeSession(c);
         return await untilAborted(signal);
       };
-      const ran = await c.lock("lost").tryRun(work);
-      assert.ok(!ran.ok && ran.reason === "lost", JSON.stringify(ran));
-      assert.match(ran.why, /^(LOST|EXPIRED) \(indefinite\) lock lost: .*; its token was \d+\./);
-      await assert.rejects(c.lock("lost").run(work), {
+      const lost = {
         code: /^(LOST|EXPIRED)$/,
         outcome: "indefinite",
-        object: "lock lost",
-      });
+        message: /lock lost: .*; its token was \d+\./,
+      };
+      await assert.rejects(c.lock("lost").tryRun(work), lost);
+      await assert.rejects(c.lock("lost").run(work), lost);
       // An unrelated error from the callback is rethrown, even after the lock was lost.
       await assert.rejects(
         c.lock("lost").tryRun(async ({ signal }) => {
