@@ -51,8 +51,9 @@ type Method = (...args: never[]) => unknown;
 
 /**
  * An open PostgreSQL transaction. Pass a `pg` client after `begin`, or the transaction object of
- * postgres.js, Drizzle, Kysely, Knex or Prisma. A pool, or a connection outside a transaction, is
- * refused with INVALID.
+ * postgres.js, Drizzle, Kysely, Knex, Prisma, TypeORM, Sequelize or MikroORM. For any other library,
+ * pass a function that runs one statement in the transaction, and returns its rows. A pool, or a
+ * connection outside a transaction, is refused with INVALID.
  */
 export type SqlTransaction =
   | { readonly query: Method; readonly escapeLiteral: Method }
@@ -60,7 +61,16 @@ export type SqlTransaction =
   | { readonly execute: Method; readonly rollback: Method }
   | { readonly executeQuery: Method; readonly isTransaction: boolean }
   | { readonly raw: Method; readonly commit: Method }
-  | { readonly $queryRawUnsafe: Method };
+  | { readonly $queryRawUnsafe: Method }
+  | { readonly toSql: Method; readonly query: Method }
+  | { readonly getTreeRepository: Method; readonly withRepository: Method }
+  | { readonly commitTransaction: Method; readonly query: Method }
+  | { readonly afterCommit: Method }
+  | { readonly getTransactionContext: Method }
+  | ((
+      sql: string,
+      values: (string | null)[],
+    ) => PromiseLike<readonly object[] | { readonly rows: readonly object[] }>);
 
 /**
  * A procedure call that any process can run later. The procedure must be registered, and its result

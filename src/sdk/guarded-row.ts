@@ -37,7 +37,7 @@ export interface GuardedRow<R> {
 
 /**
  * Returns a handle for a row that refuses stale holders. `db` is a pool or transaction of `pg`,
- * postgres.js, Drizzle, Kysely, Knex or Prisma. Does no I/O.
+ * any library that `tx` accepts, except Prisma 8. Does no I/O.
  */
 export function guardedRow<R extends object = Columns>(
   db: object,

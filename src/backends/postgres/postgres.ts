@@ -52,7 +52,7 @@ import { StagedWaiters } from "../staged-waiters.ts";
 import { pollStaged } from "./transactions/poll-staged.ts";
 import { Guards } from "./transactions/guards.ts";
 import { join, keysText, LOCKED, marksText, ownerText, parseValues } from "./transactions/join.ts";
-import { requireTransaction } from "./transactions/libraries.ts";
+import { requireTransaction } from "./transactions/open-transaction.ts";
 import { Mover } from "./transactions/mover.ts";
 
 export const GUARANTEE: Guarantee = {

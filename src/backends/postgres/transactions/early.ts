@@ -18,7 +18,8 @@ import { ensureStore, requireStore } from "../install.ts";
 import { LAYOUT } from "../layout.ts";
 import { existsSql } from "../schema.ts";
 import { join, type JoinedBackend } from "./join.ts";
-import { executeOn, requireTransaction } from "./libraries.ts";
+import { executeOn } from "./libraries.ts";
+import { requireTransaction } from "./open-transaction.ts";
 
 /** How long a call waits for the connection outside the pool before it reads through `tx`. */
 const PATIENCE_MS = 500;
@@ -76,10 +77,10 @@ async function findInside(
   tx: unknown,
 ): Promise<Identity | undefined> {
   const execute = executeOn(object, tx);
-  const hasStore = `select 'yes' where current_database() = $1 and ${existsSql(schema)}`;
-  if ((await execute(hasStore, [database])).length === 0) return undefined;
+  const hasStore = `select 'yes' as found where current_database() = $1 and ${existsSql(schema)}`;
+  if ((await execute(hasStore, [database], ["found"])).length === 0) return undefined;
   const usable = `select id::text from ${schema}.meta where layout = ${LAYOUT}`;
-  const [row] = await execute(usable, []);
+  const [row] = await execute(usable, [], ["id"]);
   return row && { id: Object.values(row)[0] as string, database };
 }
 

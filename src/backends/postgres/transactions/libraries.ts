@@ -1,9 +1,10 @@
 /**
- * Sends statements through the user's SQL library: `pg`, postgres.js, Drizzle, Kysely, Knex or
- * Prisma. The libraries are recognised by their methods and are never imported.
+ * Sends statements through the user's SQL library, or through a function of the user. The libraries
+ * are recognised by their methods and are never imported.
  */
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import { formatValue } from "../../../contract/call-options.ts";
+import { sendToPrisma8 } from "./prisma-8.ts";
 
 export type UserRow = Readonly<Record<string, unknown>>;
 type Values = readonly unknown[];
@@ -12,13 +13,18 @@ type Result = Promise<readonly UserRow[] | { readonly rows: readonly UserRow[] }
 
 /**
  * Runs one statement with parameters `$1`, `$2`, …. The library's errors pass through, without
- * the parameters.
+ * the parameters. `columns` names the columns of the result, if all of them are text.
  */
-export type Execute = (sql: string, values: Values) => Promise<readonly UserRow[]>;
+export type Execute = (
+  sql: string,
+  values: Values,
+  columns?: readonly string[],
+) => Promise<readonly UserRow[]>;
 
 /** The methods and properties that this module uses on the objects of any supported SQL library. */
-interface Handle {
-  query(sql: string, values?: Values): Result;
+export interface Handle {
+  (sql: string, values: Values): Result;
+  query(sql: string, values?: object): Result;
   unsafe(sql: string, values: Values): Result;
   execute(query: object): Result;
   executeQuery(query: object): Result;
@@ -32,25 +38,99 @@ interface Handle {
   readonly _queryQueue?: readonly PgQuery[];
   readonly activeQuery?: PgQuery;
   readonly queryQueue?: readonly PgQuery[];
+  /** With `pipeline: true`, the statements that pg has sent. */
+  readonly _sentQueryQueue?: readonly PgQuery[];
   readonly isTransaction?: boolean;
   readonly session?: { readonly client?: Handle };
+  /** MikroORM has these two. */
+  getTransactionContext(): Handle | undefined;
+  getKysely(): Handle;
+  /** TypeORM has these. The last is the pg client of a query runner. */
+  readonly queryRunner?: Handle;
+  readonly isTransactionActive?: boolean;
+  readonly isReleased?: boolean;
+  readonly databaseConnection?: Handle;
+  /** Sequelize has these. The last is the pg client of a transaction. */
+  readonly sequelize?: Handle;
+  readonly finished?: string;
+  readonly connection?: Handle;
 }
 
-interface Library {
+export interface Library {
   readonly name: string;
   /** The method that identifies this library. No later entry in `LIBRARIES` has it. */
-  readonly mark: keyof Handle;
+  readonly mark: string;
   /** Explains how to get a transaction from this library. */
   readonly remedy: string;
-  send(handle: Handle, sql: string, values: Values): Result;
-  isTransaction(handle: Handle): boolean | Promise<boolean>;
+  send(handle: Handle, sql: string, values: Values, columns?: readonly string[]): Result;
+  /** Reports whether the handle has only the common method `mark`, and comes from another library. */
+  isForeign?(handle: Handle): boolean;
+  /** Without it, only the comparison of two statements shows that a transaction is open. */
+  isTransaction?(handle: Handle): boolean | Promise<boolean>;
   /** Reports whether a statement could run after the transaction ends. Most libraries refuse to. */
   mayOutlive?(handle: Handle): boolean;
   /** Reports whether the user has sent a rollback, whose reply has not come yet. */
   isRollingBack?(handle: Handle): boolean;
 }
 
+const TYPEORM: Omit<Library, "mark"> = {
+  name: "TypeORM",
+  remedy: "Pass the manager from dataSource.transaction(async (manager) => …).",
+  send: async (handle, sql, values) => {
+    const result = (await handle.query(sql, [...values])) as readonly UserRow[];
+    // The result of an update is its rows and their count.
+    return Array.isArray(result[0]) ? (result[0] as UserRow[]) : result;
+  },
+  isTransaction: (handle) => {
+    const { isTransactionActive, isReleased } = handle.queryRunner ?? handle;
+    return isTransactionActive === true && isReleased !== true;
+  },
+  mayOutlive: () => true,
+  isRollingBack: (handle) => hasQueuedRollback((handle.queryRunner ?? handle).databaseConnection),
+};
+
+const SEQUELIZE: Omit<Library, "mark"> = {
+  name: "Sequelize",
+  remedy: "Pass the transaction from sequelize.transaction(async (transaction) => …).",
+  send: (handle, sql, values) => {
+    const transaction = handle.sequelize && handle;
+    // With `bind`, Sequelize reads $$ as one $.
+    const bind = values.length > 0 ? [...values] : undefined;
+    return (handle.sequelize ?? handle).query(sql, {
+      bind,
+      transaction,
+      type: "SELECT",
+      raw: true,
+    });
+  },
+  isTransaction: (handle) => handle.sequelize !== undefined && handle.finished === undefined,
+  mayOutlive: () => true,
+  isRollingBack: (handle) => hasQueuedRollback(handle.connection),
+};
+
 const LIBRARIES: readonly Library[] = [
+  {
+    name: "MikroORM",
+    mark: "getTransactionContext",
+    remedy: "Pass the em from em.transactional(async (em) => …).",
+    send: (handle, sql, values) => {
+      const inner = handle.getTransactionContext() ?? handle.getKysely();
+      return libraryOf("MikroORM", inner).send(inner, sql, values);
+    },
+    isTransaction: (handle) => handle.getTransactionContext() !== undefined,
+    mayOutlive: () => true,
+  },
+  { ...TYPEORM, mark: "getTreeRepository" },
+  { ...TYPEORM, mark: "commitTransaction" },
+  { ...SEQUELIZE, mark: "afterCommit" },
+  { ...SEQUELIZE, mark: "getDialect" },
+  {
+    name: "Prisma",
+    mark: "toSql",
+    remedy: "Pass the tx from db.transaction(async (tx) => …).",
+    send: (handle, sql, values, columns) => sendToPrisma8(handle, sql, values, columns),
+    isTransaction: (handle) => !has(handle, "connect"),
+  },
   {
     name: "Prisma",
     mark: "$queryRawUnsafe",
@@ -92,6 +172,7 @@ const LIBRARIES: readonly Library[] = [
     remedy: "Pass the tx from db.transaction(async (tx) => …).",
     send: (handle, sql, params) =>
       handle.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }),
+    isForeign: (handle) => !has(handle, "rollback") && !has(handle, "selectDistinct"),
     // Drizzle still sends statements after a transaction has ended, so check the driver's status
     // too.
     isTransaction: (handle) =>
@@ -104,11 +185,19 @@ const LIBRARIES: readonly Library[] = [
     mark: "query",
     remedy: 'Pass the client from pool.connect(), after await client.query("begin").',
     send: (handle, sql, values) => handle.query(sql, values),
+    isForeign: (handle) => !has(handle, "escapeLiteral") && !("totalCount" in handle),
     isTransaction: (handle) => has(handle, "escapeLiteral") && hasBegun(handle),
     // The statement in flight may be a rollback.
     mayOutlive: (handle) =>
       handle.readyForQuery !== true || handle.getTransactionStatus?.() === "I",
     isRollingBack: hasQueuedRollback,
+  },
+  {
+    name: "your function",
+    mark: "call",
+    remedy: "Let it send each statement through the one transaction that you have begun.",
+    send: (handle, sql, values) => handle(sql, [...values]),
+    mayOutlive: () => true,
   },
 ];
 
@@ -118,9 +207,9 @@ const LIBRARIES: readonly Library[] = [
  */
 export function executeOn(object: string, given: unknown): Execute {
   const library = libraryOf(object, given);
-  return async (sql, values) => {
+  return async (sql, values, columns) => {
     try {
-      const result = await library.send(given as Handle, sql, values);
+      const result = await library.send(given as Handle, sql, values, columns);
       return "rows" in result ? result.rows : result;
     } catch (error) {
       throw withoutParameters(error);
@@ -128,98 +217,39 @@ export function executeOn(object: string, given: unknown): Execute {
   };
 }
 
-/** Drizzle puts the parameters into its error, and so the payloads would reach the user's log. */
+/** Some libraries put the parameters into their errors, and so the payloads would reach the user's log. */
 function withoutParameters(error: unknown): unknown {
-  if (!(error instanceof Error && "params" in error)) return error;
+  if (!(error instanceof Error)) return error;
+  // These are the fields of TypeORM and Sequelize.
+  for (const each of [error, Reflect.get(error, "original") as unknown])
+    if (each instanceof Error && "parameters" in each) each.parameters = [];
+  if (!("params" in error)) return error;
   const [message = ""] = error.message.split("\nparams: ");
   const stack = error.stack?.replace(error.message, () => message);
   return Object.assign(error, { message, stack, params: [] });
 }
 
-/** The start time, in microseconds, tells the transactions of one connection apart. */
-const BEGAN = "(extract(epoch from now()) * 1000000)::bigint::text";
-
-/**
- * Keeps statements inside one transaction. The user may roll back while a call is still running. Its
- * next statement would then autocommit, or join the next transaction of the connection.
- */
-export interface OpenTransaction {
-  /** Identifies the transaction now, because the first `select` may come much later. */
-  pin(): Promise<void>;
-  /** Returns the value of an expression. Throws INVALID if the transaction has ended. */
-  select(expression: string, values: Values): Promise<string>;
-  /** Makes the transaction fail, unless it has ended. Never rejects. */
-  abort(): Promise<void>;
-}
-
-/** Throws INVALID unless `given` is an open transaction. */
-export async function requireTransaction(object: string, given: unknown): Promise<OpenTransaction> {
-  const [library, execute] = [libraryOf(object, given), executeOn(object, given)];
-  const what = `tx comes from ${library.name}, but is not an open transaction`;
-  const requireOpen = async (): Promise<void> => {
-    if (!(await library.isTransaction(given as Handle)))
-      throw fail("INVALID", { object, what, remedy: library.remedy });
-  };
-  await requireOpen();
-  const requireNoRollback = (): void => {
-    if (library.isRollingBack?.(given as Handle) === true) throw overtakenError(object);
-  };
-  let began: string | undefined;
-  const select: OpenTransaction["select"] = async (expression, values) => {
-    const sql = `select ${expression} as reply, ${BEGAN} as began`;
-    // A rollback to a savepoint keeps the start time, so comparing `BEGAN` cannot detect it.
-    requireNoRollback();
-    const [row] = await (began === undefined
-      ? execute(sql, values)
-      : execute(`${sql} where ${BEGAN} = $${values.length + 1}`, [...values, began]));
-    if (row === undefined) throw overtakenError(object);
-    const columns = Object.values(row) as [string, string];
-    began = columns[1];
-    // The caller may start a callback next, whose statements would follow the rollback.
-    requireNoRollback();
-    return columns[0];
-  };
-  const pin = async (): Promise<void> =>
-    void (await Promise.all([select("'open'::text", []), afterHandOver().then(requireNoRollback)]));
-  return {
-    pin: async () => {
-      if (began === undefined) await requireOpen().then(pin);
-    },
-    select: async (expression, values) => {
-      if (began === undefined && library.mayOutlive?.(given as Handle) === true) await pin();
-      return await select(expression, values);
-    },
-    abort: async () => {
-      const isSame = began === undefined ? "true" : `${BEGAN} = '${began}'`;
-      const raise = "raise 'a call of Quorate has failed in this transaction'";
-      await execute(`do $$ begin if ${isSame} then ${raise}; end if; end $$`, []).catch(() => {});
-    },
-  };
-}
-
-export function overtakenError(object: string, cause?: unknown): QuorateError {
-  const what = "tx has ended or rolled back while the call was running";
-  const remedy =
-    "Await the call before you commit or roll back, for example with Promise.allSettled.";
-  return fail("INVALID", { object, what, remedy }, cause);
-}
-
 /** Returns PostgreSQL's SQLSTATE from an error of any supported library, if there is one. */
 export function sqlStateOf(error: unknown): string | undefined {
   if (typeof error !== "object" || error === null) return undefined;
-  const { code, originalCode = code, cause, meta, driverAdapterError } = error as UserRow;
-  // Drizzle and Prisma wrap the error of their driver.
-  const inner = sqlStateOf(meta ?? driverAdapterError ?? cause);
+  const { code, originalCode = code, cause, meta, driverAdapterError, original } = error as UserRow;
+  // Drizzle, Prisma and Sequelize wrap the error of their driver.
+  const inner = sqlStateOf(meta ?? driverAdapterError ?? original ?? cause);
   return inner ?? (typeof originalCode === "string" ? originalCode : undefined);
 }
 
-function libraryOf(object: string, given: unknown): Library {
+export function libraryOf(object: string, given: unknown): Library {
   const found = LIBRARIES.find(({ mark }) => has(given, mark));
-  if (found !== undefined) return found;
-  throw fail("INVALID", {
+  if (found === undefined) throw unknownLibraryError(object, given);
+  return found;
+}
+
+export function unknownLibraryError(object: string, given: unknown): QuorateError {
+  const names = new Set(LIBRARIES.slice(0, -1).map(({ name }) => name));
+  return fail("INVALID", {
     object,
     what: `cannot send SQL through ${formatValue(given)}`,
-    remedy: `Use one of ${LIBRARIES.map(({ name }) => name).join(", ")}.`,
+    remedy: `Use ${[...names].join(", ")}. For another library, pass a function: (sql, values) => tx.query(sql, values).`,
   });
 }
 
@@ -237,18 +267,16 @@ const QUEUE_TAIL = 16;
 
 /** Reads pg's private fields, because no public API shows this. Returns false without them. */
 function hasQueuedRollback(client: Partial<Handle> = {}): boolean {
+  // In a pipeline, the reply to a rollback can arrive together with that of the statement before it.
+  if (client.getTransactionStatus?.() === "I") return true;
   const [active, queued = []] =
     "_queryQueue" in client
       ? [client["_activeQuery"], client["_queryQueue"]]
       : [client.activeQuery, client.queryQueue];
-  return [active, ...queued.slice(-QUEUE_TAIL)].some((query) =>
+  const sent = client["_sentQueryQueue"] ?? [];
+  return [active, ...sent.slice(-QUEUE_TAIL), ...queued.slice(-QUEUE_TAIL)].some((query) =>
     /^\s*(rollback|abort)\b/i.test(query?.text ?? ""),
   );
-}
-
-/** Waits a few microtasks, until Drizzle has passed any earlier rollback on to pg. */
-async function afterHandOver(): Promise<void> {
-  for (let left = 10; left > 0; left--) await Promise.resolve();
 }
 
 async function hasBegun(client: Handle): Promise<boolean> {

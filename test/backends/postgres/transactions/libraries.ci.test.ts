@@ -193,6 +193,7 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
       await using db = await open(fixture.url);
       const as = (token: number, holder: string) =>
         guardedRow(db.pool, { table: "public.docs", key: { id: name }, owner: { token, holder } });
+      if (name === "Prisma 8") return await assert.rejects(as(1e15, "a").claim(), /Pass a pg.Pool/);
       await assert.rejects(as(1e15, "a").claim(), { code: "KEY_NOT_FOUND" });
       await fixture.admin.query("insert into docs values ($1, 0)", [name]);
       await as(1e15, "a").update({ pageCount: 1 });
@@ -218,6 +219,14 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
     await assert.rejects(write(4, "a"), { code: "QR001" });
     await assert.rejects(write(5, "b"), { code: "QR001" });
     await write(6, "b");
+  });
+
+  test("[UTX-2] an unknown library gets no other library's name, and learns what works", async () => {
+    for (const tx of [{ query: () => [] }, { execute: () => [] }])
+      await assert.rejects(fixture.q.queue("unknown").add(1, { tx: tx as never }), {
+        code: "INVALID",
+        message: /cannot send SQL through .*pass a function/,
+      });
   });
 
   test("[UTX-2] an open transaction is detected on a pg client without getTransactionStatus()", async () => {

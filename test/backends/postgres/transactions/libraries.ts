@@ -41,8 +41,8 @@ export async function inTransaction<T>(
   }
 }
 
-export function withPg(connectionString: string, max = 10): Database {
-  const pool = new pg.Pool({ connectionString, max });
+export function withPg(connectionString: string, max = 10, pipeline = false): Database {
+  const pool = new pg.Pool({ connectionString, max, ...{ pipeline } });
   return database(
     pool,
     () => pool.end(),
@@ -52,6 +52,60 @@ export function withPg(connectionString: string, max = 10): Database {
 
 export const libraries: Readonly<Record<string, (url: string) => Promise<Database>>> = {
   pg: (url) => Promise.resolve(withPg(url)),
+  "pg with a pipeline": (url) => Promise.resolve(withPg(url, 10, true)),
+  "a function": (connectionString) => {
+    const pool = new pg.Pool({ connectionString });
+    const through = (on: pg.Pool | pg.PoolClient) => (sql: string, values?: unknown[]) =>
+      on.query(sql, values);
+    const transaction: Database["transaction"] = (work) =>
+      inTransaction(pool, (tx) => work(through(tx), through(tx)));
+    return Promise.resolve(database(through(pool), () => pool.end(), transaction));
+  },
+  TypeORM: async (url) => {
+    const { DataSource } = await import("typeorm");
+    const db = await new DataSource({ type: "postgres", url }).initialize();
+    return database(
+      db,
+      () => db.destroy(),
+      (work) => db.transaction((tx) => work(tx, (sql) => tx.query(sql))),
+    );
+  },
+  Sequelize: async (url) => {
+    const db = new (await import("sequelize")).Sequelize(url, { logging: false });
+    return database(
+      db,
+      () => db.close(),
+      (work) => db.transaction((tx) => work(tx, (sql) => db.query(sql, { transaction: tx }))),
+    );
+  },
+  MikroORM: async (clientUrl) => {
+    const { MikroORM } = await import("@mikro-orm/postgresql");
+    const discovery = { warnWhenNoEntities: false };
+    const orm = await MikroORM.init({ clientUrl, entities: [], discovery });
+    return database(
+      orm.em.fork(),
+      () => orm.close(),
+      (work) => orm.em.fork().transactional((tx) => work(tx, (sql) => tx.execute(sql))),
+    );
+  },
+  "Prisma 8": async (url) => {
+    const { default: postgres } = await import("@prisma/orm-postgres/runtime");
+    const { defineContract, postgres15, postgresDriver } =
+      await import("@prisma/orm-postgres/contract-builder");
+    const requiredCapabilities = [...postgres15, ...postgresDriver];
+    const contract = defineContract({ requiredCapabilities }, () => ({ models: {} }));
+    const db = postgres({ contract, url });
+    const planOf = (sql: string) =>
+      db.raw
+        .sql(Object.assign([sql], { raw: [sql] }))
+        .affectedCount()
+        .build();
+    return database(
+      db,
+      () => db.close(),
+      (work) => db.transaction((tx) => work(tx, (sql) => tx.execute(planOf(sql)))),
+    );
+  },
   "postgres.js": async (url) => {
     const { default: postgres } = await import("postgres");
     const db = postgres(url, { transform: postgres.pascal });

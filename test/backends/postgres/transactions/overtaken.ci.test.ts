@@ -7,7 +7,9 @@ import { type Fixture, openFixture } from "./fixture.ts";
 import { libraries } from "./libraries.ts";
 
 const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
-const ON_PG = Object.entries(libraries).filter(([name]) => ["pg", "Drizzle"].includes(name));
+const ON_PG = Object.entries(libraries).filter(([name]) =>
+  ["pg", "pg with a pipeline", "Drizzle", "TypeORM", "Sequelize"].includes(name),
+);
 
 describe("calls that a rollback overtakes", { skip: postgresMissing, timeout: 300_000 }, () => {
   let fixture: Fixture;
