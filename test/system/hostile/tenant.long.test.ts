@@ -1,6 +1,6 @@
 /** A hostile tenant beside a bystander. `QUORATE_EFFORT=600` makes each test last ten minutes. */
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -77,7 +77,13 @@ test(`${TITLE}, on three small servers`, async (t) => {
   writeFileSync(file, JSON.stringify([{ token: TOKEN, access: "write", namespace: "acme" }]));
   const cluster = await startSmallCluster(["--token-file", file]);
   t.after(() => cluster.close());
-  await using q = await connect(cluster.url, SESSION);
+  // With a token file, the SDK needs a user.
+  for (const words of ["user add root", "user grant root root", "enable"])
+    execFileSync(process.execPath, [CLI, "auth", ...words.split(" "), "--url", cluster.url], {
+      input: "secret",
+    });
+  const credentials = { user: "root", password: "secret" };
+  await using q = await connect(cluster.url, { ...SESSION, credentials });
   const urls = cluster.members.map(({ client }) => `http://${client}`);
   await attack(t, q, urls, () => {
     for (const { hasEnded, output } of cluster.members) assert.ok(!hasEnded, output);
