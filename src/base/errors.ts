@@ -172,6 +172,8 @@ const BRAND: unique symbol = Symbol.for("quorate.error") as never;
 
 /** The error that every public function throws. Narrow with `QuorateError.is(error, "LOST")`. */
 export class QuorateError extends Error {
+  /** A bundler renames the class, and Node prints the name of an uncaught error's class. */
+  static override readonly name: string = "QuorateError";
   override readonly name: string;
   readonly code: ErrorCode;
   readonly outcome: Outcome;

@@ -9,9 +9,11 @@
  * those that are still set when it fires get a timer of their own.
  */
 import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
+import timers from "node:timers";
 import { type Cancel, type Clock, idle, neverEarly } from "../base/ports/clock.ts";
 
-const { setTimeout, clearTimeout, setImmediate } = globalThis;
+// In a test with a DOM, the global timers are those of a browser.
+const { setTimeout, clearTimeout, setImmediate, clearImmediate } = timers;
 const monotonicMs = performance.now.bind(performance);
 const wallMs = Date.now;
 

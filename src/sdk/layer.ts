@@ -9,7 +9,6 @@ import type { Guarantee } from "../contract/guarantee.ts";
 import { TIMEOUT_MS, type Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer, Identity, Session } from "../contract/layer.ts";
 import { causeSuffix } from "../contract/connection-errors.ts";
-import { allowManyListeners } from "../host/abort-listeners.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostSha256 } from "../host/digest.ts";
 import { hostEntropy } from "../host/entropy.ts";
@@ -278,8 +277,6 @@ function anySignal(signals: readonly (AbortSignal | undefined)[]): {
   };
   for (const signal of signals) {
     if (signal === undefined) continue;
-    // Every held lock or permit adds a listener to the session's signal.
-    allowManyListeners(signal);
     const onAbort = (): void => {
       controller.abort(signal.reason);
       stop();

@@ -9,7 +9,6 @@ import {
   requireKnownOptions,
 } from "../contract/call-options.ts";
 import type { CallOptions } from "../contract/keyspace.ts";
-import { allowManyListeners } from "../host/abort-listeners.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import { hostCipher } from "../host/mesh-cipher.ts";
@@ -118,7 +117,6 @@ export async function mesh(meshName: string, options: MeshOptions = {}): Promise
     await endpoint.close();
     throw error;
   }
-  allowManyListeners(member.signal);
   const discovery = new Discovery(member, { seeds, registry, isLoopbackOnly });
   const handle = meshHandle(member, discovery);
   await discovery.start();

@@ -8,6 +8,7 @@
  *
  * The hash has no secret. An attacker who chooses keys can make them collide.
  */
+import { toArray, utf8 } from "../base/bytes.ts";
 import { invalid, isByteArray } from "./arguments.ts";
 
 /**
@@ -29,7 +30,6 @@ const C4 = 0xa1e38b93;
 
 const result = new Int32Array(4) as Int32Array & Record<keyof Hash, number>;
 const scratch = new Uint8Array(256);
-const encoder = new TextEncoder();
 
 /** Hashes a key. Throws an INVALID error about `object` if the value is not a valid key. */
 export function hashKey(object: string, key: Key): Hash {
@@ -58,7 +58,7 @@ function hashText(text: string): Hash {
     for (let at = 0; at < length; at++) allBits |= scratch[at] = text.charCodeAt(at);
     if (allBits < 0x80) return murmur3(scratch, length, SEED);
   }
-  const bytes = encoder.encode(text);
+  const bytes = toArray(utf8(text));
   return murmur3(bytes, bytes.length, SEED);
 }
 

@@ -1,6 +1,6 @@
 /**
  * Shares one listener among all calls that wait for the same `AbortSignal`. A program may pass one
- * signal to all its calls, and Node 20 warns of a leak when a signal has more than ten listeners.
+ * signal to all its calls, and adding a listener to a signal takes longer the more it has.
  */
 
 interface Waiting {

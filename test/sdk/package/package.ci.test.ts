@@ -199,7 +199,7 @@ describe("the package", { timeout: 480_000 }, () => {
       "mesh/scatter",
       "sdk/environment",
     ]);
-    assert.deepEqual([...modules], ["node:async_hooks", "node:crypto"]);
+    assert.deepEqual([...modules], ["node:async_hooks", "node:crypto", "node:timers"]);
   });
 
   test("[PKG-3] the package declares its libraries, and works without any other", () => {
