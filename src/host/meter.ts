@@ -1,5 +1,5 @@
-/** The metrics port, implemented with prom-client. */
-import * as prom from "prom-client";
+/** The metrics port, implemented with Prometheus's client library. */
+import * as prom from "@prometheus-io/client";
 import type { Meter } from "../base/ports/meter.ts";
 
 export interface Registry extends Meter {

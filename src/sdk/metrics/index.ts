@@ -1,5 +1,5 @@
 /** `quorate/metrics` exports Prometheus metrics from the user's own process, on any backend. */
-import { Registry } from "prom-client";
+import { Registry } from "@prometheus-io/client";
 import { invalidValue, requireKnownOptions } from "../../contract/call-options.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
 import { registerObjects } from "./objects.ts";
@@ -9,7 +9,7 @@ import { Survey } from "./survey.ts";
 export type { DiagnosticEvents, DiagnosticSubject } from "../../contract/diagnostics.ts";
 export type { OnCommitment } from "../../contract/layer.ts";
 
-/** The methods that Quorate uses of a `Registry` from prom-client 15. */
+/** The methods that Quorate uses of a `Registry` from `@prometheus-io/client` or prom-client 15. */
 export interface MetricsRegistry {
   registerMetric(metric: never): void;
   removeSingleMetric(name: string): void;
@@ -21,7 +21,7 @@ export interface MetricsOptions {
    * those of the namespaces inside it. One or two processes are enough for this.
    */
   readonly objects?: OnCommitment | undefined;
-  /** Your prom-client registry. It then includes these metrics. */
+  /** Your registry of `@prometheus-io/client` or prom-client. It then includes these metrics. */
   readonly registry?: MetricsRegistry | undefined;
 }
 
@@ -50,7 +50,12 @@ export function collectMetrics(options: MetricsOptions = {}): Metrics {
   if (objects !== undefined && objects?.commitment === undefined)
     throw invalidValue("metrics", "objects", objects, "Give a connection or a namespace.");
   if (registry !== undefined && typeof registry?.registerMetric !== "function")
-    throw invalidValue("metrics", "registry", registry, "Give a Registry from prom-client.");
+    throw invalidValue(
+      "metrics",
+      "registry",
+      registry,
+      "Give a Registry from @prometheus-io/client or prom-client.",
+    );
 
   const own = new Registry();
   if (objects !== undefined) registerObjects(own, new Survey(objects.commitment), false);

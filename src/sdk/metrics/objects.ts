@@ -2,7 +2,7 @@
  * Exports metrics of locks, queues and other objects as Prometheus gauges. On each scrape, the
  * gauges get their values from a `Survey`, which reads the objects from the backend.
  */
-import { Gauge, Registry } from "prom-client";
+import { Gauge, Registry } from "@prometheus-io/client";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { EXPLAINABLE } from "../../mechanisms/explain.ts";
 import type { Metric } from "../../mechanisms/kit/methods/metric.ts";
@@ -21,7 +21,7 @@ export function objectsPage(layer: CommitmentLayer): (showsNames: boolean) => Pr
 export function registerObjects(registry: Registry, survey: Survey, hidesNames: boolean): void {
   const metrics = new Map(EXPLAINABLE.flatMap(metricsOf).map((each) => [each.name, each]));
   for (const metric of metrics.values()) {
-    const gauge: Gauge = new Gauge({
+    const gauge: Gauge<string> = new Gauge({
       name: metric.name,
       help: metric.help,
       labelNames: ["kind", "name", metric.label ?? "state"],
@@ -35,7 +35,7 @@ export function registerObjects(registry: Registry, survey: Survey, hidesNames: 
       },
     });
   }
-  const age: Gauge = new Gauge({
+  const age: Gauge<string> = new Gauge({
     name: "quorate_objects_age_seconds",
     help: "Age of the oldest value in the metrics of objects.",
     registers: [registry],

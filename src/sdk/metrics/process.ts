@@ -1,5 +1,5 @@
 /** Turns the events on the diagnostics channels of this process into counters and histograms. */
-import { Counter, Gauge, Histogram, type Registry } from "prom-client";
+import { Counter, Gauge, Histogram, type Registry } from "@prometheus-io/client";
 import type { DiagnosticEvents, DiagnosticSubject } from "../../contract/diagnostics.ts";
 import { hostChannels } from "../../host/diagnostics.ts";
 import { NameLabels } from "./name-labels.ts";
@@ -26,9 +26,9 @@ function objectListeners(registry: Registry): Omit<Listeners, "outage"> {
     kind: of.kind,
     name: names.of(of),
   });
-  const counter = (name: string, help: string): Counter =>
+  const counter = (name: string, help: string): Counter<string> =>
     new Counter({ name, help, labelNames: ["kind", "name", "outcome"], registers });
-  const histogram = (name: string, help: string): Histogram =>
+  const histogram = (name: string, help: string): Histogram<string> =>
     new Histogram({ name, help, labelNames: ["kind", "name"], buckets: BUCKETS, registers });
 
   const attempts = counter("quorate_attempts_total", "Attempts of handlers, by outcome.");

@@ -2,7 +2,7 @@
  * Counts started and completed calls as go-grpc-prometheus does, for etcd's dashboards and alerts.
  * Unknown methods are not counted, so a client cannot create arbitrary labels.
  */
-import { Counter, type Registry } from "prom-client";
+import { Counter, type Registry } from "@prometheus-io/client";
 import type { Methods, StreamMethod, UnaryMethod } from "./method.ts";
 
 /** Status names, indexed by code. */
@@ -32,7 +32,7 @@ export interface CallCounter {
   ended(code: number): void;
 }
 
-/** Counts in plain numbers, because prom-client would hash the labels on every call. */
+/** Counts in plain numbers, because the library would hash the labels on every call. */
 class MethodCounter implements CallCounter {
   readonly labels: Readonly<Record<string, string>>;
   readonly handled = new Map<number, number>();
@@ -64,7 +64,7 @@ export class RpcMetrics {
     );
     this.#methods = counters;
     const labelNames = ["grpc_method", "grpc_service", "grpc_type"];
-    const started: Counter = new Counter({
+    const started: Counter<string> = new Counter({
       name: "grpc_server_started_total",
       help: "Total number of RPCs started on the server.",
       labelNames,
@@ -74,7 +74,7 @@ export class RpcMetrics {
         for (const each of counters.values()) started.inc(each.labels, each.started);
       },
     });
-    const handled: Counter = new Counter({
+    const handled: Counter<string> = new Counter({
       name: "grpc_server_handled_total",
       help: "Total number of RPCs completed on the server.",
       labelNames: ["grpc_code", ...labelNames],

@@ -87,7 +87,7 @@ describe("the installed package", { timeout: 480_000 }, () => {
   });
 
   test("[PKG-6] a user's bundle runs without node_modules, in both formats", () => {
-    // prom-client is CommonJS, and esbuild gives it no `require` in an ES module.
+    // Prometheus's client is CommonJS, and esbuild gives it no `require` in an ES module.
     const js = `import { createRequire } from "node:module"; const require = createRequire(import.meta.url);`;
     for (const [type, options] of [
       ["commonjs", { format: "cjs" }],

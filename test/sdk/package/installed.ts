@@ -10,15 +10,15 @@ export const root: string = join(import.meta.dirname, "../../../..");
 
 /** The dependencies of the package. */
 export const LIBRARIES: readonly string[] = [
+  "@prometheus-io/client",
   "cli-table3",
   "commander",
   "croner",
   "hono",
-  "prom-client",
   "zod",
 ];
 
-/** A program that needs croner, hono, prom-client and zod. Its `outcome` is "200 true true". */
+/** A program that needs croner, hono, Prometheus's client and zod. Its `outcome` is "200 true true". */
 export const USES_LIBRARIES = `
   const { connect } = await import("quorate");
   const { collectMetrics } = await import("quorate/metrics");
