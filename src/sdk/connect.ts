@@ -67,7 +67,8 @@ export interface ConnectOptions {
   readonly token?: string | undefined;
   /**
    * Receives warnings about outages, lost sessions, failed jobs, failed deadlines and stalled workers.
-   * `console` and pino both work. Without a logger or `onError`, final failures go to standard error.
+   * `console` and pino both work. Without a logger, standard error gets lost writes, the outage of a
+   * limit, and final failures that no `onError` handles.
    */
   readonly logger?: Logger | undefined;
   /**

@@ -5,6 +5,7 @@ import { epochOf } from "../contract/epoch.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import { idleClock } from "../host/clock.ts";
+import { safeLogger } from "./user-code.ts";
 
 /** A shorter interruption, such as a reconnect or a change of leader, is not logged. */
 const OUTAGE_MS = 1_000;
@@ -28,7 +29,8 @@ export function logOutages(
   };
   let epoch = epochOf({ keyspace });
   keyspace.observe((state) => {
-    if (epoch !== epochOf({ keyspace })) warn(LOST_WRITES);
+    if (epoch !== epochOf({ keyspace }))
+      (logger ?? safeLogger(console))?.warn(`${keyspace.label} ${LOST_WRITES}`);
     epoch = epochOf({ keyspace });
     const now = idleClock.monotonicMs();
     if (state === "suspended") {

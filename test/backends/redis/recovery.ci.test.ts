@@ -3,10 +3,12 @@
  * an earlier snapshot stands for a failover that loses writes.
  */
 import assert from "node:assert/strict";
+import { mock } from "node:test";
 import { CLOCK_BEHIND_MS_MAX } from "../../../src/backends/redis/lua/script.ts";
 import { KEY_NAMES } from "../../../src/backends/redis/lua/state.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
+import { connect } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
 import { ACCEPT, refusal } from "./scene.ts";
 import { APP_USER, asApp, onRedis, openShifted, PREFIX, put, shiftClock } from "./store.ts";
@@ -24,6 +26,18 @@ async function follow(watch: ReturnType<Keyspace["watch"]>, count = Infinity): P
 }
 
 onRedis("a Redis that has changed", (test) => {
+  test("[OUT-STDERR] without a logger, lost writes go to standard error", async (scene) => {
+    const server = await scene.server(SNAPSHOTS_ONLY);
+    await using q = await connect(server.url, ACCEPT);
+    await server.command("SAVE");
+    await q.kv.put("a", "lost");
+    const warn = mock.method(console, "warn", () => {});
+    await server.restart();
+    await q.kv.put("a", "new").finally(() => warn.mock.restore());
+    const lines = warn.mock.calls.map((call) => String(call.arguments[0]));
+    assert.equal(lines.filter((line) => /has lost acknowledged writes/.test(line)).length, 1);
+  });
+
   for (const hasInfo of [true, false]) {
     const user = hasInfo ? "with INFO" : "without INFO";
 

@@ -59,7 +59,8 @@ test("[MON-5] a hold whose session ends counts as lost, in a series that began a
   const lost = 'quorate_releases_total{kind="lock",name="a",outcome="lost"}';
   await q.lock("a").run(() => {});
   assert.equal(valueOf(await metrics.text(), lost), 0);
-  await q.lock("a").run(async () => (await q.commitment.session()).markExpired());
+  const expire = async (): Promise<void> => (await q.commitment.session()).markExpired();
+  await assert.rejects(q.lock("a").run(expire), { code: "LOST" });
   assert.equal(valueOf(await metrics.text(), lost), 1);
 });
 

@@ -167,6 +167,7 @@ export class Decider {
         on,
         `the backend is unavailable, so onOutage "${this.#onOutage}" applies`,
         outcome.cause,
+        on.layer.logger ?? on.layer.standardError,
       );
   }
 

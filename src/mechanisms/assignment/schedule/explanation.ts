@@ -9,6 +9,7 @@ import {
 } from "../../kit/methods/explanation.ts";
 import { findNoRoom } from "../../kit/methods/full-store.ts";
 import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { findOverrun } from "./overrun.ts";
 import { policyOf, type SchedulePolicy } from "./plan.ts";
 import type { ScheduleReply } from "./procedures.ts";
 import type { ScheduleState } from "./state.ts";
@@ -50,12 +51,19 @@ export async function explainSchedule(
   for (let at = nextTime(now); mayRun && at !== undefined && next.length < 5; at = nextTime(at))
     next.push({ plannedAt: dateOf(at) });
   const { target } = plan;
-  const details = { policy: policyOf(plan, state.since), queue: target?.queue, next, ...status };
+  const overrun = findOverrun(state, nextTime, now);
+  const isSkipping = overrun !== undefined && plan.overlap === "skip";
+  const skipped = isSkipping
+    ? ({ firstAt: dateOf(overrun.from), lastAt: dateOf(overrun.to), why: "overlap" } as const)
+    : status.skipped;
+  const policy = policyOf(plan, state.since);
+  const details = { policy, queue: target?.queue, next, ...status, skipped };
   const lateMs = now - dueSince(state, (await loadOwedTimes(state)).regular);
   const cause = target === undefined ? "no worker has started the run" : "no job was added";
   const [purpose, what] = target ? (["data", "its job"] as const) : (["work", "its run"] as const);
   const hasLaterJob = (state.added?.addedAt ?? 0) > (state.ended?.endedAt ?? 0);
   const trouble = joinFacts(
+    overrun?.what,
     lateMs > LATE_MS && `overdue by ${formatDuration(lateMs)}: ${cause}`,
     lateMs > LATE_MS && (await findNoRoom(on, purpose, what, call)),
     lacks !== undefined &&

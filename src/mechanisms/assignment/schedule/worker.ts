@@ -6,6 +6,7 @@ import { fail } from "../../../base/errors.ts";
 import { type Cancel, idle } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
+import { warn } from "../../kit/object/warn.ts";
 import {
   hasLostTooMany,
   OUTAGE_MS,
@@ -23,10 +24,11 @@ import { type FencingToken, fencingToken } from "../../kit/holds/token.ts";
 import { isTransient } from "../../kit/object/transient.ts";
 import type * as kit from "../../kit/worker/work-source.ts";
 import { Declaration } from "./declaration.ts";
+import { findOverrun } from "./overrun.ts";
 import type { ScheduleOptions } from "./plan.ts";
 import { POLL_MS_MAX, type ScheduleReply, type ScheduleStep, scheduleSteps } from "./procedures.ts";
 import { idOfPlan, type Plan, type ScheduleState, scheduleState } from "./state.ts";
-import { decide, type Decision, hasHadItsRun, loadOwedTimes } from "./times.ts";
+import { decide, type Decision, hasHadItsRun, loadOwedTimes, loadPlannedTimes } from "./times.ts";
 
 /** The argument passed to the work function. */
 export interface ScheduledRun {
@@ -82,6 +84,8 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   #claim: string | undefined;
   /** The claim that the worker holds. */
   #running: string | undefined;
+  /** The latest claim whose overrun was logged. */
+  #warnedOf: string | undefined;
   /** The record on which the next turn acts, so that a lost reply repeats only the write. */
   #seen: ScheduleReply | undefined;
   #latest: ScheduleReply | undefined;
@@ -145,7 +149,21 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     }
     if (running === undefined) return want === 0 ? waitFor(Infinity) : await this.#claimNext();
     const extend = { do: "extend", claim: running.claim, claimMs: this.claimMs } as const;
-    return (await this.#step(extend, { timeoutMs })).ok ? waitFor(Infinity) : { is: "lost" };
+    const reply = await this.#step(extend, { timeoutMs });
+    if (!reply.ok) return { is: "lost" };
+    await this.#warnOfOverrun(reply);
+    return waitFor(Infinity);
+  }
+
+  /** Warns once for each attempt, on standard error if there is no logger. */
+  async #warnOfOverrun({ state, now }: ScheduleReply): Promise<void> {
+    if (state === undefined || this.#warnedOf === this.#running) return;
+    const next = await loadPlannedTimes(state.plan.times, state.since).catch(() => undefined);
+    const overrun = next && findOverrun(state, next, now);
+    if (overrun === undefined) return;
+    this.#warnedOf = this.#running;
+    const { logger = this.#on.layer.standardError } = this.#on.layer;
+    warn(this.#on, overrun.what, "if it hangs, restart this process, and set timeoutMs", logger);
   }
 
   async renew(timeoutMs: number): Promise<boolean> {
