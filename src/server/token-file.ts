@@ -15,11 +15,21 @@ import * as is from "../mechanisms/kit/methods/method-schemas.ts";
 import { cannotAuthorize, type Permission, permissionSchema } from "../protocol/access.ts";
 import type { RequestHead } from "../protocol/exchange.ts";
 
-const entrySchema = permissionSchema.safeExtend({
-  token: z.string().regex(/^[\x21-\x7e]{16,}$/, "expected at least 16 characters, without spaces"),
-  namespace: is.word.optional(),
-  expiresAt: is.instant.optional(),
-});
+/** An entry must say this to reach every namespace, because a forgotten field would leak all data. */
+const ALL = "*";
+
+const entrySchema = permissionSchema
+  .safeExtend({
+    token: z
+      .string()
+      .regex(/^[\x21-\x7e]{16,}$/, "expected at least 16 characters, without spaces"),
+    namespace: z.string(`expected a name, or "${ALL}" for all namespaces`).pipe(is.word),
+    expiresAt: is.instant.optional(),
+  })
+  .refine(
+    ({ namespace, quotaBytes }) => namespace !== ALL || quotaBytes === undefined,
+    "quotaBytes needs one namespace",
+  );
 
 type Entry = Permission & { readonly token: string; readonly expiresAt?: Date };
 type Tokens = ReadonlyMap<string, { readonly permission: Permission; readonly untilMs: number }>;
@@ -37,14 +47,14 @@ export function authorizeByFile(
   warn: (message: string) => void,
 ): (request: RequestHead) => Permission | undefined {
   let version = versionOf(path);
-  let tokens: Tokens | undefined = readTokens(path, warn);
+  let tokens: Tokens | undefined = readTokens(path);
   return ({ headers }) => {
     const current = versionOf(path);
     if (current !== version) {
       const wasInvalid = tokens === undefined;
       [version, tokens] = [current, undefined];
       try {
-        tokens = readTokens(path, warn);
+        tokens = readTokens(path);
         if (wasInvalid) warn(`token file ${path} is valid again`);
       } catch (error) {
         warn(`every token of the file is refused: ${(error as Error).message}`);
@@ -68,7 +78,7 @@ function versionOf(path: string): string {
   }
 }
 
-function readTokens(path: string, warn: (message: string) => void): Tokens {
+function readTokens(path: string): Tokens {
   const invalid = (what: string): Error => {
     const remedy = 'Write a list such as [{"token":"…","access":"write","namespace":"acme"}].';
     return fail("CONFIG", { object: `token file ${path}`, what, remedy });
@@ -92,21 +102,18 @@ function readTokens(path: string, warn: (message: string) => void): Tokens {
       throw invalid(
         error.issues.map(({ path, message }) => [place, ...path, message].join(": ")).join("; "),
       );
-    const { token, expiresAt, ...permission } = data as unknown as Entry;
+    const { token, expiresAt, namespace, ...permission } = data as unknown as Entry;
     if (places.has(token)) throw invalid(`${place} has the same token as ${places.get(token)}`);
     places.set(token, place);
     return {
       digest: digestOf(token),
-      place,
-      permission: { user: `token ${at + 1}`, ...permission },
+      permission: {
+        user: `token ${at + 1}`,
+        ...permission,
+        ...(namespace !== ALL && { namespace }),
+      },
       untilMs: expiresAt?.getTime() ?? Infinity,
     };
   });
-  if (tokens.some(({ permission }) => "namespace" in permission))
-    for (const { place, permission } of tokens)
-      if (!("namespace" in permission) && permission.keyspace !== true)
-        warn(
-          `token file ${path}: ${place} has no namespace, so it reaches all namespaces. Give it one, or "keyspace": true if you trust its holder.`,
-        );
   return new Map(tokens.map((each) => [each.digest, each]));
 }

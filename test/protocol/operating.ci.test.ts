@@ -286,7 +286,7 @@ function tokenFile(t: TestContext) {
     writeFileSync(path, JSON.stringify([ENTRY, ...others]));
     return authorize(new Request("http://localhost", { headers }));
   };
-  return { log, loadWith };
+  return { log, authorize, loadWith };
 }
 
 test("[PRO-25] an invalid token file asks for a retry, and the log names the entry and the recovery", (t) => {
@@ -300,11 +300,16 @@ test("[PRO-25] an invalid token file asks for a retry, and the log names the ent
   assert.match(log.join(), /valid again/);
 });
 
-test("[PRO-25] an entry without a namespace among tenants causes a warning, unless it is a service", (t) => {
-  const { log, loadWith } = tokenFile(t);
+test("[PRO-25] a token reaches all namespaces only if its entry says so", (t) => {
+  const { log, authorize, loadWith } = tokenFile(t);
   const entry = { token: "a".repeat(16), access: "read" };
-  loadWith({ ...entry, keyspace: true });
-  assert.equal(log.length, 0);
-  loadWith(entry);
-  assert.match(log.join(), /entry 2 has no namespace/);
+  for (const forgotten of [entry, { ...entry, keyspace: true }]) {
+    assert.throws(() => loadWith(forgotten), { code: "UNAVAILABLE" });
+    assert.match(log.pop() ?? "", /entry 2: namespace: .*"\*"/);
+  }
+  assert.throws(() => loadWith({ ...entry, namespace: "*", quotaBytes: 1_000 }));
+  loadWith({ ...entry, namespace: "*" });
+  const headers = { authorization: `Bearer ${entry.token}` };
+  const permission = authorize(new Request("http://localhost", { headers }));
+  assert.deepEqual(permission, { access: "read", user: "token 2" });
 });

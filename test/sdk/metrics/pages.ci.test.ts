@@ -118,7 +118,7 @@ onPostgres("the gateway's metrics", 1, (test) => {
     const folder = mkdtempSync(join(tmpdir(), "quorate-metrics-"));
     const [tokenFile, all, tenant] = [join(folder, "tokens"), "a".repeat(16), "t".repeat(16)];
     const tokens = [
-      { token: all, access: "read" },
+      { token: all, access: "read", namespace: "*" },
       { token: tenant, access: "write", namespace: "acme" },
     ];
     writeFileSync(tokenFile, JSON.stringify(tokens));

@@ -148,7 +148,7 @@ test(
     let authority = new Authority(join(pods.directory, "first"));
     pods.issue("tls", authority, "server");
     const token = "a-token-of-the-test";
-    const tokens = JSON.stringify([{ token, access: "write" }]);
+    const tokens = JSON.stringify([{ token, access: "write", namespace: "*" }]);
     writeFileSync(join(pods.secretFolder("tokens"), "tokens.json"), tokens);
     const statusOf = (path: string, headers = {}): Promise<number | undefined> =>
       new Promise((resolve, reject) => {
