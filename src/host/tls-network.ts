@@ -7,7 +7,7 @@
  */
 import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
-import { connect, type TLSSocket } from "node:tls";
+import { checkServerIdentity, connect, type TLSSocket } from "node:tls";
 import { fail, QuorateError } from "../base/errors.ts";
 import {
   addressText,
@@ -107,6 +107,14 @@ export async function loadTlsOptions(
     ...(cert === undefined ? {} : { cert }),
     ...(key === undefined ? {} : { key }),
   };
+}
+
+/** Returns a `checkServerIdentity` that also accepts a certificate for one of `names`. */
+export function acceptingNames(names: readonly string[]): typeof checkServerIdentity {
+  return (host, certificate) =>
+    names.some((name) => checkServerIdentity(name, certificate) === undefined)
+      ? undefined
+      : checkServerIdentity(host, certificate);
 }
 
 async function loadPem(given: string | undefined): Promise<string | undefined> {

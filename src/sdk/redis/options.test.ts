@@ -1,6 +1,7 @@
 /** Tests the URLs and options of the Redis backend, which need no server. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { checkServerIdentity, type ConnectionOptions, type PeerCertificate } from "node:tls";
 import { inspect } from "node:util";
 import { Cluster, Redis } from "ioredis";
 import { requireTarget } from "../options.ts";
@@ -64,4 +65,24 @@ test("[RDG-9] a client or accept in the wrong place is refused with the right ca
   assert.throws(() => redisTarget(client as never), /Use redis\(\{ client \}\)/);
   const accepting = { client, accept: "best-effort" };
   assert.throws(() => redisTarget(accepting), /Use connect\(.*\{ accept \}\)/);
+});
+
+test("[RDG-9] a node that is announced by its IP address may have the certificate of the URL's name", async () => {
+  const { route } = redisTarget({ url: "rediss://cache.example" });
+  const accepts = async (host: string, subjectaltname: string): Promise<boolean> => {
+    const { tls } = await route.optionsOf({ host, port: 7000 });
+    const check = (tls as ConnectionOptions).checkServerIdentity ?? checkServerIdentity;
+    return check(host, { subjectaltname, subject: {} } as PeerCertificate) === undefined;
+  };
+  assert.equal(await accepts("10.0.0.7", "DNS:cache.example"), true);
+  assert.equal(await accepts("10.0.0.7", "IP Address:10.0.0.7"), true);
+  assert.equal(await accepts("10.0.0.7", "DNS:other.example"), false);
+  assert.equal(await accepts("other.example", "DNS:cache.example"), false);
+});
+
+test("[RDG-9] acceptEviction may name the policy of a hosted service", () => {
+  const accepting = (policy: string) => () =>
+    redisTarget({ url: `redis://a?acceptEviction=${policy}` });
+  assert.doesNotThrow(accepting("optimistic-volatile"));
+  assert.throws(accepting("true"), { code: "INVALID" });
 });

@@ -13,7 +13,7 @@ import { formatValue, requireKnownOptions } from "../../contract/call-options.ts
 import type { Guarantee } from "../../contract/guarantee.ts";
 import { hostSha256 } from "../../host/digest.ts";
 import type { NodeOptions } from "../../host/redis-sharing.ts";
-import { loadTlsOptions } from "../../host/tls-network.ts";
+import { acceptingNames, loadTlsOptions } from "../../host/tls-network.ts";
 import { fingerprint } from "../../mechanisms/kit/values/fingerprint.ts";
 import { acceptedIn, redactUrl } from "../address.ts";
 import type { ConnectOptions } from "../connect.ts";
@@ -92,7 +92,8 @@ export function redisTarget(options: RedisOptions = {}, login: Login = {}): Redi
   const { store = source.store ?? DEFAULT_STORE, acceptEviction = source.acceptEviction } = options;
   if (typeof store !== "string" || !/^[\w.-]{1,64}$/.test(store))
     throw invalid(`store is ${formatValue(store)}`, "Give up to 64 letters, digits, _, . and -.");
-  if (!/^(allkeys|volatile)-[a-z]+$/.test(acceptEviction ?? "allkeys-lru"))
+  // Hosted services have policies of their own, such as optimistic-volatile.
+  if (!/^[a-z]+(-[a-z]+)+$/.test(acceptEviction ?? "allkeys-lru"))
     throw invalid(`acceptEviction is ${formatValue(acceptEviction)}`, "Name a maxmemory-policy.");
   const { url, keyPrefix = "" } = source;
   // If the first braces of a key are empty, a Cluster hashes the whole key.
@@ -139,9 +140,15 @@ function ofUrl(url: string, login: Login): Source {
   const { isTls, nodes, credentials, db, parameters } = parseRedisUrl(url);
   const { sentinel: name, sentinelPassword, family, keyPrefix, store, acceptEviction } = parameters;
   const { user, password } = credentials ?? {};
+  const names = nodes.map(({ host }) => host).filter((host) => isIP(host) === 0);
+  // A hosted Cluster may announce IP addresses that its certificate does not list.
+  const tlsFor = async (host: string): Promise<NodeOptions> => ({
+    ...(await loadTlsOptions(login.tls ?? {}, host)),
+    ...(isIP(host) !== 0 &&
+      login.tls?.serverName === undefined && { checkServerIdentity: acceptingNames(names) }),
+  });
   const reach = async (node: NodeAddress): Promise<NodeOptions> => {
-    const usesTls = isTls || login.tls !== undefined;
-    const tls = usesTls ? await loadTlsOptions(login.tls ?? {}, node.host) : undefined;
+    const tls = isTls || login.tls !== undefined ? await tlsFor(node.host) : undefined;
     return { ...node, tls, family: Number(family ?? 0) };
   };
   const sentinelOptions = async (node: NodeAddress): Promise<NodeOptions> => ({
