@@ -12,8 +12,8 @@ import { parseWhen, type When, type Delay, type Instant } from "../../kit/values
 import { type Plan, RETRY } from "./state.ts";
 import { type FormerTimes, latestTime, loadPlannedTimes, oneShotTime } from "./times.ts";
 
-/** When a schedule runs. In a result, `At` is a `Date`, and `Wait` is a number. */
-export type ScheduleTimes<At = Instant, Wait = Delay> =
+/** When a schedule runs. `Time` is an `Instant`, and `Span` is a `Delay`. In a result, they are a `Date` and a number. */
+export type ScheduleTimes<Time = Instant, Span = Delay> =
   | {
       /** A cron expression with five fields, or six with seconds first. */
       readonly cron: string;
@@ -32,7 +32,7 @@ export type ScheduleTimes<At = Instant, Wait = Delay> =
        * Runs once at this time. A time in the past counts as missed (see `misfire`). It does not run
        * if the schedule has already begun that time or a later one.
        */
-      readonly at: At;
+      readonly at: Time;
     }
   | {
       /**
@@ -41,11 +41,11 @@ export type ScheduleTimes<At = Instant, Wait = Delay> =
        * processes can declare the schedule. Storing a different delay plans a new run. Once the delay
        * is over, so does `addTo` with `replace` and another queue or payload.
        */
-      readonly delayMs: Wait;
+      readonly delayMs: Span;
     };
 
 /** The options that a schedule stores. `timeoutMs` and `claimMs` belong to each worker. */
-export type SchedulePolicy<At = Instant, Wait = Delay> = ScheduleTimes<At, Wait> & {
+export type SchedulePolicy<Time = Instant, Span = Delay> = ScheduleTimes<Time, Span> & {
   /**
    * The policy for planned times that become due before the previous run or job has ended.
    * - `skip`: skip them.

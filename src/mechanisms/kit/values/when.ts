@@ -57,7 +57,7 @@ function durationMs(object: string, duration: Delay): number {
   try {
     return (duration as Exclude<Delay, number>).total("milliseconds");
   } catch (error) {
-    const what = `delayMs is ${String(duration)}, and weeks, months and years have no fixed length`;
+    const what = `delayMs is ${JSON.stringify(duration)}, and weeks, months and years have no fixed length`;
     throw fail("INVALID", { object, what, remedy: "Give days, or use at." }, error);
   }
 }
