@@ -33,6 +33,15 @@ export interface Shortfall {
 /** The minimum guarantees that a primitive needs. If a field is omitted, any level is enough. */
 export type Requirement = Partial<Guarantee>;
 
+/**
+ * A loss that only a failover causes. Primitives run despite it, because the standby may never take
+ * over. `atLeast` is checked against its `levels`.
+ */
+export interface FailoverRisk extends Shortfall {
+  readonly fix: string;
+  readonly levels: Requirement;
+}
+
 /** The levels of each aspect of a guarantee. */
 export const LEVELS: Readonly<Record<keyof Guarantee, readonly string[]>> = {
   consistency: CONSISTENCY,

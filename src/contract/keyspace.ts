@@ -13,7 +13,7 @@
 import type { Bytes } from "../base/bytes.ts";
 import type { Failure, QuorateError } from "../base/errors.ts";
 import type { Lineage } from "./epoch.ts";
-import type { Guarantee, Shortfall } from "./guarantee.ts";
+import type { FailoverRisk, Guarantee, Shortfall } from "./guarantee.ts";
 import type { Procedure } from "./procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "./requests.ts";
 import type { SqlSupport } from "./sql.ts";
@@ -164,6 +164,8 @@ export interface Status {
   readonly lineage?: Lineage | undefined;
   /** Why the guarantee is weak, if that depends on the server's settings. */
   readonly shortfall?: Shortfall | undefined;
+  /** As seen when this client connected. */
+  readonly failoverRisk?: FailoverRisk | undefined;
   /** True while the backend refuses every write of this client, which then runs no deadlines. */
   readonly isReadOnly?: boolean | undefined;
   /** True if a session that holds nothing should end, so that an idle client sends nothing. */

@@ -29,7 +29,10 @@ export interface ConnectOptions {
    * program's name.
    */
   readonly service?: string | undefined;
-  /** The minimum guarantee levels. Connecting to a weaker backend throws GUARANTEE. */
+  /**
+   * The minimum guarantee levels. Connecting to a weaker backend throws GUARANTEE. PostgreSQL with
+   * only asynchronous standbys counts as `best-effort` and `replica-async`.
+   */
   readonly atLeast?: Requirement | undefined;
   /**
    * How long this process keeps its locks, permits and leadership after it stops responding, in ms.
@@ -167,6 +170,9 @@ async function openChecked(
   try {
     requireLevels(keyspace, options.atLeast ?? {});
     requireGuarantee({ keyspace, accept: options.accept }, ofPrimitives, "connection");
+    const risk = keyspace.status().failoverRisk;
+    if (risk !== undefined)
+      logger?.warn(`${keyspace.label}: ${risk.reason}. To fix it, ${risk.fix}.`);
     logOutages(keyspace, logger, hostChannels.outage);
     if (!backend.foreign) return keyspace;
     return await (await import("./background.ts")).withBackgroundWork(keyspace, logger);
@@ -272,17 +278,19 @@ function installListeners<Q extends Quorate>(q: Q, options: ConnectOptions): Q {
 }
 
 function requireLevels(keyspace: Keyspace, needed: Requirement): void {
-  const weak = unmetRequirements(keyspace.guarantee, needed);
+  const { shortfall, failoverRisk } = keyspace.status();
+  const given = { ...keyspace.guarantee, ...failoverRisk?.levels };
+  const weak = unmetRequirements(given, needed);
   if (weak.length === 0) return;
   const gaps = weak.map(
-    (aspect) =>
-      `${aspect} is ${keyspace.guarantee[aspect]}, but ${String(needed[aspect])} is required`,
+    (aspect) => `${aspect} is ${given[aspect]}, but ${String(needed[aspect])} is required`,
   );
-  const reason = keyspace.status().shortfall?.reason;
+  const { reason, fix } = failoverRisk ?? shortfall ?? {};
+  const stronger = fix === undefined ? "Use a stronger backend" : `On the server, ${fix}`;
   throw fail("GUARANTEE", {
     object: keyspace.label,
     what: gaps.join("; ") + (reason === undefined ? "" : `: ${reason}`),
-    remedy: "Use a stronger backend, or lower the requirement.",
+    remedy: `${stronger}, or lower the requirement.`,
   });
 }
 

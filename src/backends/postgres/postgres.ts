@@ -12,7 +12,7 @@
 import { type Bytes, utf8 } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import { QuorateError } from "../../base/errors.ts";
-import type { Guarantee } from "../../contract/guarantee.ts";
+import type { FailoverRisk, Guarantee } from "../../contract/guarantee.ts";
 import type { JoinedTransaction, JoinOptions, SqlSupport } from "../../contract/sql.ts";
 import type * as keyspace from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
@@ -48,6 +48,7 @@ import { Messages } from "./messages.ts";
 import { moveLink } from "./move-link.ts";
 import { NOT_SERVING } from "./move-sql.ts";
 import { DIALECT } from "./rows.ts";
+import { failoverRiskOf } from "./standbys.ts";
 import { StagedWaiters } from "../staged-waiters.ts";
 import { pollStaged } from "./transactions/poll-staged.ts";
 import { Guards } from "./transactions/guards.ts";
@@ -160,6 +161,7 @@ class Postgres extends CommandClient {
   readonly #commitConnection: Connection;
   readonly #slowReads: Lane;
   readonly #messages: Messages;
+  #failoverRisk: FailoverRisk | undefined;
 
   constructor(options: PostgresOptions, store: Store, reading: Connection, dialer: Dialer) {
     super({ ...options, dialect: DIALECT, faults: FAULTS, dialer });
@@ -236,9 +238,9 @@ class Postgres extends CommandClient {
 
   async start(): Promise<void> {
     const [reading, committing] = [this.#readConnection, this.#commitConnection];
-    await Promise.all([
+    [this.#failoverRisk] = await Promise.all([
+      failoverRiskOf(committing),
       this.#access.check(reading),
-      committing.open(),
       this.listener.connection.open(),
     ]);
     // An empty commit revokes the leases that expired while no client was connected.
@@ -260,7 +262,7 @@ class Postgres extends CommandClient {
   override status(): keyspace.Status {
     // The id itself is secret, because it names the channel of the notifications.
     const lineage = { store: crc32c(utf8(this.#store.id)), skips: this.#messages.skips };
-    return { ...super.status(), lineage };
+    return { ...super.status(), lineage, failoverRisk: this.#failoverRisk };
   }
 
   protected override isReadOnly(): boolean {

@@ -20,6 +20,7 @@ export async function run(context: Context): Promise<ExitCode> {
         url: redactUrl(context.url),
         guarantee: keyspace.guarantee,
         shortfall: keyspace.status().shortfall,
+        failoverRisk: keyspace.status().failoverRisk,
         move: moved?.details,
         roundTripMs,
       });
@@ -54,13 +55,14 @@ function rows(
   roundTripMs: number,
 ): readonly (readonly string[])[] {
   const { guarantee } = keyspace;
-  const { shortfall } = keyspace.status();
+  const { shortfall, failoverRisk } = keyspace.status();
   const used =
     status.quotaBytes === 0 ? "" : ` (${((100 * status.bytes) / status.quotaBytes).toFixed(1)} %)`;
   const common = [
     ["server", `${url}, version ${status.version}`],
     ["guarantee", `${guarantee.consistency}, durability ${guarantee.durability}`],
     ...(shortfall === undefined ? [] : [["because", shortfall.reason]]),
+    ...(failoverRisk === undefined ? [] : [["but", failoverRisk.reason]]),
   ];
   const revision = ["revision", `${status.revision}, compacted to ${status.compactRevision}`];
   const [keys, leases] = [

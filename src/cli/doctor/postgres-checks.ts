@@ -5,6 +5,7 @@ import { failureOf } from "../../backends/postgres/errors.ts";
 import { requireStore } from "../../backends/postgres/install.ts";
 import { Listener } from "../../backends/postgres/listener.ts";
 import { schemaSql } from "../../backends/postgres/schema.ts";
+import { lacksRight, STANDBYS_SQL } from "../../backends/postgres/standbys.ts";
 import { NOW_MS } from "../../backends/postgres/transactions/sql.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { hostClock } from "../../host/clock.ts";
@@ -46,7 +47,7 @@ const SERVER_CHECKS: readonly (readonly [
     "fsync",
     "warn",
     "current_setting('fsync') = 'on', current_setting('fsync')",
-    "Turn it on. Without it a power cut loses acknowledged writes.",
+    "Turn it on. Without it a power cut loses acknowledged writes, unless the provider has its own storage for the log, as Neon has.",
   ],
   [
     "autovacuum",
@@ -67,7 +68,7 @@ const SERVER_CHECKS: readonly (readonly [
   [
     "standbys",
     "warn",
-    "count(*) = 0 or current_setting('synchronous_standby_names') <> '', count(*)::text from pg_stat_replication",
+    STANDBYS_SQL,
     "No standby is synchronous, so a failover can lose acknowledged writes. Set synchronous_standby_names.",
   ],
   [
@@ -93,9 +94,14 @@ const SERVER_CHECKS: readonly (readonly [
 export async function postgresChecks(database: Database): Promise<readonly Check[]> {
   const checks: Check[] = [];
   for (const [name, verdict, select, remedy] of SERVER_CHECKS) {
-    const [row] = await database.connection.query(`select * from (select ${select}) c (ok, found)`);
-    const found = row?.["found"] as string;
-    checks.push(row?.["ok"] === true ? pass(name, found) : { name, verdict, found, remedy });
+    const check = async (): Promise<Check> => {
+      const [row] = await database.connection.query(
+        `select * from (select ${select}) c (ok, found)`,
+      );
+      const found = row?.["found"] as string;
+      return row?.["ok"] === true ? pass(name, found) : { name, verdict, found, remedy };
+    };
+    checks.push(await ifPermitted(name, check()));
   }
   checks.push(await checkClock(database));
   const schema = await checkSchema(database).catch((error: unknown) => {
@@ -105,11 +111,22 @@ export async function postgresChecks(database: Database): Promise<readonly Check
     return badSchema(what, remedy);
   });
   // The holder of the commit lock may be the reason why the schema could not be read.
-  checks.push(schema, await checkCommitLock(database));
+  checks.push(schema, await ifPermitted("commit lock", checkCommitLock(database)));
   if (schema.verdict === "ok")
     for (const check of [checkStoreTime, checkStagedRows, checkOldestStagedRow])
       checks.push(await check(database));
   return [...checks, await checkNotifications(database)];
+}
+
+async function ifPermitted(name: string, check: Promise<Check>): Promise<Check> {
+  try {
+    return await check;
+  } catch (error) {
+    if (!lacksRight(error)) throw error;
+    const remedy =
+      "This role may not read PostgreSQL's statistics. Run the doctor with one that may.";
+    return { name, verdict: "warn", found: "not checked", remedy };
+  }
 }
 
 async function checkClock({ connection }: Database): Promise<Check> {
