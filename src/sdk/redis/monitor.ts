@@ -46,6 +46,14 @@ export class Monitor {
 
   readonly connect: RedisConnect = async (events, signal) => {
     const { connection, facts } = await this.#locator.connect(events, signal);
+    if (facts.has("dragonfly_version")) {
+      connection.close();
+      throw fail("CONFIG", {
+        object: this.#target.label,
+        what: "is Dragonfly, which cannot run Quorate's scripts",
+        remedy: "Use Redis 7 or later, or Valkey.",
+      });
+    }
     const policy = evictingPolicy(facts);
     const isFirst = this.#inspectedAt === undefined;
     if (isFirst && policy !== undefined && policy !== this.#target.acceptEviction) {

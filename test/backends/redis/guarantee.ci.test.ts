@@ -4,6 +4,8 @@
  * Source: taskforcesh/bullmq#1046, #921 and #2215.
  */
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createConnection, createServer, type AddressInfo } from "node:net";
 import { describe, test } from "node:test";
 import { Redis } from "ioredis";
 import { connect, QuorateError, type Quorate } from "../../../src/sdk/index.ts";
@@ -36,6 +38,25 @@ async function fillCache(server: RedisProcess, expiry: readonly string[]): Promi
 }
 
 describe("the guarantee on Redis", { skip: redisMissing, concurrency: 3 }, () => {
+  test("[RDG-1] Dragonfly is refused by name", async (t) => {
+    const { port } = await new Scene(t).server([]);
+    // Both fields have the same length, so the reply stays valid.
+    const renamed = (data: Buffer): string =>
+      data.toString("latin1").replaceAll(/redis_git_sha1:\w{8}/g, "dragonfly_version:df-v1");
+    const relay = createServer((client) => {
+      const server = createConnection(port, "127.0.0.1").on("error", () => client.destroy());
+      server.on("data", (data: Buffer) => client.write(renamed(data), "latin1"));
+      client.on("error", () => server.destroy()).pipe(server);
+    });
+    await once(relay.listen(0, "127.0.0.1"), "listening");
+    t.after(() => void relay.close());
+    const url = `redis://127.0.0.1:${(relay.address() as AddressInfo).port}?accept=best-effort`;
+    await assert.rejects(
+      connect(url).then((q) => q.close()),
+      { code: "CONFIG", message: /is Dragonfly.*Use Redis/s },
+    );
+  });
+
   test("[RDG-1] [RDG-2] a default server is refused with a line that makes it work", async (t) => {
     const scene = new Scene(t);
     const { url } = await scene.server([]);
