@@ -15,6 +15,7 @@ import { tenantFor } from "../../assignment/queue/producer.ts";
 import type { JobData } from "../../assignment/queue/running-job.ts";
 import { errorText } from "../../kit/values/error-text.ts";
 import { relatedObject, type PrimitiveObject } from "../../kit/object/object.ts";
+import { warn } from "../../kit/object/warn.ts";
 import { JobError, unstorableResult } from "../../kit/worker/outcome.ts";
 import { type StandardSchema, validateWithSchema } from "../../kit/values/standard-schema.ts";
 import { storedResult, tryValidate } from "../../kit/values/typed-values.ts";
@@ -70,6 +71,8 @@ export class Actions {
   readonly #on: PrimitiveObject;
   readonly #definition: SagaDefinition;
   readonly #shared: SharedData;
+  /** The steps for which a result was left out. */
+  readonly #warnedOf = new Set<string>();
 
   constructor(on: PrimitiveObject, { list, definition }: WorkerSteps) {
     [this.#on, this.#definition, this.#shared] = [on, definition, new SharedData(on)];
@@ -142,7 +145,10 @@ export class Actions {
     if (item && child)
       return item.child ? this.#fetching(item.child, child.saga) : this.#starting(child);
     if (action === "prepare") return { code: prepare, dataOf: AS_IS };
-    const dataOf = (result: unknown): Promise<JobData> => storable(name, schema, result);
+    // A schema promises a result, and a round without one would start the loop over.
+    const needsResult = kind === "repeat" || stepSchemaOf(this.#definition, step) !== undefined;
+    const dataOf = async (result: unknown): Promise<JobData> =>
+      needsResult ? await storable(name, schema, result) : this.#storableOrNone(name, result);
     if (pauseAfter === undefined) return { code: run, dataOf };
     let delayMs: number | undefined;
     return {
@@ -153,6 +159,18 @@ export class Actions {
       },
       dataOf: async (result) => ({ value: { result: (await dataOf(result)).value, delayMs } }),
     };
+  }
+
+  /** Leaves out a result that is not JSON. The step has succeeded, so it must not be undone. */
+  #storableOrNone(step: string, result: unknown): JobData {
+    const copy = toJsonData(result, `results.${step}`);
+    if ("value" in copy) return withinLimit(step, copy.value);
+    if (copy.isTooLarge) throw unstorableResult(copy.problem);
+    const { logger = this.#on.layer.standardError } = this.#on.layer;
+    const what = `step ${step} is done without its result. Return JSON data, or nothing`;
+    if (!this.#warnedOf.has(step)) warn(this.#on, what, copy.problem, logger);
+    this.#warnedOf.add(step);
+    return { value: undefined };
   }
 
   /** Returns the action that computes a child's input. Reporting its result creates the child. */
@@ -340,7 +358,11 @@ async function storable(
 ): Promise<JobData> {
   const stored = await storedResult(`results.${step}`, schema, result);
   if ("problem" in stored) throw unstorableResult(stored.problem);
-  const problem = sizeProblem(`the result of ${step}`, jsonBytes(stored.value));
+  return withinLimit(step, stored.value);
+}
+
+function withinLimit(step: string, value: unknown): JobData {
+  const problem = sizeProblem(`the result of ${step}`, jsonBytes(value));
   if (problem !== undefined) throw unstorableResult(problem);
-  return { value: stored.value };
+  return { value };
 }

@@ -160,10 +160,10 @@ test("[SAG-7] a result or an error that cannot be stored ends its run at once, a
   const huge = "x".repeat(10_000_000);
   const cases: Record<string, readonly [() => unknown, RegExp]> = {
     large: [() => huge, /the result of fetch has 10000002 bytes, and the limit .* is 262144/],
-    cycle: [() => cycle, /results\.fetch is circular/],
-    map: [() => ({ rows: new Map([[1, 2]]) }), /results\.fetch\.rows is of type Map/],
-    bigint: [() => [1n], /results\.fetch\.0 is a bigint/],
-    "large error": [() => Promise.reject(new Error(huge, { cause: cycle })), /^Error: x{900,999}$/],
+    "large error": [
+      () => Promise.reject(new Error(huge, { cause: cycle })),
+      /^Error: x{400,499}…x{400,499}; caused by an object that cannot be shown$/,
+    ],
   };
   const fetch = logged(1, ({ id }) => cases[id]?.[0]());
   await deploy(none.step("fetch", fetch), 1);

@@ -81,7 +81,11 @@ export function stepCases(test: SagaTest): void {
 
   test("[SAG-3] only a pivot that is refused for good is compensated", async (make) => {
     const saga = make();
-    const pivots: Record<string, () => unknown> = { rejects, fails, unstorable: () => new Map() };
+    const pivots: Record<string, () => unknown> = {
+      rejects,
+      fails,
+      unstorable: () => "x".repeat(300_000),
+    };
     saga.work(
       saga.steps
         .step("a", saga.logged())
@@ -205,11 +209,15 @@ export function stepCases(test: SagaTest): void {
     assert.deepEqual(results, Array(7).fill("CANCELLED"));
   });
 
-  test("[SAG-7] a result that cannot be stored fails its step once, and the run is compensated", async (make) => {
+  test("[SAG-7] a result that is too large fails its step once, and the run is compensated", async (make) => {
     const saga = make({ retry: { attempts: 5, minMs: 1 } });
-    const cycle: Record<string, unknown> = {};
-    cycle["self"] = cycle;
-    const results = [() => "x".repeat(10_000_000), () => cycle, () => "x".repeat(200_000), () => 1];
+    const huge = "x".repeat(10_000_000);
+    const results = [
+      () => huge,
+      () => [huge, huge, huge, huge],
+      () => "x".repeat(200_000),
+      () => 1,
+    ];
     saga.work(
       saga.steps.step("a", { run: () => "x".repeat(100_000) }).step(
         "b",
@@ -218,7 +226,7 @@ export function stepCases(test: SagaTest): void {
     );
     const errors = [
       /of b has 10000002 bytes.* 262144/,
-      /results\.b is circular/,
+      /results\.b has more than 32 million characters/,
       /200002 .* 100003 are in use/,
     ];
     for (const [at, error] of errors.entries()) {
@@ -228,6 +236,31 @@ export function stepCases(test: SagaTest): void {
     assert.equal(await saga.run("fits", 3), "done");
     assert.deepEqual(saga.log, ["b", "undo b", "b", "undo b", "b", "undo b", "b"]);
     await assert.rejects(saga.runs.start("x".repeat(300_000)), { code: "TOO_LARGE" });
+  });
+
+  test("[SAG-7] a step whose result is not JSON is done, without a result", async (make) => {
+    const saga = make();
+    const cycle: Record<string, unknown> = {};
+    cycle["self"] = cycle;
+    const results = [new Response("sent"), cycle, { rows: new Map([[1, 2]]) }, [1n]];
+    const seen: unknown[] = [];
+    const send = saga.logged(({ input }) => results[input as number]);
+    const next = {
+      run: (context: { results: { send: unknown } }) => void seen.push(context.results.send),
+    };
+    saga.work(saga.steps.step("send", send).step("next", next));
+    for (const at of results.keys()) assert.equal(await saga.run(String(at), at), "done");
+    assert.deepEqual(saga.log, Array(4).fill("send"));
+    assert.deepEqual(seen, Array(4).fill(undefined));
+  });
+
+  test("[SAG-7] a round whose result is not JSON fails, because the next would start over", async (make) => {
+    const saga = make();
+    let rounds = 0;
+    const run = () => ({ cursor: BigInt(++rounds) });
+    saga.work(saga.steps.repeat("pages", { run, until: () => rounds > 3 }));
+    assert.equal(await saga.run("1"), "compensated");
+    assert.equal(rounds, 1);
   });
 
   test("[SAG-15] follow yields a run until it has finished", async (make) => {

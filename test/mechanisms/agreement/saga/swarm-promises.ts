@@ -150,7 +150,10 @@ function checkOutcome(view: View, step: StepInfo): void {
   const all = run.calls.filter(({ context }) => context.step === name);
   const given = run.given.get(name) ?? [];
   const isKnown = given.includes(result) || all.some((call) => call.result === result);
-  const needsResult = state === "done" && kind !== "sleep" && kind !== "lock";
+  const isLeftOut = all.some(
+    (call) => call.context.action === "run" && call.end === "returned" && call.result === 1n,
+  );
+  const needsResult = state === "done" && kind !== "sleep" && kind !== "lock" && !isLeftOut;
   check(view, "results-are-true", result === undefined ? !needsResult : isKnown, step);
   const isExcluded = run.start.options[`when ${name}`] === false;
   const hasCondition = (version: number): boolean =>

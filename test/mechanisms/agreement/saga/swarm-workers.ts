@@ -228,9 +228,9 @@ export class Workers {
       if (behaviour === "reject") throw new JobError(text, { retry: false });
       const odd = { unstorable: 1n, invalid: 1, large: text.padEnd(150_000) };
       call.result = odd[behaviour as keyof typeof odd] ?? text;
-      const isInvalid = behaviour === "invalid" && this.program.options.hasSchemas === true;
-      const isRefused = context.action === "run" && (behaviour === "unstorable" || isInvalid);
-      call.end = isRefused ? "refused" : "returned";
+      const hasSchemas = this.program.options.hasSchemas === true;
+      const isOdd = behaviour === "unstorable" || behaviour === "invalid";
+      call.end = context.action === "run" && isOdd && hasSchemas ? "refused" : "returned";
       return call.result;
     } catch (error) {
       call.end = error instanceof JobError ? "rejected" : "threw";
