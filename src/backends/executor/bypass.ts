@@ -79,11 +79,15 @@ export class Bypass {
     primitive.contendedUntil = now + CONTENDED_MS;
   }
 
-  /** Lets primitives bypass again after `CONTENDED_MS`. Call it only while no post is pending. */
-  review(): void {
+  /**
+   * Lets primitives bypass again after `CONTENDED_MS`. Call it only while no post is pending. If
+   * commits are slow, none bypasses, because its rounds would keep the client's post from the link.
+   */
+  review(areCommitsSlow: boolean): void {
+    const now = this.#clock.monotonicMs();
     for (const each of this.#primitives)
-      if (each.contendedUntil > 0 && each.contendedUntil <= this.#clock.monotonicMs())
-        each.contendedUntil = 0;
+      if (areCommitsSlow) each.contendedUntil = now + CONTENDED_MS;
+      else if (each.contendedUntil <= now) each.contendedUntil = 0;
   }
 
   #primitiveOf({ name }: Call): Primitive | undefined {

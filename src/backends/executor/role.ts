@@ -134,6 +134,11 @@ export class Role {
     return Math.min(this.#shownSlowness, this.#term?.slowness ?? 1);
   }
 
+  /** True if this client's last commit or round trip took `COMMIT_MS` or longer. */
+  get areCommitsSlow(): boolean {
+    return this.#measuredSlowness > 1;
+  }
+
   /** The claim with which the executor renews its term. */
   get renewal(): Claim | undefined {
     return this.isHeld ? this.#claim(this.#caller, 0) : undefined;
@@ -221,7 +226,9 @@ export class Role {
     if (now < this.#periodEndsAt || resignsBelow === 0) return false;
     const hasBacklog = waitingPosts > 1;
     if (now - this.#wroteAt > UNUSED_MS * this.#slowness) return !hasBacklog || waitingCalls === 0;
-    if (this.#writerChanges < resignsBelow) return !hasBacklog;
+    // With slow commits, a period may end before another client has been able to post.
+    const awaitsPosts = this.areCommitsSlow && this.#wroteAt > this.#periodBeganAt;
+    if (this.#writerChanges < resignsBelow && !awaitsPosts) return !hasBacklog;
     this.#beginPeriod();
     return false;
   }

@@ -208,7 +208,7 @@ export class Runner {
       await this.#renew(role.isHeld ? "round" : "bypass");
       if (this.#calls.size === 0) return;
     }
-    this.#bypass.review();
+    this.#bypass.review(role.areCommitsSlow);
     const first = this.#bypass.firstForExecutor(this.#calls);
     if (canPost(first, role, this.#options))
       return await this.#bypassDuring(this.#send("post"), backoff);

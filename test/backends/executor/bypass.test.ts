@@ -127,3 +127,15 @@ test("[EXE-33] a renewal takes one round trip while its client's post waits for 
   assert.ok((await scene.finish(posted)).reply);
   scene.history.check();
 });
+
+test("[EXE-22] a client whose commit was slow posts its independent calls too", async () => {
+  const { scene, requestsOfOwn } = await start();
+  const { latencyMs } = scene;
+  scene.latencyMs = 150;
+  assert.deepEqual(await requestsOfOwn(), ["commit"]);
+  scene.latencyMs = latencyMs;
+  await scene.run(1_000);
+  assert.equal((await requestsOfOwn())[0], "post");
+  await scene.run(5_000);
+  assert.ok(!(await requestsOfOwn()).includes("post"));
+});

@@ -205,3 +205,14 @@ for (const [lateMs, patienceMs] of [
     role.observe({ ...term, slowness: 1 });
     assert.equal(role.patienceMs, 400);
   });
+
+test("[EXE-20] an executor with slow commits stays, although no other client has posted yet", async () => {
+  const scene = new Scene();
+  const client = scene.addClient();
+  const role = new Role(client, client.machine.clock, WHEN_CONTENDED);
+  role.noteWriter(client.caller, 1);
+  role.noteCommit(300);
+  assert.equal(role.review(0, 1), false);
+  await scene.run(3_100);
+  assert.equal(role.review(0, 0), true, "it resigns after a period without work");
+});

@@ -40,8 +40,11 @@ const TICK_MS = 10;
 const BLOCKS_EXCUSED = 10;
 /** How much longer than its `timeoutMs` a call may wait for this process or for another one. */
 const DELAY_MS_MAX = 10_000;
-/** Health checks are this far apart, or a quarter of the shortest `timeoutMs` if that is less. */
-const CHECK_MS_MAX = 250;
+/**
+ * Health checks are this far apart, or a quarter of the shortest `timeoutMs` if that is less. The
+ * pause and two round trips of 300 ms must fit well into the default `timeoutMs`.
+ */
+const CHECK_MS_MAX = 100;
 const PROBE_TIMEOUT_MS = 5_000;
 /** Calls are answered without the backend until a probe succeeds, so the pauses stay short. */
 const PROBE_BACKOFF = { minMs: 250, maxMs: 1_000 };

@@ -17,6 +17,7 @@ import type { Batching } from "./attempt-batches.ts";
 import { outageGraceMs } from "./attempt-history.ts";
 import { Attempts } from "./attempts.ts";
 import { RENEW_SHARE } from "../holds/claim.ts";
+import { attemptTimeoutMs } from "../holds/renewals.ts";
 import { FinalFailures } from "./final-failures.ts";
 import type { PrimitiveObject } from "../object/object.ts";
 import type { Outcome } from "./outcome.ts";
@@ -28,8 +29,8 @@ import { waitWarner, warn } from "../object/warn.ts";
 import type { Task, TurnReply, TurnRequest, WorkerEvents, WorkSource } from "./work-source.ts";
 import { WorkerClaim } from "./worker-claim.ts";
 
-/** A turn's timeout is a third of the claim, within `min` and `usual`. Slow turns raise it up to `max`. */
-const TURN_MS = { min: 1_000, usual: 3_000, max: 30_000 };
+/** Slow turns raise the timeout of the next turn up to this. */
+const TURN_MS_MAX = 30_000;
 /** Even with short claims, the pause between failed turns grows to this. */
 const PAUSE_MS_MIN = 500;
 /** A busy worker takes a turn shortly before its timer would renew the claim, so it usually needs one request. */
@@ -238,12 +239,12 @@ export class WorkerLoop<T extends Task, J, D> implements WorkerEvents<T> {
   }
 
   /**
-   * A short timeout repeats a turn soon if its reply is lost. But a turn can also wait behind large
-   * calls, and would then time out again and again. So it gets twice the time of the turn before.
+   * A turn whose reply is lost must be repeated before its claims end. But a turn can also wait behind
+   * large calls, and would then time out again and again. So it gets twice the time of the turn before.
    */
   get #turnTimeoutMs(): number {
-    const usualMs = Math.min(TURN_MS.usual, this.#source.claimMs * RENEW_SHARE);
-    return Math.min(TURN_MS.max, Math.max(TURN_MS.min, usualMs, 2 * this.#lastTurnMs));
+    const usualMs = attemptTimeoutMs(this.#source.claimMs);
+    return Math.min(TURN_MS_MAX, Math.max(usualMs, 2 * this.#lastTurnMs));
   }
 
   /** Takes the tasks of a reply. Nothing may be awaited here, or a cancellation could pass unseen. */

@@ -106,7 +106,7 @@ for (const timeoutMs of [50, 1_000])
     assert.equal(health.checks, 0);
     backend.latencyMs = 3_000;
     assert.equal(await ask("ann", { timeoutMs }), "counted");
-    assert.ok(health.checks <= (4 * 3_000) / timeoutMs);
+    assert.ok(health.checks <= 3_000 / Math.min(100, timeoutMs / 4));
     assert.deepEqual(lines, []);
   });
 
