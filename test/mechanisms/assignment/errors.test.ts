@@ -87,7 +87,7 @@ test("[QUE-27] add(name, data, options) throws INVALID instead of dropping the d
 test("[SCH-3] any value that a run throws is stored as short text, and the schedule continues", async () => {
   await using world = await virtual();
   const cases: readonly (readonly [unknown, string])[] = [
-    ["x".repeat(5e6), "x".repeat(1_000)],
+    ["x".repeat(5e6), `${"x".repeat(500)}…${"x".repeat(499)}`],
     [Object.create(null), "an object that cannot be shown"],
     [new AggregateError([new Error("refused")]), "AggregateError; caused by Error: refused"],
   ];

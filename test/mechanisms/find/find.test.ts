@@ -158,7 +158,7 @@ test("[HIS-4] [HIS-40] a shortened error has only whole characters", async () =>
   await world.clock.advance(1_000);
   const [[end], { items }] = [await jobs.lastEnded(), await world.q.find("a")];
   for (const error of [end?.error, items[0]?.detail, (await jobs.get("a"))?.error])
-    assert.match(error ?? "", /^Error: 😀+$/u);
+    assert.match(error ?? "", /^Error: 😀+…😀+$/u);
 });
 
 test("[HIS-40] a held lock is found by the last part of its name", async () => {

@@ -75,12 +75,12 @@ test("[HTT-17] an undefined key does not compile, and its error says what to do"
 });
 
 test("[HTT-17] each adapter refuses an unknown option", () => {
-  const options = { key: () => "ann", skip: () => true };
+  const options = { key: () => "ann", windowMs: 1_000 };
   for (const create of [
     () => rateLimit(limit, options, () => new Response()),
     () => forExpress.rateLimit(limit, options),
     () => forFastify.rateLimit(limit, options),
     () => forHono.rateLimit(limit, options),
   ])
-    assert.throws(create, { code: "INVALID", message: /no option skip/ });
+    assert.throws(create, { code: "INVALID", message: /no option windowMs/ });
 });

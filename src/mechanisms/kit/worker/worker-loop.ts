@@ -31,6 +31,8 @@ import { WorkerClaim } from "./worker-claim.ts";
 
 /** Slow turns raise the timeout of the next turn up to this. */
 const TURN_MS_MAX = 30_000;
+/** A stopped worker repeats a turn sooner, because a short `drainMs` must leave time for that. */
+const STOPPED_TURN_MS = 3_000;
 /** Even with short claims, the pause between failed turns grows to this. */
 const PAUSE_MS_MIN = 500;
 /** A busy worker takes a turn shortly before its timer would renew the claim, so it usually needs one request. */
@@ -243,7 +245,8 @@ export class WorkerLoop<T extends Task, J, D> implements WorkerEvents<T> {
    * large calls, and would then time out again and again. So it gets twice the time of the turn before.
    */
   get #turnTimeoutMs(): number {
-    const usualMs = attemptTimeoutMs(this.#source.claimMs);
+    const claimShareMs = attemptTimeoutMs(this.#source.claimMs);
+    const usualMs = this.#isStopped ? Math.min(STOPPED_TURN_MS, claimShareMs) : claimShareMs;
     return Math.min(TURN_MS_MAX, Math.max(usualMs, 2 * this.#lastTurnMs));
   }
 

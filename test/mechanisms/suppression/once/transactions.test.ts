@@ -281,8 +281,8 @@ for (const way of ["with tx", "without tx"]) {
       run(world, () => world.clock.sleep(500).then(() => world.q.lock("inner").acquire())),
     );
     await world.clock.advance(100);
-    const [tried] = await world.clock.runUntil(Promise.all([trying, world.q.close()]));
-    assert.equal(tried.ok || tried.reason, "lost");
+    const stopped = assert.rejects(trying, { code: "SHUTDOWN", outcome: "indefinite" });
+    await world.clock.runUntil(Promise.all([stopped, world.q.close()]));
   });
 }
 
