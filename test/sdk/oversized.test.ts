@@ -37,5 +37,5 @@ test("[BIG-NAME] the SDK and the protocol have one limit for names", async () =>
 
   assert.equal(await addByHttp(`${longest}n`), 400);
   for (const name of [`${longest}n`, "n".repeat(10_000_000)])
-    assert.throws(() => q.queue(name), { code: "INVALID", message: /^.{0,300}$/ });
+    assert.throws(() => q.queue(name), { code: "TOO_LARGE", message: /^.{0,300}$/ });
 });

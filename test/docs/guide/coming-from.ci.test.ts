@@ -56,6 +56,7 @@ test("[FIRST-4] a day of the month and a weekday are alternatives, unless the we
   };
   assert.deepEqual(await first("0 0 13 * 5"), new Date("2026-01-02"));
   assert.deepEqual(await first("0 0 13 * +5"), new Date("2026-02-13"));
-  for (const cron of ["0 0 L-3 * *", "0 22-2 * * *", "0 0 1 January *"])
+  assert.deepEqual(await first("0 0 1 March *"), new Date("2026-03-01"));
+  for (const cron of ["0 0 L-3 * *", "0 22-2 * * *"])
     await assert.rejects(first(cron), { code: "INVALID" }, cron);
 });

@@ -77,7 +77,7 @@ export function requireConnection(object: string, on: OnCommitment): void {
 
 function nameTooLong(kind: string, name: string): QuorateError {
   const what = `has a name of ${name.length} characters, and ${NAME_LENGTH_MAX} are allowed`;
-  return fail("INVALID", { object: kind, what, remedy: "Use a shorter name, or a hash of it." });
+  return fail("TOO_LARGE", { object: kind, what, remedy: "Use a shorter name, or a hash of it." });
 }
 
 export class PrimitiveObject {

@@ -214,7 +214,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     for (const payload of payloads)
       ids.push((await queue.add(payload, { tx, id: randomText(512) })).id);
     await assert.rejects(queue.add(randomText(2_000_000), { tx }), { code: "TOO_LARGE" });
-    await assert.rejects(fixture.q.queue(randomText(8_000)).add(1, { tx }), { code: "TOO_LARGE" });
+    await assert.rejects(fixture.q.queue(randomText(4_000)).add(1, { tx }), { code: "TOO_LARGE" });
     await fixture.q.inbox("long").receive(`\0${randomText(9_000)}`, () => {}, { tx });
     await tx.query("commit");
     await fixture.untilMoved();

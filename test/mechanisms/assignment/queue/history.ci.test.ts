@@ -106,7 +106,7 @@ test("[HIS-4] the last ends are the newest 50, and fewer if they are large", asy
     await jobs.cancel((await jobs.add(0, { id: `${at}`.padEnd(500) })).id, {
       reason: "€".repeat(900),
     });
-  assert.equal((await jobs.lastEnded())[0]?.error, "€".repeat(200));
+  assert.equal((await jobs.lastEnded())[0]?.error, `${"€".repeat(100)}…${"€".repeat(99)}`);
   assert.ok((await bytesOf(world.q)) < 33_000);
 });
 
