@@ -32,6 +32,8 @@ default_pool_size = ${poolSize}
 server_round_robin = 1
 server_login_retry = 1
 max_client_conn = 300
+; Prisma 8 sends this parameter.
+ignore_startup_parameters = options
 `;
   writeFileSync(file, settings);
   const pooler = spawn("/usr/sbin/pgbouncer", [file], { ...owner(), cwd: directory });
