@@ -266,7 +266,8 @@ test("[NAT-5] the server stops processing requests from a client that does not r
   const replies = (): number => peer.messages.filter((message) => message.kind === "reply").length;
   service.drained();
   await until(() => replies() === total + 1);
-  assert.equal(peer.paused, false);
+  // If the last reply has used up the connection's time slice, it resumes in its next one.
+  await until(() => !peer.paused);
   service.closed();
   await driver.close();
 });

@@ -344,8 +344,8 @@ describe("options that would be ignored", () => {
       [() => connect("quorate://127.0.0.1:1/shop"), /has a path/],
       [() => connect("etcd://127.0.0.1:1/shop"), /has a path/],
       [
-        () => connect("postgres://127.0.0.1:1/db?schema=shop"),
-        /Remove the parameter schema.*quorate_schema/,
+        () => connect("postgres://127.0.0.1:1/db?search_path=shop"),
+        /Remove the parameter search_path.*quorate_schema/,
       ],
       [() => connect("postgres://127.0.0.1:1/db?sslmode=require&sslmode=disable"), /repeated/],
       [() => connect("postgres://ann:1?s3cret=x@127.0.0.1:1/db"), /parameter/],

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import {
   cpSync,
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -199,7 +200,7 @@ describe("the package", { timeout: 480_000 }, () => {
       "mesh/scatter",
       "sdk/environment",
     ]);
-    assert.deepEqual([...modules], ["node:async_hooks", "node:crypto", "node:timers"]);
+    assert.deepEqual([...modules].sort(), ["node:async_hooks", "node:crypto", "node:timers"]);
   });
 
   test("[PKG-3] the package declares its libraries, and works without any other", () => {
@@ -211,8 +212,11 @@ describe("the package", { timeout: 480_000 }, () => {
     const alone = mkdtempSync(join(tmpdir(), "quorate-alone-"));
     try {
       cpSync(join(folder, "node_modules"), join(alone, "node_modules"), { recursive: true });
-      for (const name of LIBRARIES)
-        symlinkSync(join(root, "node_modules", name), join(alone, "node_modules", name));
+      for (const name of LIBRARIES) {
+        const link = join(alone, "node_modules", name);
+        mkdirSync(dirname(link), { recursive: true });
+        symlinkSync(join(root, "node_modules", name), link);
+      }
       const command = join(alone, "node_modules", "quorate", "dist", "package", "cli", "main.js");
       const version = execFileSync(process.execPath, [command, "version", "--output", "json"], {
         encoding: "utf8",

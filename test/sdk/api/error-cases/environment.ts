@@ -3,7 +3,7 @@ import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSyn
 import { createServer } from "node:http";
 import { createServer as createListener, type AddressInfo } from "node:net";
 import { once } from "node:events";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { QuorateError, type ErrorCode } from "../../../../src/base/errors.ts";
 import { prng } from "../../../../src/base/prng.ts";
@@ -77,9 +77,11 @@ function copyCliWithoutPeers(fixture: Fixture): string {
   const root = join(CLI, "../../../..");
   const manifest = readFileSync(join(root, "package.json"), "utf8");
   writeFileSync(join(directory, "package.json"), manifest);
-  mkdirSync(join(directory, "node_modules"), { recursive: true });
-  for (const name of Object.keys((JSON.parse(manifest) as { dependencies: object }).dependencies))
-    symlinkSync(join(root, "node_modules", name), join(directory, "node_modules", name));
+  for (const name of Object.keys((JSON.parse(manifest) as { dependencies: object }).dependencies)) {
+    const link = join(directory, "node_modules", name);
+    mkdirSync(dirname(link), { recursive: true });
+    symlinkSync(join(root, "node_modules", name), link);
+  }
   return join(directory, "cli", "main.js");
 }
 

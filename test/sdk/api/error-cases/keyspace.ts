@@ -129,7 +129,7 @@ export const keyspaceErrors = {
       what: /^is longer than 4194304 bytes$/,
       remedy: /^Send less at once\.$/,
       exit: 3,
-      trigger: (fixture) => runCommand(fixture, "quorate put big -", "v".repeat(4_500_000)),
+      trigger: (fixture) => runCommand(fixture, "quorate put big -", "v".repeat(4 << 20)),
     },
   ],
   TOO_MANY_OPERATIONS: [
