@@ -1,8 +1,8 @@
 /**
  * Decides which calls bypass the executor. A client commits such calls itself, although another
- * client is the executor. A primitive's calls bypass it while their rounds are rarely refused, and
- * while the client spends less than half of its time in such rounds. Under more load, the
- * executor's shared commits leave more CPU for other calls.
+ * client is the executor. A primitive's calls bypass it while their rounds are fast and rarely
+ * refused, and while the client spends less than half of its time in such rounds. Under more load,
+ * the executor's shared commits leave more CPU for other calls.
  *
  * Invariant: at any time, all or none of a primitive's calls bypass, so they keep their order.
  */

@@ -77,3 +77,26 @@ test("[WRK-21] an outcome that is lost during a short shutdown is sent again in 
   await clock.advance(5_000);
   assert.equal(await q.queue("j").get("a"), undefined);
 });
+
+test("[SEND-DISTANCE] a turn that takes 4 s does not time out, because that would cancel the calls beside it", async () => {
+  await using world = await virtual();
+  const { clock, q } = world;
+  const timeout = fail("TIMEOUT", { object: "x", what: "got no reply", remedy: "" });
+  let timeouts = 0;
+  const on = wrapped(q, (inner) => ({
+    run: async (procedure, args, options) => {
+      const { timeoutMs = Infinity } = options ?? {};
+      await clock.sleep(Math.min(4_000, timeoutMs));
+      if (timeoutMs >= 4_000) return await inner.run(procedure, args, options);
+      timeouts++;
+      throw timeout;
+    },
+  }));
+  await q.queue("j").add(1, { id: "a" });
+  const stop = new AbortController();
+  const { done } = queue(on, "j").work(() => {}, { signal: stop.signal });
+  await clock.advance(20_000);
+  assert.deepEqual([await q.queue("j").get("a"), timeouts], [undefined, 0]);
+  stop.abort();
+  await clock.runUntil(done);
+});
