@@ -146,6 +146,11 @@ export interface JoinedTransaction {
   /** Identifies the transaction now, so that a late statement cannot join the connection's next one. */
   pin?(): Promise<void>;
   /**
+   * Throws INVALID if the user has sent a rollback. Call it right before the user's callback, with no
+   * `await` in between: the callback's statements would follow the rollback, and commit by themselves.
+   */
+  requireNoRollback(): void;
+  /**
    * Runs calls of one procedure after the commit, in their order. If one is too large, none is
    * staged. Cost: one statement for each page of calls.
    */

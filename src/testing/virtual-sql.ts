@@ -192,6 +192,7 @@ export class VirtualDatabase implements sql.SqlSupport {
     const later = (call: sql.DeferredCall): Action => this.#stagedCall(call, options);
     const read = (keys: readonly Bytes[]): Promise<sql.Values> => this.#read(prefix, keys, own);
     return {
+      requireNoRollback: () => requireOpen(object, own),
       stage: async (calls) => {
         requireOpen(object, own);
         for (const action of calls.map(later)) own.staged.commit.push(action);

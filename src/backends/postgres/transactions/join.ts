@@ -165,6 +165,10 @@ class Transaction implements joined.JoinedTransaction {
     return this.#tx.pin();
   }
 
+  requireNoRollback(): void {
+    this.#tx.requireNoRollback();
+  }
+
   abort(): Promise<void> {
     return this.#tx.abort();
   }

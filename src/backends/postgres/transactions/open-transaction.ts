@@ -16,6 +16,8 @@ export interface OpenTransaction {
   pin(): Promise<void>;
   /** Returns the value of an expression. Throws INVALID if the transaction has ended. */
   select(expression: string, values: readonly unknown[]): Promise<string>;
+  /** Throws INVALID if the user has sent a rollback. */
+  requireNoRollback(): void;
   /** Makes the transaction fail, unless it has ended. Never rejects. */
   abort(): Promise<void>;
 }
@@ -45,13 +47,14 @@ export async function requireTransaction(object: string, given: unknown): Promis
     if (row === undefined) throw library.isTransaction ? overtakenError(object) : notOpen();
     const columns = Object.values(row) as [string, string];
     began = columns[1];
-    // The caller may start a callback next, whose statements would follow the rollback.
+    // The next statement of the call would come too late to notice this rollback.
     requireNoRollback();
     return columns[0];
   };
   const pin = async (): Promise<void> =>
     void (await Promise.all([select("'open'::text", []), afterHandOver().then(requireNoRollback)]));
   return {
+    requireNoRollback,
     pin: async () => {
       if (began === undefined) await requireOpen().then(pin);
     },

@@ -61,6 +61,7 @@ export function inbox(on: OnCommitment, name: Name, options: InboxOptions = {}):
       requireKnownOptions(object.object, given, { tx: true });
       const joined = await joinTransaction(object, given);
       if (!(await joined.remember(object.key(id), keepMs))) return { ok: true, duplicate: true };
+      joined.requireNoRollback();
       try {
         await apply();
       } catch (error) {

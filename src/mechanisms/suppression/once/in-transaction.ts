@@ -44,6 +44,7 @@ export async function runInTransaction(
     await joined.finish(key, undefined);
     throw interruption;
   }
+  joined.requireNoRollback();
   const { salt, counter } = seen.state ?? seen;
   const attempt = (seen.state?.attempt ?? 0) + 1;
   const unstorable = (problem: string, remedy: string): QuorateError => {

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { SqlTransaction } from "../../../../src/sdk/index.ts";
+import { until } from "../../../support/until.ts";
 import { postgresMissing } from "../postgres-process.ts";
 import { type Fixture, openFixture } from "./fixture.ts";
 import { libraries } from "./libraries.ts";
@@ -38,6 +39,39 @@ describe("calls that a rollback overtakes", { skip: postgresMissing, timeout: 30
     await tx.query("commit");
     assert.equal(await once.get("b"), undefined);
   });
+
+  for (const kind of ["inbox", "once"])
+    test(`[UTX-7] a rollback in any microtask before the callback of ${kind} prevents it`, async () => {
+      await using client = await fixture.begin();
+      const send = client.query.bind(client);
+      for (let ticks = 0; ticks < 30; ticks++) {
+        let rollback: Promise<unknown> | undefined;
+        const rollBackLater = async (): Promise<void> => {
+          for (let left = ticks; left > 0; left--) await Promise.resolve();
+          rollback = send("rollback");
+        };
+        // The user's code continues when the last statement before the callback has its reply.
+        const query = (sql: string, values: unknown[]): Promise<unknown> => {
+          const reply = send(sql, values);
+          if (/remember|lock_key/.test(sql)) void reply.then(rollBackLater);
+          return reply;
+        };
+        const tx = Object.assign(client, { query });
+        let wasLate = false;
+        const work = (): void => void (wasLate = rollback !== undefined);
+        const calling =
+          kind === "inbox"
+            ? fixture.q.inbox("ticks").receive("key", work, { tx })
+            : fixture.q.once("ticks", ONCE).run("key", work, { tx });
+        await Promise.allSettled([calling]);
+        await until(
+          () => rollback !== undefined,
+          () => "the rollback",
+        );
+        assert.equal(wasLate, false, `after ${ticks} microtasks`);
+        await send("begin");
+      }
+    });
 
   for (const [name, open] of ON_PG) {
     for (const rollback of ["rollback to s", "rollback and chain"])
