@@ -18,7 +18,7 @@ const FILE_MS_MAX = 360_000;
 const CLOCK_JUMP_MS = 1_000;
 
 /** These take minutes, and get twice that time. They start first, so that no run ends with idle cores. */
-const SLOW = /\.long\.test|examples\.ci|browser\.ci|git-url\.ci/;
+const SLOW = /\.long\.test|examples\.ci|console\/browser-|git-url\.ci/;
 
 const USAGE = `npm test -- [options]
 
@@ -142,7 +142,7 @@ function runFile(path: string): Promise<Result> {
     child.stderr.on("data", (part: Buffer) => {
       report += part.toString();
     });
-    child.on("close", (code) => {
+    child.on("close", (code, signal) => {
       const count = (word: string): number =>
         Number(new RegExp(`^# ${word} (\\d+)$`, "m").exec(report)?.[1] ?? 0);
       const failed = count("fail") + count("cancelled");
@@ -159,6 +159,7 @@ function runFile(path: string): Promise<Result> {
       for (const line of report.split("\n"))
         if (/# SKIP/.test(line)) console.log(`     ${line.trim()}`);
       const { names, text } = parseFailures(report);
+      if (signal !== null) names.push(`ended by ${signal} after ${seconds} s`);
       if (totals.failed > 0) console.log(text);
       resolve({ ...totals, failures: names.map((name) => `${relative(root, path)}: ${name}`) });
     });

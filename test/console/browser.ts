@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
+import { after, before, describe } from "node:test";
 import {
   type Browser,
   type BrowserContextOptions,
@@ -18,6 +19,24 @@ export function findProgram(name: string): string | undefined {
 export function launch(...flags: readonly string[]): Promise<Browser> {
   const executablePath = findProgram("chromium") ?? "chromium";
   return chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic", ...flags] });
+}
+
+/** Declares suites that share one browser, which is slow to start. */
+export function inBrowser(
+  name: string,
+  declare: (open: OpenTab, browser: () => Browser) => void,
+): void {
+  describe(name, { skip: findProgram("chromium") === undefined && "install chromium" }, () => {
+    let browser: Browser;
+    before(async () => {
+      browser = await launch("--host-resolver-rules=MAP *.example 127.0.0.1");
+    });
+    after(() => browser.close());
+    declare(
+      (options) => Tab.open(browser, options),
+      () => browser,
+    );
+  });
 }
 
 /** One view of each page: its URL fragment, and a text that shows once it has loaded. */

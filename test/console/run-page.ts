@@ -39,8 +39,9 @@ export function runPage(open: OpenTab): void {
     assert.doesNotMatch(await tab.page.content(), /sesame/);
 
     await tab.link("Failed 1").click();
+    // The list of items can be newer than the run, whose etag the buttons carry. The counts are the run's.
     for (const [button, effect, next] of [
-      ["Skip item 27", "continue without this item of invite", "Skip item 28"],
+      ["Skip item 27", "continue without this item of invite", /^Skipped 1$/],
       [
         "Skip invite",
         "run the remaining items, and skip each that has failed",
