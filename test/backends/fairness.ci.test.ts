@@ -22,6 +22,8 @@ const increment = procedure(
 
 interface Writer {
   readonly roundTripMs: number;
+  /** Returns what is added to the time of one direction. */
+  readonly jitterMs?: () => number;
   readonly key?: string;
   readonly timeoutMs?: number;
   readonly priority?: Priority;
@@ -32,13 +34,13 @@ interface Writer {
 /** Returns a connection with its own pump, as another process would have. */
 function connectAt(
   { q, clock: time }: Virtual,
-  { roundTripMs, send = (request) => request }: Writer,
+  { roundTripMs, jitterMs = () => 0, send = (request) => request }: Writer,
 ): OnCommitment {
   const { keyspace, clock, entropy } = q.commitment;
   const call: Keyspace["call"] = async (request) => {
-    await time.sleep(roundTripMs / 2);
+    await time.sleep(roundTripMs / 2 + jitterMs());
     const response = await keyspace.call(send(request) as typeof request);
-    await time.sleep(roundTripMs / 2);
+    await time.sleep(roundTripMs / 2 + jitterMs());
     return response;
   };
   const options = { clock, entropy, now: () => clock.wallMs(), isFair: true };
@@ -102,6 +104,26 @@ test("[OPT-24] ten busy writers pause together for a distant one", async () => {
     all.filter(({ failed }) => failed > 0),
     [],
   );
+});
+
+test("[OPT-24] [SEND-DISTANCE] two processes at 300 ms add to one queue, beside its worker", async () => {
+  for (let seed = 1; seed <= 20; seed++) {
+    await using world = await virtual();
+    let state = 7_919 * seed;
+    const jitterMs = (): number => (state = (state * 48_271) % 0x7fff_ffff) % 20;
+    const jobsAt = () =>
+      queue(connectAt(world, { roundTripMs: 300, jitterMs }), "jobs", { keepResultMs: 600_000 });
+    const [withWorker, other] = [jobsAt(), jobsAt()];
+    const stop = new AbortController();
+    withWorker.work(() => "", { concurrency: 8, signal: stop.signal });
+    const adding = [withWorker, other].map(async (jobs, process) => {
+      for (let count = 0; world.clock.elapsedMs < 60_000; count++)
+        await jobs.add("", { id: `${process}-${count}` });
+    });
+    await world.clock.runUntil(Promise.all(adding));
+    stop.abort();
+    await world.clock.advance(30_000);
+  }
 });
 
 test("[OPT-24] a writer of other keys never pauses", async () => {

@@ -81,6 +81,8 @@ class Etcd implements Keyspace {
   readonly #sendQueue: SendQueue;
   readonly #transport: Transport;
   readonly #watches: Watches;
+  /** The requests that procedures are waiting for, oldest first. */
+  readonly #awaited = new Set<Promise<unknown>>();
   #procedures: OptimisticClient;
 
   constructor(options: EtcdOptions) {
@@ -103,17 +105,29 @@ class Etcd implements Keyspace {
   #createProcedures(): OptimisticClient {
     const { clock, entropy } = this.#options;
     const transport = this.#transport;
-    return new OptimisticClient(transport, {
-      clock,
-      entropy,
-      now: async () => {
-        if (!transport.tokenBase.isFresh) await transport.tokenBase.load();
-        return clock.wallMs();
+    const call: Transport["call"] = (request, options, deadline) =>
+      this.#track(transport.call(request, options, deadline));
+    return new OptimisticClient(
+      { label: this.label, call },
+      {
+        clock,
+        entropy,
+        now: async () => {
+          if (!transport.tokenBase.isFresh) await this.#track(transport.tokenBase.load());
+          return clock.wallMs();
+        },
+        tokenBase: () => transport.tokenBase.value,
+        isFair: true,
+        commit: call,
       },
-      tokenBase: () => transport.tokenBase.value,
-      isFair: true,
-      commit: (request, options, deadline) => transport.call(request, options, deadline),
-    });
+    );
+  }
+
+  #track<R>(request: Promise<R>): Promise<R> {
+    const forget = (): void => void this.#awaited.delete(request);
+    this.#awaited.add(request);
+    request.then(forget, forget);
+    return request;
   }
 
   /** A restored etcd uses revisions again, so cached reads and the positions of watches are void. */
@@ -162,8 +176,18 @@ class Etcd implements Keyspace {
     return this.#transport.observe(listener);
   }
 
-  checkHealth(): Promise<boolean> {
-    return Promise.resolve(this.#procedures.fairness?.isContended === true);
+  /**
+   * A call takes several round trips, so each reply shows progress. Only the oldest request counts,
+   * because etcd can serve reads while a commit is stalled.
+   */
+  async checkHealth(): Promise<boolean> {
+    if (this.#procedures.fairness?.isContended === true) return true;
+    const [oldest] = this.#awaited;
+    if (oldest === undefined) return false;
+    return await oldest.then(
+      () => true,
+      () => false,
+    );
   }
 
   close(): Promise<void> {

@@ -8,7 +8,7 @@ import { Backoff } from "../../base/ports/backoff.ts";
 import { sleep } from "../../base/ports/clock.ts";
 import type { Evaluation } from "./batch.ts";
 import type { CallQueue, QueuedCall } from "./call-queue.ts";
-import type { Contender } from "./fairness.ts";
+import { type Contender, isDistant } from "./fairness.ts";
 import { contentionFailure } from "./fetch.ts";
 import type { OptimisticClient } from "./optimistic.ts";
 import type { Pump } from "./pump.ts";
@@ -105,7 +105,9 @@ export class Conflicts {
     const { clock, fairness } = this.#client;
     const starvedMs = clock.monotonicMs() - (call.conflictedAt ?? Infinity);
     const patienceMs = Math.min(STARVING.ms, STARVING.share * call.timeoutMs);
-    if (call.conflicts < IMMEDIATE_RETRIES || starvedMs < patienceMs) return;
+    const isStarving = call.conflicts >= IMMEDIATE_RETRIES && starvedMs >= patienceMs;
+    // For a distant writer, each further try costs a good part of its timeout.
+    if (!isStarving && !isDistant(roundTripMs)) return;
     if (fairness?.request(this.#contender, reads, roundTripMs, starvedMs))
       this.#requestedFor = this.#queue.lastNumber;
   }

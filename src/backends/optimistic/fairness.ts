@@ -58,7 +58,9 @@ interface Seen {
 /** The state of one queue. Times are monotonic, except `since`. */
 export interface Contender {
   readonly queue: CallQueue;
-  request?: (Pick<Seen, "since" | "expiresAt"> & { readonly withdraw: () => void }) | undefined;
+  request?:
+    | { readonly since: number; readonly renewAt: number; readonly withdraw: () => void }
+    | undefined;
   /** The start of its first pause in this slot. Later ones share its spare time. */
   pausedAt?: number;
 }
@@ -104,7 +106,8 @@ export class Fairness {
     const withdraw = (): void =>
       void stored.then(() => this.#call({ kind: "txn", compare: [], success, failure: [] }));
     contender.request = {
-      expiresAt: this.#clock.monotonicMs() + 2 * slotMsFor(needsMs),
+      // Writers need several round trips to see a request. So the next one must overlap with this one.
+      renewAt: this.#clock.monotonicMs() + slotMsFor(needsMs),
       since,
       withdraw,
     };
@@ -157,7 +160,7 @@ export class Fairness {
   }
 
   #hasRequest({ request }: Contender): boolean {
-    return request !== undefined && this.#clock.monotonicMs() < request.expiresAt;
+    return request !== undefined && this.#clock.monotonicMs() < request.renewAt;
   }
 
   #starves(written: ReadonlySet<number>, pauseMs: number, before: number): boolean {
@@ -204,6 +207,10 @@ export class Fairness {
     const atMs = Math.max(0, Math.round(this.#now() + offsetMs));
     return `${PAUSE_PREFIX}${String(atMs).padStart(15, "0")}/` as Bytes;
   }
+}
+
+export function isDistant(roundTripMs: number): boolean {
+  return 2 * roundTripMs >= DISTANT.needsMs;
 }
 
 function slotMsFor(needsMs: number): number {

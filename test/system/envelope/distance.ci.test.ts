@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type Quorate } from "quorate";
-import { BACKENDS, withBackend } from "./backends.ts";
+import { BACKENDS, ETCD, withBackend } from "./backends.ts";
 import { Callers, Journal, LOAD_MS, ONCE, QUEUE, takeHolds } from "./load.ts";
 import { Relay } from "./relay.ts";
 
@@ -49,4 +49,15 @@ describe("at a round trip of 300 ms", { concurrency: true }, () => {
       { skip: backend.skip },
       (t) => withBackend(backend, (url) => checkLongRoundTrip(t, url)),
     );
+
+  test("[LIM-19] on etcd, a limit sees no outage between two replies", { skip: ETCD.skip }, () =>
+    withBackend(ETCD, async (url) => {
+      using relay = await Relay.start(url, { mbitPerS: 50, roundTripMs: 0 });
+      await using q = await connect(relay.url);
+      relay.speed = { mbitPerS: 50, roundTripMs: 2_000 };
+      // The call reads, and then commits.
+      const limit = q.limit("limit", { rate: "1/s", onOutage: "closed" });
+      assert.partialDeepStrictEqual(await limit.allow("key", { timeoutMs: 3_500 }), { ok: true });
+    }),
+  );
 });
