@@ -199,7 +199,10 @@ export class Rounds {
       if (misses.length > 0) fetches++;
       // Keep the input fixed between fetches where possible. A later time or a new post may need
       // other keys, so the fetches might never end.
-      if (fetches === 0 || takesLock !== isLocked || this.#takesNewPosts(input, fetches))
+      // A distant client would make those fetches under the lock, and hold up the renewals of all others.
+      const mayGrow = !(takesLock && this.#role.areCommitsSlow);
+      const isBetweenFetches = fetches > 0 && takesLock === isLocked;
+      if ((mayGrow && !isBetweenFetches) || this.#takesNewPosts(input, fetches))
         input = this.#input(calls);
       isFresh = true;
       isLocked = takesLock;
@@ -222,12 +225,13 @@ export class Rounds {
 
   /** A round takes new posts if it would answer none of the waiting ones. */
   #takesNewPosts({ posted }: Input, fetches: number): boolean {
-    if (fetches >= FETCHES_MAX || !this.hasPosts) return false;
+    if (fetches >= FETCHES_MAX || !this.hasPosts || this.#isBypassing) return false;
     return this.#posted.every((each) => !posted.has(each));
   }
 
   #input(calls: readonly OwnCall[]): Input {
     this.#now = Math.max(this.#now, this.#options.backend.now());
+    if (this.#isBypassing) return { calls, posted: new Set(), now: this.#now };
     // A post that expires during the round would make it fail for all others.
     const lasting = this.#posted.filter(({ post }) => post.until - this.#now > this.#roundMs);
     return { calls, posted: new Set(lasting.length > 0 ? lasting : this.#posted), now: this.#now };

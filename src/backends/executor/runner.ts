@@ -38,7 +38,7 @@ const UNNOTIFIED_LOOK_MS_MAX = 16;
 /** The first round of a renewal often only brings the mirror up to date. */
 const RENEWAL_ROUNDS = 2;
 
-/** A bypass is a round that this client commits while another client is the executor. */
+/** A bypass is a round that takes no posts, and neither the role nor the commit lock. */
 type Way = "post" | "round" | "bypass";
 
 export interface RunnerOptions {
@@ -205,8 +205,8 @@ export class Runner {
     )
       return await this.#resign();
     if (this.#renewals.size > 0) {
-      await this.#renew(role.isHeld ? "round" : "bypass");
-      if (this.#calls.size === 0) return;
+      await this.#renew();
+      if (this.#calls.size === 0 && !this.#rounds.hasPosts) return;
     }
     this.#bypass.review(role.areCommitsSlow);
     const first = this.#bypass.firstForExecutor(this.#calls);
@@ -224,7 +224,7 @@ export class Runner {
     };
     posting.then(end, end);
     while (!post.hasEnded) {
-      if (this.#renewals.size > 0) await this.#renew("bypass").catch(() => backoff.pause());
+      if (this.#renewals.size > 0) await this.#renew().catch(() => backoff.pause());
       if (this.#bypass.take(this.#calls, 1).length > 0)
         await this.#send("bypass").catch(() => backoff.pause());
       else if (this.#renewals.size === 0 && !post.hasEnded)
@@ -234,13 +234,13 @@ export class Runner {
     await posting;
   }
 
-  /** Commits the oldest renewals without other calls, whose reads and conflicts would delay them. */
-  async #renew(way: Exclude<Way, "post">): Promise<void> {
+  /** Commits the oldest renewals without other calls and posts, whose reads and conflicts would delay them. */
+  async #renew(): Promise<void> {
     const renewals = this.#oldestRenewals();
     const left = (): OwnCall[] => renewals.filter(({ isOver }) => !isOver);
     try {
       for (let round = 0; round < RENEWAL_ROUNDS && left().length > 0; round++)
-        await this.#attempt(way, () => fitting(left()));
+        await this.#attempt("bypass", () => fitting(left()));
     } finally {
       for (const call of left()) {
         this.#renewals.delete(call);
