@@ -97,7 +97,7 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   DEADLOCK: {
     cause:
-      "A deadlock: clients ahead in the queue are waiting for a lock that this client holds (see the within option).",
+      "Clients ahead in the queue are waiting for a lock that this client holds (see the within option). Or a callback waits for its own lock or idempotency key.",
     effect:
       "Nothing was acquired, and this client left the queue. It keeps the locks that it already held.",
     remedy:

@@ -3,6 +3,7 @@
  * randomness. A primitive can be created on any object that has such a layer, such as `Quorate`.
  */
 import type { Bytes } from "../base/bytes.ts";
+import type { AsyncContext } from "../base/ports/async-context.ts";
 import type { Clock } from "../base/ports/clock.ts";
 import type { Sha256 } from "../base/ports/digest.ts";
 import type { Entropy } from "../base/ports/entropy.ts";
@@ -66,6 +67,15 @@ export interface LogEntry {
   readonly isInfo?: boolean | undefined;
 }
 
+/** One call of a user's callback. */
+export interface Frame {
+  /** True for a job, a step, an event, a scheduled run, or the work of `once`. */
+  readonly isHandler: boolean;
+  /** What the callback holds while it runs: a lock's `Held`, or the claim of a `once` key. */
+  readonly hold?: object | undefined;
+  hasEnded: boolean;
+}
+
 export interface CommitmentLayer {
   readonly keyspace: Keyspace;
   readonly state: ConnectionState;
@@ -100,7 +110,9 @@ export interface CommitmentLayer {
    * function that removes the listener.
    */
   onLost(listener: (reason: unknown) => void): () => void;
-  /** Aborts when the connection is closed. */
+  /** Aborts when `close` is called. Workers, leaders and holds stop, but handlers may still make any call. */
+  readonly stopping: AbortSignal;
+  /** Aborts after `stopping`, with the same reason, when the handlers have ended or their time is over. */
   readonly closing: AbortSignal;
   /** Aborts after `closing`, when the connection no longer waits for callbacks. */
   readonly drained?: AbortSignal | undefined;
@@ -112,6 +124,10 @@ export interface CommitmentLayer {
    * each that still runs, such as `lock report`.
    */
   trackCallback(description?: string): () => void;
+  /** Registers a running handler, which delays `closing`. Call the returned function when it ends. */
+  readonly trackHandler: () => () => void;
+  /** The callbacks around the calling code. Absent where the runtime cannot tell. */
+  readonly frames?: AsyncContext<readonly Frame[]> | undefined;
   /** Each function stops one worker of the connection, and resolves when that worker is done. */
   readonly workers: Set<() => Promise<void>>;
   /** Returns a signal that aborts when any of `signals` aborts. `stop` removes the listeners. */

@@ -152,8 +152,8 @@ class SharedSocket {
   readonly #place: Place;
   /** Undefined if the server hides it. It is read first, because a subscriber cannot ask. */
   readonly #runId: Promise<string | undefined>;
-  /** A script that only this socket sends. It returns the hash of its argument. */
-  readonly #mark = `return redis.sha1hex(ARGV[1]) -- ${randomId(hostEntropy)}`;
+  /** A script that only this socket loads. */
+  readonly #mark = `return 1 -- ${randomId(hostEntropy)}`;
   /** Resolves when the connections that have dialed this socket can open. */
   readonly #checked: Promise<void>;
   readonly #shares = new Set<Share>();
@@ -207,7 +207,8 @@ class SharedSocket {
       return runId === (await this.#runId);
     }
     // Redis neither saves nor replicates its scripts, so no other server knows this one.
-    const hash = await old.#socket.send("EVAL", [old.#mark, 0, old.#mark]);
+    // ElastiCache Serverless would refuse EVAL without a key.
+    const hash = await old.#socket.send("SCRIPT", ["LOAD", old.#mark]);
     await this.#socket.ready;
     return String(await this.#socket.send("SCRIPT", ["EXISTS", textOf(hash)])) === "1";
   }

@@ -13,7 +13,7 @@ import * as windows from "./aggregation/windows/procedures.ts";
 import * as windowsReads from "./aggregation/windows/reads.ts";
 import * as config from "./agreement/config/procedures.ts";
 import * as saga from "./agreement/saga/procedures.ts";
-import { holdDefinition } from "./assignment/schedule/define.ts";
+import { expireSchedule } from "./assignment/schedule/expiry.ts";
 import { fire as fireSchedule } from "./assignment/schedule/fire.ts";
 import { twoPhaseSteps } from "./agreement/two-phase/procedures.ts";
 import * as schedule from "./assignment/schedule/procedures.ts";
@@ -98,7 +98,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   limit.take,
   limit.sweep,
   schedule.scheduleSteps,
-  holdDefinition,
+  expireSchedule,
   fireSchedule,
   shards.create,
   shards.step,

@@ -36,7 +36,7 @@ export function closeOn(
     }
     isClosing = true;
     const handled = process.listeners(signal).some((each) => !(LISTENER_TAG in each));
-    // Closing aborts the signals of handlers, so let them finish first.
+    // A handler may use another connection, or have a longer `drainMs` than `close` allows.
     draining = Promise.allSettled([
       draining,
       ...Array.from(q.commitment.workers, (stop) => stop()),
@@ -58,7 +58,7 @@ export function closeOn(
   // for them.
   for (const each of signals) process.prependListener(each, onSignal);
   process.setMaxListeners(listenersMax);
-  q.commitment.closing.addEventListener("abort", () => {
+  q.commitment.stopping.addEventListener("abort", () => {
     // Deferred, because the `close()` call that fired this event has not returned yet.
     queueMicrotask(() => void q.close().then(stop, stop));
   });

@@ -7,16 +7,18 @@ import type { Bytes } from "../base/bytes.ts";
 import { ConnectionState } from "../contract/connection-state.ts";
 import type { Guarantee } from "../contract/guarantee.ts";
 import { TIMEOUT_MS, type Keyspace } from "../contract/keyspace.ts";
-import type { CommitmentLayer, Identity, Session } from "../contract/layer.ts";
+import type { CommitmentLayer, Frame, Identity, Session } from "../contract/layer.ts";
 import { causeSuffix } from "../contract/connection-errors.ts";
+import { hostContext } from "../host/async-context.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostSha256 } from "../host/digest.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import { sleep, type Cancel, type Clock } from "../base/ports/clock.ts";
+import type { Cancel, Clock } from "../base/ports/clock.ts";
 import type { Entropy } from "../base/ports/entropy.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import { waitBounded } from "../mechanisms/kit/holds/retry-release.ts";
 import { openSession, type OwnedSession } from "../mechanisms/membership/session/session.ts";
+import { RunningCode } from "./running.ts";
 import { endWhenUnused } from "./unused-session.ts";
 import { safeLogger } from "./user-code.ts";
 
@@ -42,19 +44,15 @@ export interface LayerOptions {
 /** A commitment layer with the lifecycle methods that its connection needs. */
 export interface OwnedLayer extends CommitmentLayer {
   /**
-   * Aborts `closing`, waits for running callbacks and earlier writes, and ends the session. The
-   * reason of `closing` is CLOSED, with `because` in its message.
+   * Aborts `stopping`, and gives handlers `drainMs` to finish. Then aborts `closing`, waits for
+   * callbacks and earlier writes, and ends the session. The reason of both signals is CLOSED, with
+   * `because` in its message.
    */
-  close(because: string | undefined): Promise<void>;
+  close(because: string | undefined, drainMs?: number): Promise<void>;
 }
 
-/**
- * How long closing waits for running callbacks. Kubernetes and ECS kill a process 30 s after
- * SIGTERM, which leaves 5 s to release locks and permits.
- */
-const CALLBACKS_END_MS = 25_000;
-/** How many running callbacks one log line names. */
-const NAMES_MAX = 10;
+/** All connections share it, because each further one would slow down every callback that enters a frame. */
+const FRAMES = hostContext<readonly Frame[]>();
 
 /** The longest possible timer delay. The timer exists only to keep the process alive. */
 const ALIVE_MS = 0x7fff_ffff;
@@ -62,11 +60,12 @@ const ALIVE_MS = 0x7fff_ffff;
 export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): OwnedLayer {
   const { clock = hostClock, entropy = hostEntropy, detached = (start) => start() } = options;
   const logger = safeLogger(options.logger);
+  const stopping = new AbortController();
   const closing = new AbortController();
   let sessionUsedAt = 0;
   let opening: Promise<OwnedSession> | undefined;
   let current: OwnedSession | undefined;
-  const callbacks = trackCallbacks(clock);
+  const running = new RunningCode(clock);
   const alive = createKeepAlive(clock);
   const lostListeners = new Set<(reason: unknown) => void>();
   const adoptSession = (opened: OwnedSession): OwnedSession => {
@@ -120,65 +119,27 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
       lostListeners.add(listener);
       return () => lostListeners.delete(listener);
     },
+    stopping: stopping.signal,
     closing: closing.signal,
-    drained: callbacks.drained,
+    drained: running.callbacks.drained,
     keepProcessAlive: alive.retain,
-    trackCallback: callbacks.begin,
+    trackCallback: running.callbacks.begin,
+    trackHandler: running.handlers.begin,
+    frames: FRAMES,
     workers: new Set(),
     anySignal,
-    close: async (because) => {
-      closing.abort(closedError(keyspace.label, because));
+    close: async (because, drainMs) => {
+      stopping.abort(closedError(keyspace.label, because));
       // Running callbacks keep their locks and permits until they release them or the session ends.
-      const running = await callbacks.ended();
-      if (running.length > 0) logger?.warn(stillRunningMessage(keyspace.label, running));
+      const warning = await running.drain(drainMs, () => closing.abort(stopping.signal.reason));
+      if (warning !== undefined) logger?.warn(`${keyspace.label}: ${warning}`);
       // A session that is still opening holds nothing, so wait for it only briefly.
       if (opening !== undefined) await waitBounded(clock, opening);
-      const session = current;
-      await session?.end();
+      await current?.end();
       alive.release();
     },
   };
   return layer;
-}
-
-interface Callbacks {
-  readonly begin: CommitmentLayer["trackCallback"];
-  /**
-   * Resolves when no callback is running, or after `CALLBACKS_END_MS`. Returns the descriptions of
-   * the callbacks that still run.
-   */
-  readonly ended: () => Promise<readonly string[]>;
-  /** Aborts at the moment when `ended` stops waiting, so that no callback can begin in between. */
-  readonly drained: AbortSignal;
-}
-
-function trackCallbacks(clock: Clock): Callbacks {
-  const running = new Set<{ readonly what: string }>();
-  const drained = new AbortController();
-  let onNone = (): void => {};
-  return {
-    drained: drained.signal,
-    begin: (what = "a callback") => {
-      const callback = { what };
-      running.add(callback);
-      return () => {
-        running.delete(callback);
-        if (running.size === 0) onNone();
-      };
-    },
-    ended: async () => {
-      onNone = () => drained.abort();
-      if (running.size > 0) await sleep(clock, CALLBACKS_END_MS, drained.signal);
-      drained.abort();
-      return Array.from(new Set(Array.from(running, ({ what }) => what)));
-    },
-  };
-}
-
-function stillRunningMessage(label: string, running: readonly string[]): string {
-  const more = running.length > NAMES_MAX ? ` and ${running.length - NAMES_MAX} more` : "";
-  const names = running.slice(0, NAMES_MAX).join(", ") + more;
-  return `${label}: close() waited ${CALLBACKS_END_MS / 1_000} s and now releases everything. Still running: ${names}. Make this work stop when its signal aborts.`;
 }
 
 function closedError(object: string, because: string | undefined): Error {

@@ -77,6 +77,7 @@ import { inventory } from "../mechanisms/selection/inventory/inventory.ts";
 import type { Explained, ExplainOptions, Primitive } from "../mechanisms/explain.ts";
 import type { FindResult } from "../mechanisms/find.ts";
 import type { Listed } from "../mechanisms/kit/object/list.ts";
+import { requireDrainMs } from "../mechanisms/kit/worker/worker.ts";
 import type { ListObjectsOptions } from "../mechanisms/list-objects.ts";
 import { document } from "../mechanisms/convergence/document/document.ts";
 import type { DocumentHandle } from "../mechanisms/convergence/document/handle.ts";
@@ -490,10 +491,15 @@ export class Quorate extends Primitives implements AsyncDisposable {
   }
 
   /**
-   * Closes the connection. Aborts the signals of running callbacks with SHUTDOWN, and ends the calls
-   * that wait, such as `acquire` and `result`. Then waits up to 25 s for the callbacks, and for every
-   * earlier call that writes, such as `add`, `publish` and `complete`. Finally releases all holds
-   * and disconnects. Do not await `close` inside a callback, because it would wait for itself.
+   * Closes the connection, in three steps:
+   * 1. Stops all workers, and aborts the signals of locks, leaders and groups with SHUTDOWN. Running
+   *    jobs, steps, events and the work of `once` get `drainMs` to finish, and can still make any call.
+   * 2. Aborts their signals too, and ends the calls that wait, such as `acquire` and `result`.
+   * 3. Waits for all callbacks, and for every earlier call that writes, such as `add` and `publish`.
+   *    That ends 25 s after the call, or 2 s after step 2 if that is later. Then releases all holds
+   *    and disconnects.
+   *
+   * Do not await `close` inside a callback, because it would wait for itself.
    *
    * It waits neither for reads nor for later calls, so those can fail with CLOSED. Once it has
    * returned, every call does. The message includes `because`, which defaults to the source location
@@ -501,10 +507,17 @@ export class Quorate extends Primitives implements AsyncDisposable {
    *
    * Idempotent. Rejects only if the backend reports an error about its data directory.
    */
-  close(options: { readonly because?: string | undefined } = {}): Promise<void> {
-    requireKnownOptions("connection", options, { because: true });
+  close(
+    options: {
+      readonly because?: string | undefined;
+      /** How long running handlers may finish before their signals abort, in ms. Default: 25,000. */
+      readonly drainMs?: number | undefined;
+    } = {},
+  ): Promise<void> {
+    requireKnownOptions("connection", options, { because: true, drainMs: true });
+    if (options.drainMs !== undefined) requireDrainMs("connection", options.drainMs);
     this.#closed ??= this.#layer
-      .close(options.because ?? callSite())
+      .close(options.because ?? callSite(), options.drainMs)
       .finally(() => this.#keyspace.close());
     return this.#closed;
   }

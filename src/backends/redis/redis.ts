@@ -20,10 +20,16 @@ import type { RedisConnect } from "../../base/ports/redis.ts";
 import { connectStep } from "../await-reply.ts";
 import type { Guarantee, Shortfall } from "../../contract/guarantee.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
-import type { CallOptions, Keyspace, Status } from "../../contract/keyspace.ts";
+import type {
+  CallOptions,
+  Keyspace,
+  Status,
+  ProcedureResult,
+  RunOptions,
+} from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { HistoryDropper } from "../../contract/object-history.ts";
-import type { ProcedureSet } from "../../contract/procedure.ts";
+import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import { selectRange } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
@@ -54,6 +60,7 @@ import { LOCK_PASSED } from "./lua/callers.ts";
 import { EMPTY_READ, Messages } from "./messages.ts";
 import { moveLink } from "./move-link.ts";
 import { DIALECT } from "./replies.ts";
+import { Successor } from "./successor.ts";
 
 /** How long to retry the first connection, because Redis may still be starting. */
 const CONNECT_MS = 5_000;
@@ -65,6 +72,9 @@ const DROP_MS = 2_000;
 
 const NO_NOTIFICATIONS =
   "refuses SSUBSCRIBE on the channels of its prefix. This process polls instead, and cannot use the executor. Allow these channels to make it faster.";
+
+const LIMITS_RESTART =
+  "has lost its data. Rate limits count again from zero. Every other call fails until you restart this process.";
 
 export interface RedisOptions {
   readonly connect: RedisConnect;
@@ -83,6 +93,8 @@ export interface RedisOptions {
   /** Names this client in `status` while it is the executor. */
   readonly clientName: string;
   readonly logger?: CommitmentLayer["logger"];
+  /** Set for the connection of a `Successor`, which gets none of its own. */
+  readonly isSuccessor?: boolean;
 }
 
 /**
@@ -122,6 +134,7 @@ class Redis extends CommandClient {
   readonly #history: HistoryDropper;
   readonly #connection: Connection;
   readonly #server: RedisOptions["server"];
+  readonly #successor: Successor | undefined;
 
   constructor(options: RedisOptions) {
     const dialer = new Dialer(options);
@@ -129,6 +142,12 @@ class Redis extends CommandClient {
     const { label, logger, clientName: name } = options;
     const shared = { ...options, time: this.time, isNotified: () => this.isNotified() };
     this.#server = options.server;
+    if (options.isSuccessor !== true)
+      this.#successor = new Successor(options.clock, async (signal) => {
+        const opened = await openRedis({ ...options, isSuccessor: true }, signal);
+        logger?.warn(`${label} ${LIMITS_RESTART}`);
+        return opened;
+      });
     const connection = (this.#connection = new Connection({
       ...shared,
       dialer,
@@ -229,7 +248,19 @@ class Redis extends CommandClient {
     const [{ dropping }, dropped] = [this.#history, new AbortController()];
     void dropping?.then(() => dropped.abort());
     if (dropping) await sleep(this.#clock, DROP_MS, dropped.signal);
-    await super.close();
+    await Promise.all([super.close(), this.#successor?.close()]);
+  }
+
+  override run<A, R>(
+    procedure: Procedure<A, R>,
+    args: A,
+    options?: RunOptions,
+  ): Promise<ProcedureResult<R>> {
+    if (!this.runsApart(procedure) || this.#successor === undefined)
+      return super.run(procedure, args, options);
+    return this.#successor.send(
+      (next) => next?.run(procedure, args, options) ?? super.run(procedure, args, options),
+    );
   }
 
   runsApart(procedure: { readonly name: string }): boolean {
@@ -249,6 +280,8 @@ class Redis extends CommandClient {
 
   /** Redis runs one script at a time, so it is healthy if it answers and has not refused commits. */
   async checkHealth(): Promise<boolean> {
+    const next = this.#successor?.keyspace;
+    if (next?.checkHealth !== undefined) return await next.checkHealth();
     const fault = this.#limits.writeFault ?? this.commits.writeFault;
     if (fault !== undefined && !(fault instanceof Postponed)) return false;
     return await this.#connection.send(EMPTY_READ).then(

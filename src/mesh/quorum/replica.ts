@@ -56,6 +56,8 @@ export class Replica {
   /** The members whose last request came with another list of replicas. */
   readonly mismatched: Set<string> = new Set();
   malformed = 0;
+  /** Resolves when this replica may answer a read. */
+  beforeRead = (): Promise<void> => Promise.resolve();
   /** The last version that this process gave out for each key. */
   readonly #lastVersions = new Map<string, { readonly writer: string; readonly counter: number }>();
 
@@ -121,8 +123,10 @@ export class Replica {
 
   async #run({ key, command }: Request): Promise<Reply> {
     if (command.kind === "write") return await this.#coordinate(key, command);
-    if (command.kind === "read")
+    if (command.kind === "read") {
+      await this.beforeRead();
       return { kind: "record", record: (await this.storage.read(key)).record };
+    }
     await this.storage.change(key, (own) =>
       command.kind === "merge" ? merged(own, command.record) : without(own, command.entries),
     );

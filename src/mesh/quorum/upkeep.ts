@@ -9,8 +9,10 @@
  * - I2 An entry is removed only when it is `keepDeletedMs` old and every owner has stored it. So no
  *   owner can bring the deleted value back, however long it was away.
  * - I3 A step that fails is repeated in a later round, and delays no other kind of work.
+ * - I4 A replica that has started empty may have lost acknowledged writes. It answers a read only after
+ *   it has compared with each other replica in its view.
  */
-import { QuorateError } from "../../base/errors.ts";
+import { fail, QuorateError } from "../../base/errors.ts";
 import { idle, sleep } from "../../base/ports/clock.ts";
 import { reconcile } from "../anti-entropy/reconcile.ts";
 import { BACKGROUND_TIMEOUT_MS } from "./links.ts";
@@ -31,6 +33,9 @@ export interface UpkeepSettings {
 export class Upkeep {
   /** When the last complete comparison with each other replica began, by the wall clock. */
   readonly comparedAtMs: Map<string, number> = new Map();
+  /** The replicas that a replica which has started empty has not compared with yet. */
+  readonly #uncompared = new Set<string>();
+  #catchingUp: Promise<unknown> | undefined;
   readonly #replica: Replica;
   readonly #settings: UpkeepSettings;
   readonly #call: { readonly timeoutMs: number; readonly signal: AbortSignal };
@@ -45,8 +50,13 @@ export class Upkeep {
   start(): void {
     const { antiEntropyMs, keepDeletedMs } = this.#settings;
     const others = [...this.#replica.index.others.keys()];
+    if (this.#replica.index.revisions.size === 0)
+      for (const other of others) this.#uncompared.add(other);
+    this.#replica.beforeRead = () => this.#catchUp();
     let round = this.#replica.links.peers.random.u32();
     void this.#repeat(HAND_OFF_MS, () => this.handOff());
+    // Otherwise the first read after a member's death would still need that member.
+    void this.#repeat(HAND_OFF_MS, () => this.#catchUp());
     void this.#repeat(antiEntropyMs, () => this.#compare(others[round++ % others.length]));
     void this.#repeat(Math.min(keepDeletedMs, CLEAN_UP_MS_MAX), () => this.#cleanUp());
   }
@@ -76,6 +86,20 @@ export class Upkeep {
     }
   }
 
+  /** Throws UNAVAILABLE if a comparison that I4 needs fails. */
+  async #catchUp(): Promise<void> {
+    const { links } = this.#replica;
+    const missing = (): string[] => [...this.#uncompared].filter((other) => links.isMember(other));
+    if (missing().length === 0) return;
+    this.#catchingUp ??= Promise.allSettled(missing().map((other) => this.#compare(other))).then(
+      () => (this.#catchingUp = undefined),
+    );
+    await this.#catchingUp;
+    if (missing().length === 0) return;
+    const what = `has started empty, and has not compared its data with ${missing().join(", ")}`;
+    throw fail("UNAVAILABLE", { object: links.object, what, remedy: "Try again." });
+  }
+
   async #compare(other: string | undefined): Promise<void> {
     const { peers, placement, service } = this.#replica.links;
     if (other === undefined || !this.#replica.links.isMember(other)) return;
@@ -85,6 +109,8 @@ export class Upkeep {
     const options = { ...this.#call, scope: placement.fingerprint };
     const { skipped } = await reconcile(peers, other, `anti-entropy/${service}`, shared, options);
     if (skipped === 0) this.comparedAtMs.set(other, beganAtMs);
+    // A record that cannot be compared now never will, and must not block all reads.
+    this.#uncompared.delete(other);
   }
 
   async #cleanUp(): Promise<void> {

@@ -15,6 +15,7 @@ import {
   attemptWithoutKey,
   type IdempotentOptions,
 } from "./idempotency.ts";
+import { followHandlers, type Tracing } from "./handler-tracing.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
 import {
   checkLimit,
@@ -54,6 +55,13 @@ export interface ExpressRequest extends NodeRequest {
 export type Next = (error?: unknown) => void;
 export type Middleware = (req: ExpressRequest, res: NodeResponse, next: Next) => void;
 
+/** Express has this channel from version 5.3 on. */
+const TRACING: Tracing<{ req: object; res: NodeResponse }> = {
+  channel: "express.router.request",
+  exchangeOf: (event) => event,
+  isAsync: (event) => !("result" in event || "error" in event),
+};
+
 /**
  * Returns middleware that runs the following handlers once per `Idempotency-Key`. A repeated
  * request gets the stored response. Pass `res.locals.once.effectKey` to downstream services.
@@ -63,6 +71,7 @@ export function idempotent<R = ExpressRequest>(
   once: OnceHandle,
   { scope, replayHeaders }: IdempotentOptions<R>,
 ): Middleware {
+  followHandlers(TRACING);
   return (req, res, next) => {
     // Expose the idempotency context as `res.locals.once`, because `req.once` is already an
     // EventEmitter method.

@@ -6,6 +6,7 @@ import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import {
   forgetRequest,
+  isAppended,
   isSafe,
   slotOf,
   type HandlerRun,
@@ -20,6 +21,7 @@ import {
   type NodeRequest,
   type NodeResponse,
 } from "./node-response.ts";
+import { followHandlers, type Tracing } from "./handler-tracing.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
 import {
   checkLimit,
@@ -68,6 +70,12 @@ export interface FastifyReply {
 export type Done = (error?: Error) => void;
 export type Hook = (request: FastifyRequest, reply: FastifyReply, done: Done) => void;
 
+const TRACING: Tracing<{ request: FastifyRequest; reply: FastifyReply; async: boolean }> = {
+  channel: "fastify.request.handler",
+  exchangeOf: ({ request, reply }) => ({ req: request.raw, res: reply.raw }),
+  isAsync: (event) => event.async,
+};
+
 /**
  * Returns a `preHandler` hook that runs the handler once per `Idempotency-Key`. A repeated request
  * gets the stored response. Pass `request.once.effectKey` to downstream services. GET, HEAD, QUERY and
@@ -77,6 +85,7 @@ export function idempotent<R = FastifyRequest>(
   once: OnceHandle,
   { scope, replayHeaders }: IdempotentOptions<R>,
 ): Hook {
+  followHandlers(TRACING);
   return (request, reply, done) => {
     const begin = (work: OnceAttempt): void => {
       Object.assign(request, { once: work });
@@ -183,12 +192,12 @@ function send(reply: FastifyReply, { status, headers, body }: HttpResponse): voi
 }
 
 /**
- * Sets headers, but appends to existing `RateLimit` headers. Fastify already does the same for
+ * Sets headers, but appends to existing lists. Fastify already does the same for
  * cookies.
  */
 function addHeaders(reply: FastifyReply, headers: HttpResponse["headers"]): void {
   for (const [name, value] of headers) {
-    const before = /^ratelimit/i.test(name) ? reply.getHeader(name) : undefined;
+    const before = isAppended(name) ? reply.getHeader(name) : undefined;
     reply.header(name, before === undefined ? value : [before, value].flat().join(", "));
   }
 }

@@ -4,6 +4,7 @@ import {
   BODY_BYTES_MAX,
   handleIdempotent,
   concatBytes,
+  EXPOSE,
   forgetRequest,
   isUnknown,
   UNKNOWN_HEADER,
@@ -82,6 +83,8 @@ export function withOutcome(run: HandlerRun, response: Response): Response {
   // The headers of a response from `fetch` are immutable.
   const copy = new Response(response.body, response);
   copy.headers.set(...UNKNOWN_HEADER);
+  if (copy.headers.get(EXPOSE)?.includes(UNKNOWN_HEADER[0]) !== true)
+    copy.headers.append(EXPOSE, UNKNOWN_HEADER[0]);
   return copy;
 }
 

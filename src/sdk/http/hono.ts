@@ -9,6 +9,7 @@ import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import { fetchRequest, fetchResponse, handleFetch, withOutcome } from "./fetch-response.ts";
 import {
+  EXPOSE,
   forgetRequest,
   isSafe,
   slotOf,
@@ -58,13 +59,26 @@ export interface HonoContext {
   newResponse(body: never, init: Response): Response;
 }
 
+/** Hono does not pass the types of an app on to a middleware's options. Its own middleware uses `any` too. */
+// oxlint-disable-next-line typescript/no-explicit-any
+export type Untyped = any;
+
 /**
- * The default parameter type of callbacks such as `scope`. To use Hono's full context, annotate the
- * parameter: `(c: Context<Env>) => …`.
+ * The default parameter type of callbacks such as `scope`. To have the app's variables checked,
+ * annotate the parameter: `(c: Context<Env>) => …`.
  */
 export interface ScopeContext extends HonoContext {
-  readonly req: HonoContext["req"] & { header(name: string): string | undefined };
-  get<T>(name: string): T;
+  readonly req: HonoContext["req"] & {
+    readonly method: string;
+    readonly path: string;
+    readonly url: string;
+    header(name: string): string | undefined;
+    param(name: string): string;
+    query(name: string): string | undefined;
+  };
+  readonly var: Untyped;
+  readonly env: Untyped;
+  get<T = Untyped>(name: string): T;
 }
 
 export type Middleware = (c: HonoContext, next: () => Promise<void>) => Promise<Response | void>;
@@ -205,5 +219,8 @@ function refuse(c: HonoContext, refusal: HttpResponse): Response {
 
 /** Returns `response` with the headers that other middleware has set, for example for CORS. */
 function withPresetHeaders(c: HonoContext, response: Response): Response {
+  // Hono would replace the preset list with that of `response`.
+  const preset = c.newResponse(null as never, new Response()).headers.get(EXPOSE);
+  if (preset !== null && response.headers.has(EXPOSE)) response.headers.append(EXPOSE, preset);
   return c.newResponse(response.body as never, response);
 }

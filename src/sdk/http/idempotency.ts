@@ -8,7 +8,9 @@
  * - I2 The handler's response always reaches the client, even if it cannot be stored.
  * - I3 Keys in different scopes never collide.
  * - I4 Cookies and credentials in headers are not stored, unless the user names them.
- * - I5 No timer ends a run, because a slow handler looks like one that will never respond.
+ * - I5 No timer ends a run without a response, because a slow handler looks like one that will never
+ *   respond.
+ * - I6 If a timeout responds while the handler runs, the key stays claimed. So no retry runs beside it.
  *
  * Source: the IETF draft "The Idempotency-Key HTTP Header Field"; RFC 9457 for problem details.
  */
@@ -20,6 +22,7 @@ import { isTemporary } from "../../mechanisms/kit/object/retry-waiting.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import type { Resolvable } from "../../mechanisms/suppression/once/attempt.ts";
 import { fromBase64, toBase64 } from "../../base/base64.ts";
+import { RunningHandlers } from "./running-handlers.ts";
 
 /** Responses with a larger body are sent, but not stored. */
 export const BODY_BYTES_MAX: number = 1 << 20;
@@ -116,11 +119,18 @@ export interface HandlerRun {
   isForgotten: boolean;
   /** Set if the framework makes the response from an error. */
   hasThrown: boolean;
+  /** Stays empty where the middleware itself awaits the handler. */
+  readonly handlers: RunningHandlers;
   /** Lets an operator resolve the running key, because the response may never end. */
   readonly allowResolve: () => void;
 }
 
 const runs = new WeakMap<object, HandlerRun>();
+
+/** Returns the run of a request whose handler has begun. */
+export function runOf(raw: object): HandlerRun | undefined {
+  return runs.get(raw);
+}
 
 /** Holds the attempt of a request, once its handler has begun. */
 interface Slot {
@@ -150,6 +160,19 @@ export function forgetRequest(raw: object): void {
 /** Tells a client that the request may have taken effect, although its status may suggest otherwise. */
 export const UNKNOWN_HEADER = ["idempotent-outcome", "unknown"] as const;
 
+export const EXPOSE = "access-control-expose-headers";
+
+/** Adds the header without which a script from another origin cannot read `headers`. */
+export function exposed(headers: HttpResponse["headers"]): HttpResponse["headers"] {
+  if (headers.length === 0) return headers;
+  return [...headers, [EXPOSE, headers.map(([name]) => name).join(", ")]];
+}
+
+/** Reports whether a header of the middleware adds to the values that other middleware has set. */
+export function isAppended(name: string): boolean {
+  return /^(ratelimit(-policy)?|access-control-expose-headers)$/i.test(name);
+}
+
 /** Reports whether a response with `status` leaves the outcome of `run` unknown. */
 export function isUnknown({ isForgotten, hasThrown }: HandlerRun, status: number): boolean {
   return !isForgotten && (hasThrown || status >= 500 || status === 408 || status === 429);
@@ -173,6 +196,8 @@ export async function handleIdempotent(
   const name = nameText([scope as string, key], "scope of an idempotency key");
   const named = new Set(replayHeaders.map((each) => each.toLowerCase()));
   const own: { response?: HttpResponse; hasBegun?: true } = {};
+  // It rejects if the request must end before its claim does.
+  const early = Promise.withResolvers<never>();
   try {
     const attempt = async (given: OnceAttempt & Resolvable): Promise<StoredResponse | null> => {
       own.hasBegun = true;
@@ -184,18 +209,26 @@ export async function handleIdempotent(
         once: { ...given, forget },
         isForgotten: false,
         hasThrown: false,
+        handlers: new RunningHandlers(),
         allowResolve: () => void (given.isResolvable = true),
       };
       runs.set(request.raw, run);
-      const response = (own.response = await work(run));
-      const { status } = response;
-      if (isUnknown(run, status)) throw new Error(`the handler ended with ${status}`);
-      return run.isForgotten ? null : toStoredResponse(response, request.presetHeaders, named);
+      try {
+        const response = (own.response = await work(run));
+        const { status } = response;
+        if (isUnknown(run, status)) throw new Error(`the handler ended with ${status}`);
+        return run.isForgotten ? null : toStoredResponse(response, request.presetHeaders, named);
+      } catch (error) {
+        if (await run.handlers.outlastResponse()) {
+          early.reject(error);
+          run.allowResolve();
+          await run.handlers.ended(given.signal);
+        }
+        throw error;
+      }
     };
-    const result = await once.run(name, attempt, {
-      payload: payloadOf(request),
-      waitMs: DUPLICATE_WAIT_MS,
-    });
+    const options = { payload: payloadOf(request), waitMs: DUPLICATE_WAIT_MS };
+    const result = await Promise.race([once.run(name, attempt, options), early.promise]);
     // If the handler has run, send its response. A refusal would say that nothing has happened.
     if (!result.ok)
       return own.hasBegun ? undefined : refusalResponse(result.reason, result.retryAfterMs);
@@ -377,7 +410,7 @@ function replayResponse(result: unknown, presetHeaders: HttpResponse["headers"])
   const kept = headers.filter(
     ([name, value]) => !/^content-length$/i.test(name) || Number(value) === body.length,
   );
-  const all = [...preset, ...kept, ["idempotent-replayed", "true"] as const];
+  const all = [...preset, ...kept, ...exposed([["idempotent-replayed", "true"]])];
   return { status, headers: all, body, isReplay: true };
 }
 
@@ -428,7 +461,7 @@ export function problem(
   });
   return {
     status,
-    headers: [["content-type", "application/problem+json"], ...headers],
+    headers: [["content-type", "application/problem+json"], ...exposed(headers)],
     body: new TextEncoder().encode(body),
   };
 }

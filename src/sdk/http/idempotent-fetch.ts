@@ -17,6 +17,11 @@ export interface IdempotentFetchOptions {
    * retry the request.
    */
   readonly key?: string | undefined;
+  /**
+   * Sends the key in quotes, as the IETF draft requires. Default: false, because servers such as
+   * Stripe's take the bare key. Quorate's middleware accepts both.
+   */
+  readonly quoteKey?: boolean | undefined;
   /** Default: 10 attempts, with a backoff from 250 to 10,000 ms. */
   readonly retry?: RetryOptions | undefined;
 }
@@ -45,14 +50,15 @@ export async function idempotentFetch(
   init?: RequestInit,
   options: IdempotentFetchOptions = {},
 ): Promise<Response> {
-  requireKnownOptions("idempotentFetch", options, { key: true, retry: true });
-  const { key, retry } = options;
+  requireKnownOptions("idempotentFetch", options, { key: true, quoteKey: true, retry: true });
+  const { key, quoteKey = false, retry } = options;
   const { attempts, minMs, maxMs } = parseRetry("idempotentFetch", RETRY, retry);
   // Build the request once, so that every attempt sends the same body bytes.
   const request = new Request(input, init);
-  if (key !== undefined) request.headers.set("idempotency-key", key);
-  else if (!request.headers.has("idempotency-key"))
-    request.headers.set("idempotency-key", crypto.randomUUID());
+  if (key !== undefined || !request.headers.has("idempotency-key")) {
+    const chosen = key ?? crypto.randomUUID();
+    request.headers.set("idempotency-key", quoteKey ? JSON.stringify(chosen) : chosen);
+  }
   const { signal, headers, referrer, referrerPolicy } = request;
   // `request.clone()` would lose options such as `dispatcher`, and Node can collect a clone's signal.
   const body = await readBody(request);

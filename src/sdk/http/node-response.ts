@@ -16,6 +16,8 @@ import {
   BODY_BYTES_MAX,
   handleIdempotent,
   concatBytes,
+  exposed,
+  isAppended,
   isUnknown,
   problem,
   UNKNOWN_HEADER,
@@ -422,7 +424,7 @@ class ResponseRecorder {
     if (!(status >= 100 && status <= 999))
       throw new RangeError(`Invalid status code: ${String(given)}`);
     setHeaders(this.#res, args.at(-1));
-    if (isUnknown(this.#run, status)) setHeaders(this.#res, [UNKNOWN_HEADER]);
+    if (isUnknown(this.#run, status)) addHeaders(this.#res, exposed([UNKNOWN_HEADER]));
     this.#recordHead(status);
     // The head of a complete response is sent with its body, once that is stored.
     if (this.#hasEnded) return this.#res;
@@ -527,9 +529,9 @@ export function setHeaders(res: NodeResponse, args: unknown): void {
   addHeaders(res, flattenHeaders(fields));
 }
 
-/** Sets headers, but appends to existing `Set-Cookie` and `RateLimit` headers. */
+/** Sets headers, but appends to existing cookies and lists. */
 export function addHeaders(res: NodeResponse, fields: HttpResponse["headers"]): void {
   for (const [name] of fields)
-    if (!/^(set-cookie|ratelimit(-policy)?)$/i.test(name)) res.removeHeader(name);
+    if (!isAppended(name) && name.toLowerCase() !== "set-cookie") res.removeHeader(name);
   for (const [name, value] of fields) res.appendHeader(name, value);
 }

@@ -2,7 +2,7 @@
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { httpOf } from "../../mechanisms/aggregation/limit/result.ts";
 import type { Name } from "../../mechanisms/kit/values/name.ts";
-import { problem, type HttpResponse } from "./idempotency.ts";
+import { exposed, problem, type HttpResponse } from "./idempotency.ts";
 
 type Fields = Readonly<Record<string, string>>;
 
@@ -67,7 +67,7 @@ export async function checkLimit<R>(
   const result = await limit.allow(typeof key === "number" ? [key] : key, { cost, timeoutMs });
   const { status, headers: fields } = httpOf(result);
   const headers = Object.entries(fields);
-  if (result.ok) return { headers, refusal: undefined };
+  if (result.ok) return { headers: exposed(headers), refusal: undefined };
   const [type, title] =
     status === 429
       ? (["rate-limited", "Too many requests"] as const)

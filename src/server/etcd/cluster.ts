@@ -74,7 +74,9 @@ function toMemberId(id: bigint): number {
 }
 
 function memberOf({ id, name, peerUrls, clientUrls, learner }: ClusterMember): Init<Member> {
-  return { id: BigInt(id), name, peerUrls, clientUrls, isLearner: learner };
+  // A single server has no peer port, but etcd's clients expect every member to have a peer URL.
+  const shown = peerUrls.length > 0 ? peerUrls : clientUrls;
+  return { id: BigInt(id), name, peerUrls: shown, clientUrls, isLearner: learner };
 }
 
 /** Transfers leadership to `target`. As in etcd, only the leader accepts this request. */

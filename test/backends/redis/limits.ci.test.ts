@@ -31,6 +31,24 @@ async function serve(scene: Scene, on: OnCommitment): Promise<string> {
 }
 
 onRedis("rate limits", (test) => {
+  test("[RED-11] a limit counts again from zero each time Redis has lost its data", async (scene) => {
+    const server = await scene.server();
+    const clients = [await scene.client(server.url), await scene.client(server.url)];
+    const limits = clients.map((q) => q.limit("login", { rate: "5/365d", onOutage: "open" }));
+    for (let round = 0; round < 3; round++) {
+      let admitted = 0;
+      for (let call = 0; call < 20; call++)
+        for (const limit of limits) admitted += Number((await limit.allow("ann", PATIENT)).ok);
+      assert.equal(admitted, 5);
+      await server.command("FLUSHALL");
+      // A process remembers a refused key until its time.
+      for (const [at, q] of clients.entries())
+        limits[at] = q.limit(`login ${round}`, { rate: "5/365d", onOutage: "open" });
+    }
+    assert.match(scene.warnings.join(), /Rate limits count again from zero/);
+    await refusal("DAMAGED", () => clients[0]?.queue("jobs").add(1));
+  });
+
   test("[RED-30] a call takes one script and no revision, while another client has the commit lock", async (scene) => {
     const server = await scene.server();
     const proxy = await proxyFor(scene, server);

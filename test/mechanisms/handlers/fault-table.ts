@@ -5,6 +5,7 @@
  * By default, the long tier runs all rows, and the other tiers run each fault at one length.
  */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { after, before, describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import {
@@ -249,7 +250,8 @@ function shutdownRows(test: RowTest): void {
       let completed = 0;
       let closed: Promise<void> | undefined;
       const first = await row.startWorker(async ({ signal }) => {
-        closed = first.q.close();
+        closed = first.q.close({ drainMs: 0 });
+        if (moment === "during" && !signal.aborted) await once(signal, "abort");
         if (moment === "during") signal.throwIfAborted();
         completed++;
       });

@@ -219,7 +219,7 @@ test("[WRK-7] after drainMs, signals abort, the log names what still runs, and d
     "queue j: still running 1000 ms after the worker was stopped: job slow",
   ]);
   await world.clock.advance(60_000);
-  assert.deepEqual([reasons, (await jobs.get("slow"))?.state], [[undefined, "SHUTDOWN"], "done"]);
+  assert.deepEqual([reasons, (await jobs.get("slow"))?.state], [[undefined, "SHUTDOWN"], "ready"]);
 });
 
 test("[WRK-9] every attempt is recorded with its time, its worker, its error and a short stack", async () => {

@@ -60,6 +60,8 @@ const [STOPPED_MS, KILLED_MS] = [30_000, 180_000];
 
 /** The release whose definition has no options. */
 const EMPTY = 4;
+/** Guide: "If its queue had no policy then, it gets them at its first claim." */
+const ANY = -1;
 
 /** Release 0 has no definition. */
 function policyOf(release = 0): Policy | undefined {
@@ -160,7 +162,8 @@ class Deployments {
     if (this.#order.length === 0 && hasOptions) [this.#order, this.#last] = [[release], release];
     // Specification: that does not hold "while a policy from `setPolicy` has no worker".
     const isAhead = hasOptions && !this.#order.includes(release) && this.#set === undefined;
-    const attempts = policyOf(isAhead ? release : this.#last)?.retry?.attempts ?? 0;
+    const policy = policyOf(isAhead ? release : this.#last);
+    const attempts = policy === undefined ? ANY : (policy.retry?.attempts ?? 0);
     const { add } = this.#open(this.#world.q, policyOf(release));
     this.#added += 4;
     const adding = upTo(4).map(() => add({ attempts, ...(tenant && { tenant }) }));
@@ -218,7 +221,7 @@ class Deployments {
       // No handler fails, so each earlier attempt is a lost claim.
       const allowed = maxAttempts - (attempt - 1);
       const isDefault = allowed === 5 || maxAttempts === Number.MAX_SAFE_INTEGER;
-      const isRight = item.attempts === (isDefault ? 0 : allowed);
+      const isRight = item.attempts === ANY || item.attempts === (isDefault ? 0 : allowed);
       world.check("job-keeps-its-policy", isRight, () => `${allowed}, and not ${item.attempts}`);
     }
     const run: (typeof runs)[number] = { startedAt: world.now(), process, item };

@@ -24,6 +24,8 @@ export async function started<
   const replicas = new Replicas<S>({ ...options, replicas: options.replicas ?? REPLICAS });
   await replicas.start(...replicas.options.replicas, ...clients);
   await replicas.until(replicas.isConnected);
+  // Empty replicas compare their data once.
+  await replicas.net.clock.advance(1_100);
   return replicas;
 }
 

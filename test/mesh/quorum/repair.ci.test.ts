@@ -23,6 +23,7 @@ async function restart(s: Replicas, ...hosts: readonly string[]): Promise<void> 
 
 test("[QS-7] a read repairs the stale owner, and writes to no other replica", async () => {
   const s = await started({ antiEntropyMs: NEVER });
+  await s.run(s.at(A).put(KEY, "old", { w: 3 }));
   s.kill(C);
   await s.run(s.at(A).put(KEY, "value"));
   await restart(s, C);
@@ -30,9 +31,9 @@ test("[QS-7] a read repairs the stale owner, and writes to no other replica", as
   for (const host of REPLICAS)
     s.storage(host).nextWrite = () => ({ flushMs: written.push(host), ackMs: 0 });
   await s.net.clock.advance(10_000);
-  assert.equal(s.at(C).explain().keys, 0);
+  assert.equal(written.length, 0);
   await valuesAt(s, F, { r: 1 });
-  assert.ok(await s.until(() => s.at(C).explain().keys === 1));
+  await s.net.clock.advance(10_000);
   assert.deepEqual(written, [C]);
 });
 
@@ -58,11 +59,12 @@ test("[QS-7] anti-entropy merges many differences although each read of a storag
   await s.net.clock.advance(20_000);
   for (const host of [A, B]) s.storage(host).readMs = 20;
   s.net.heal();
+  const healedAt = s.net.clock.now();
   const isCompared = (): boolean =>
     s
       .at(A)
       .explain()
-      .replicas.some((each) => each.comparedAt);
+      .replicas.some(({ comparedAt }) => Number(comparedAt) >= Number(healedAt));
   assert.ok(await s.until(isCompared, 30_000));
   assert.equal((await s.run(s.at(A).get("key/0", { r: 1 }))).values.length, 2);
 });
@@ -200,4 +202,14 @@ test("[QS-2] a storage that holds another replica's data is refused", async () =
   s.kill(B);
   s.storage(B).kvs = s.storage(A).kvs;
   await assert.rejects(s.start(B), { code: "CONFIG", message: new RegExp(`the replica ${A}`) });
+});
+
+test("[QS-5] a replica that has lost its data does not hide a write from a strict read", async () => {
+  const s = await started({ antiEntropyMs: NEVER });
+  s.kill(C);
+  await s.run(s.at(A).put(KEY, "acknowledged"));
+  s.storage(A).kvs.clear();
+  s.storage(B).readMs = 200;
+  await restart(s, A, C);
+  assert.deepEqual(await valuesAt(s, A, { r: 2 }), ["acknowledged"]);
 });

@@ -173,3 +173,14 @@ describe("idempotentFetch", () => {
     });
   });
 });
+
+test("[HTT-13] quoteKey sends the key as a quoted string", async () => {
+  await withServer([status(200), status(200)], async (url, seen) => {
+    for (const quoteKey of [false, true])
+      await idempotentFetch(url, { method: "POST" }, { key: "k", quoteKey });
+    assert.deepEqual(
+      seen.map(([key]) => key),
+      ["k", '"k"'],
+    );
+  });
+});

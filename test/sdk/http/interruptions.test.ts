@@ -55,14 +55,37 @@ for (const status of [401, 429, 503] as const)
     const fail = (): Promise<never> => Promise.reject(new HTTPException(status));
     const hono = new Hono().use(forHono.idempotent(once, ann)).post("/payments", fail);
     const all = [createServer(getRequestListener(hono.fetch)), await onFastify(once, fail)];
-    // Express shows an error only to its error handlers, so the middleware knows only the status.
-    if (status !== 401) all.push(onExpress(once, fail));
+    all.push(onExpress(once, fail));
     for (const [at, each] of all.entries()) {
       await using server = await listen(each);
       assert.equal((await post(server, { key: `k${at}` })).status, status);
       assert.equal((await once.get(`ann/k${at}`))?.state, "unknown");
     }
   });
+
+test("[HTT-20] after a timeout of Express has responded, retries do not run beside the handler", async () => {
+  await using q = await connect("memory:");
+  const once = q.once("o", { ...hold, onUnknown: "rerun", inFlight: "reject" });
+  const { promise: isOver, resolve: endHandler } = Promise.withResolvers<void>();
+  let runs = 0;
+  const app = express().use(express.json());
+  let timeOut = (): void => {};
+  app.use((_req, res, next) => {
+    timeOut = () => void res.sendStatus(503);
+    next();
+  });
+  app.post("/payments", idempotent(once, ann), async (_req, res) => {
+    if (++runs > 1) return void res.sendStatus(201);
+    timeOut();
+    await isOver;
+  });
+  await using server = await listen(createServer(app));
+  const send = async (): Promise<number> => (await post(server, { key: "k" })).status;
+  assert.deepEqual([await send(), await send(), await send(), runs], [503, 409, 409, 1]);
+  endHandler();
+  assert.equal(await endedState(once), "unknown");
+  assert.equal(await send(), 201);
+});
 
 const WITHOUT_BODY = { method: "POST", headers: { "idempotency-key": "k" } };
 const WITH_BODY = {
@@ -71,11 +94,12 @@ const WITH_BODY = {
   body: "{}",
 };
 
-test("[HTT-6] Fastify's handlerTimeout leaves the outcome unknown", async () => {
+test("[HTT-6] Fastify's handlerTimeout keeps the key until the handler ends, and leaves the outcome unknown", async () => {
   await using q = await connect("memory:");
   const once = q.once("o", hold);
   let runs = 0;
-  const hang = (): Promise<never> => new Promise(() => void runs++);
+  const slow = Promise.withResolvers<never>();
+  const hang = (): Promise<never> => (runs++, slow.promise);
   await using server = await listen(await onFastify(once, hang, 30));
   // On a busy machine, the timeout can come before the handler.
   await until(
@@ -85,6 +109,8 @@ test("[HTT-6] Fastify's handlerTimeout leaves the outcome unknown", async () => 
     },
     () => "the handler has not begun",
   );
+  assert.partialDeepStrictEqual(await Array.fromAsync(once.list()), [{ state: "running" }]);
+  slow.reject(new Error("too late"));
   assert.deepEqual([await endedState(once), runs], ["unknown", 1]);
 });
 

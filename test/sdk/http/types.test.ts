@@ -29,6 +29,14 @@ test("[HTT-15] the middleware type-checks with Hono, Express, Fastify and fetch 
     forHono.idempotent(payments, { scope: (c) => c.get("accountId") }),
     async (c) => c.json({ effectKey: c.get("once").effectKey }, 201),
   );
+  const users = new Hono<{ Variables: { user: { id: string } } }>();
+  users.use(forHono.rateLimit(limit, { key: (c) => c.get("user").id }));
+  users.use("/api/*", forHono.rateLimit(limit, { key: (c) => c.var.user.id }));
+  users.post(
+    "/teams/:team",
+    forHono.idempotent(payments, { scope: (c) => `${c.var.user.id} ${c.req.param("team")}` }),
+    (c) => c.json({ team: c.req.param("team").length, user: c.var.user.id }),
+  );
   const own = { scope: (c: Context<Env>) => c.var.accountId };
   hono.post("/own", forHono.idempotent(payments, own), (c) => c.text(c.get("once").effectKey));
   new Hono().post("/plain", forHono.idempotent(payments, { scope: () => "all" }), (c) =>

@@ -129,6 +129,7 @@ describe("Maintenance compared with etcd", { timeout: 240_000, skip: etcdMissing
         header,
         members.map(({ clientUrls, ...rest }) => {
           assert.deepEqual(clientUrls, [`http://${endpoint}`]);
+          assert.equal(rest.peerUrls.length, 1);
           return { ...rest, peerUrls: [] };
         }),
       ];

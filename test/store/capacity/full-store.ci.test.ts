@@ -222,3 +222,12 @@ test("the capacity guide has the size of each primitive", () => {
   if (process.env["QUORATE_REWRITE"] === "1") writeFileSync(path, page);
   assert.equal(readFileSync(path, "utf8"), page, "capacity.md is stale: use --rewrite");
 });
+
+test("[TOP-18] a topic without a size limit leaves room for jobs", () =>
+  withSmallStore(4 * QUOTA, async ({ connect }) => {
+    const { q } = await connect();
+    const publish = () => q.topic("events").publish("x".repeat(500));
+    await fill(publish);
+    await assert.rejects(publish(), { code: "QUOTA", message: /retention\.sizeBytes/ });
+    await forEach(upTo(10), () => q.queue("jobs").add("x".repeat(500)));
+  }));

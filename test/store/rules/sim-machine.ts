@@ -43,7 +43,9 @@ export class SimMachine extends Machine {
       session: () =>
         (session ??= openSession(keyspace, this.clock, { ttlMs, entropy: { u32: () => 0 } })),
       onLost: () => () => {},
+      stopping: closing.signal,
       closing: closing.signal,
+      trackHandler: () => () => {},
       state: new ConnectionState(),
       keepProcessAlive: () => () => {},
       trackCallback: () => () => {},

@@ -136,7 +136,7 @@ local function stateOf(old, now, policy, level, bookings, back)
     last, at = series or bookings[i], series and at or at + 4
     state[at], state[at + 1], state[at + 2], state[at + 3] = last.from, last.to - last.from, last.cost, last.times
   end
-  state[1] = max(old[1] or 0, now + min(${bucket.KEEP_MS}, policy.periodMs), level.at + msFor(level.taken, policy))
+  state[1] = max(old[1] or 0, now + policy.periodMs, level.at + msFor(level.taken, policy))
   return state
 end
 

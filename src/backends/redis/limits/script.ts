@@ -14,7 +14,6 @@ import {
 } from "../../../mechanisms/aggregation/limit/admission.ts";
 import { TAGS } from "../../../mechanisms/aggregation/limit/entry.ts";
 import { CLOCK_SKEW_MS_MAX } from "../../../mechanisms/aggregation/limit/procedures.ts";
-import { KEEP_MS } from "../../../mechanisms/aggregation/limit/token-bucket.ts";
 import { REPLIES_LUA } from "../lua/callers.ts";
 import { NO_ROOM, RESERVE_LUA, RESERVES, TOO_MANY_KEYS } from "../lua/checks.ts";
 import { GATE_LUA } from "../lua/gate.ts";
@@ -181,7 +180,7 @@ local function takeUsual(key, policy, cost)
   level.at, level.taken = at, min(taken, policy.burst + tokensIn(ends - at, policy))
   taken = takenAt(level, now, policy) + cost
   if not (taken <= policy.burst) then return end
-  ends = max(ends, now + min(${KEEP_MS}, policy.periodMs), now + msFor(taken, policy))
+  ends = max(ends, now + policy.periodMs, now + msFor(taken, policy))
   pending[key] = struct.pack('>c0Bdddddd', head, tag, policy.count, policy.burst, ends, now, taken, back + 0)
   if not row then expiries[key] = ceil(ends) end
   visited = visited + ${VISIT_BYTES} + #(row or '')

@@ -41,12 +41,6 @@ export const EVEN_MS = 0.1;
 /** Refunds can split a series, so each of its turns counts as this many stored numbers. */
 export const TURN_SIZE = 0.4;
 
-/**
- * A bucket that has refilled is kept until this long after its last call, but at most for a period.
- * Otherwise a key in regular use would be deleted and created again between its calls.
- */
-export const KEEP_MS = 10_000;
-
 const tokensIn = (ms: number, { count, periodMs }: Policy): number => (ms * count) / periodMs;
 const msFor = (tokens: number, { count, periodMs }: Policy): number => (tokens * periodMs) / count;
 const toleranceOf = (policy: Policy): number => STORED.tokens + tokensIn(STORED.ms, policy);
@@ -124,7 +118,7 @@ function bucketAt(state: State, now: number, policy: Policy): Bucket {
   return { level, bookings: bookings.filter(({ to }) => to > now) };
 }
 
-/** Returns the state that stores `bucket`. It expires once the bucket has refilled. */
+/** Returns the state that stores `bucket`. It expires after a period, if the bucket has refilled. */
 function stateOf(old: State, now: number, policy: Policy, bucket: Bucket, back: number): State {
   const state = [0, now, takenAt(bucket.level, now, policy), back];
   let { level } = bucket;
@@ -136,7 +130,8 @@ function stateOf(old: State, now: number, policy: Policy, bucket: Bucket, back: 
     last = series ?? booking;
     state.push(last.from, last.to - last.from, last.cost, last.times);
   }
-  const keptUntil = now + Math.min(KEEP_MS, policy.periodMs);
+  // A lower rate may follow, at which the bucket has not refilled yet.
+  const keptUntil = now + policy.periodMs;
   state[0] = Math.max(old[0] ?? 0, keptUntil, level.at + msFor(level.taken, policy));
   return state;
 }

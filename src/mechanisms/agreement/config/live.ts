@@ -6,6 +6,7 @@
  * - I2 After the first read, no error ends the following. It sets `problem` and is logged once.
  * - I3 Following keeps the process alive only while a loop waits for a change.
  */
+import { QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import { idle } from "../../../base/ports/clock.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
@@ -14,7 +15,7 @@ import { errorText } from "../../kit/values/error-text.ts";
 import { warn } from "../../kit/object/warn.ts";
 import { follow, keepingAlive } from "../../kit/object/follow.ts";
 import { ConfigDocument, type ConfigValue } from "./document.ts";
-import { currentKey, VERSIONS_MAX } from "./procedures.ts";
+import { currentKey, currentVersion, pastKey, pastVersion, VERSIONS_MAX } from "./procedures.ts";
 
 /**
  * A config that stays current. Reading it does no I/O. It lags behind a write by one wake-up, also
@@ -42,7 +43,34 @@ export async function followConfig<T>(
   // An invalid default fails now, and not when somebody deletes the config.
   await document.parseDefault();
   const { kv, revision } = await document.read(currentKey(document.prefix), options);
-  return new Follower(document, await document.parseCurrent(kv), revision, options?.signal);
+  try {
+    return new Follower(document, await document.parseCurrent(kv), revision, options?.signal);
+  } catch (error) {
+    const isRefused = kv !== undefined && QuorateError.is(error, "LAYOUT");
+    const valid = isRefused ? await findLastValid(document, kv, options) : undefined;
+    if (valid === undefined) throw error;
+    return new Follower(document, valid, revision, options?.signal, error);
+  }
+}
+
+/**
+ * Returns the value that a follower would have kept, if it had been running. That is the default if no
+ * version was ever valid, and undefined if that cannot be known any more.
+ */
+async function findLastValid<T>(
+  document: ConfigDocument<T>,
+  current: KeyValue,
+  options: CallOptions | undefined,
+): Promise<ConfigValue<T> | undefined> {
+  const { past } = currentVersion.decode(current);
+  for (const revision of past) {
+    const { kv } = await document.read(pastKey(document.prefix, revision), options);
+    const version = kv && pastVersion.read(kv);
+    const parsed =
+      version && (await document.parse({ ...version, revision }).catch(() => undefined));
+    if (parsed !== undefined) return parsed;
+  }
+  return past.length < VERSIONS_MAX - 1 ? await document.parseCurrent(undefined) : undefined;
 }
 
 /** The changes that one loop has not taken yet. */
@@ -65,6 +93,7 @@ class Follower<T> implements LiveConfig<T> {
     first: ConfigValue<T>,
     readAt: number,
     signal: AbortSignal | undefined,
+    refusal?: unknown,
   ) {
     const commitment = { ...layer, clock: idle(layer.clock) };
     this.#document = new ConfigDocument({ commitment }, definition);
@@ -72,6 +101,7 @@ class Follower<T> implements LiveConfig<T> {
     this.revision = first.revision;
     const following = layer.anySignal([signal, layer.closing, this.#stop.signal]);
     this.#signal = following.signal;
+    if (refusal !== undefined) this.#report(refusal);
     void this.#follow(readAt).finally(() => {
       following.stop();
       for (const reader of this.#readers) reader.wake?.();

@@ -129,9 +129,15 @@ class SagaGuard implements SagaGuardHandle {
   ): ReturnType<SagaGuardHandle["run"]> {
     const call = this.#begin(key, step, options);
     let hasRun = false;
+    let hasReturned = false;
     const fate = await this.#decide(key, call(), async ({ signal }) => {
       hasRun = true;
-      return { is: "done", value: await step({ signal }) };
+      const value = await step({ signal });
+      hasReturned = true;
+      return { is: "done", value };
+    }).catch((error: unknown) => {
+      if (hasReturned && QuorateError.is(error, "LOST")) return undefined;
+      throw error;
     });
     if (hasRun && fate?.is === "done") return { ok: true, duplicate: false, value: fate.value };
     if (hasRun) return refusal("lost", `the step ${key} ran, but its claim was lost meanwhile`);

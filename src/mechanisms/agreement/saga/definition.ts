@@ -38,7 +38,8 @@ export interface SagaOptions<T = never> extends Pick<QueueOptions<T>, "weight" |
   readonly maxWaiting?: number | undefined;
   /**
    * The retry policy of all compensations, and of the steps that have none of their own. Default: 5
-   * attempts, with a delay that doubles from `minMs` (1,000) up to `maxMs` (60,000).
+   * attempts, with a delay that doubles from `minMs` (1,000) up to `maxMs` (60,000). A compensation,
+   * the pivot or a later step then needs attention. Unless you give `attempts`, it is still retried.
    */
   readonly retry?: RetryOptions | undefined;
   /** The timeout of one attempt, for the steps that have none of their own. Default: 30,000. */

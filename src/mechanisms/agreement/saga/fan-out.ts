@@ -11,11 +11,18 @@
 import type { End } from "../../assignment/queue/jobs.ts";
 import type { Tries } from "../../assignment/queue/layout.ts";
 import { PAGE_BYTES } from "../../kit/records/procedure.ts";
-import { type FanOutRecord, type Item, itemActionOf, RESULTS_BYTES_MAX } from "./item-layout.ts";
+import {
+  type FanOutRecord,
+  type Item,
+  itemActionOf,
+  RESULTS_BYTES_MAX,
+  OPEN_RANKS,
+} from "./item-layout.ts";
 import type { Items } from "./items.ts";
 import {
   failuresOf,
   heldLocksOf,
+  isRetrying,
   jsonBytes,
   type Run,
   type RunRef,
@@ -28,7 +35,7 @@ import {
 import { type Effects, type FanOutStatus, isPassedPivot, isPastPivot, RULES } from "./machine.ts";
 
 /** What a fan-out does outside its own keys. */
-export interface FanOutEffects extends Pick<Effects, "cancelJob"> {
+export interface FanOutEffects extends Pick<Effects, "cancelJob" | "isRunning"> {
   addJob(index: number): string;
   /** Returns the new run, or why it cannot start. */
   startChild(index: number, start: unknown): RunRef | string;
@@ -150,6 +157,7 @@ export class FanOut {
    */
   dropJob(index: number, isRetry: boolean): void {
     this.items.change(index, (item) => {
+      this.#reopen(item);
       this.#effects.cancelJob(item.job ?? "", "");
       const isUndoing = item.state === "compensating";
       item.job = isRetry ? this.#effects.addJob(index) : undefined;
@@ -170,13 +178,26 @@ export class FanOut {
     item.claims = (item.claims ?? 0) + 1;
   }
 
+  /** Reports whether the item's job should go on after its attempts. A failure would stop the run for good. */
+  mustFinish(item: Item): boolean {
+    const { cause, skips, collects, isPastPivot: goesOn } = this.record;
+    if (skips !== undefined) return false;
+    return (
+      itemActionOf(item) === "compensate" || (cause === undefined && goesOn === true && !collects)
+    );
+  }
+
+  /** Records that the item has used up its attempts. If it keeps its job, that goes on retrying. */
+  markFailed(item: Item, tries: Tries): void {
+    const stack = tries.history?.at(-1)?.stack;
+    this.#fail(item, tries.error ?? "its job has ended", stack && shortened(stack));
+  }
+
   jobEnded(item: Item, tries: Tries, end: End): void {
+    this.#reopen(item);
     const [{ record }, action] = [this, itemActionOf(item, this.record.hasChildren)];
     item.job = undefined;
-    if (end.is === "failed") {
-      const stack = tries.history?.at(-1)?.stack;
-      return this.#fail(item, tries.error ?? "its job has ended", stack && shortened(stack));
-    }
+    if (end.is === "failed") return this.markFailed(item, tries);
     const problem = action === "run" ? this.#setResult(item, end.result) : undefined;
     if (action === "compensate") {
       item.state = end.is === "done" ? "compensated" : "compensation-skipped";
@@ -271,6 +292,7 @@ export class FanOut {
     this.items.change(next.index, (item) => {
       const { state, job } = item;
       if (job !== undefined && (sweep.do === "stop" || record.skips === "all")) {
+        this.#reopen(item);
         const tries = this.#effects.cancelJob(job, record.cause ?? "skipped");
         if (tries) this.jobEnded(item, tries, { is: "cancelled" });
       } else if (sweep.do === "stop") {
@@ -319,7 +341,7 @@ export class FanOut {
   }
 
   #retry(item: Item): void {
-    if (!this.#canRepeat(item)) return;
+    if (!this.#canRepeat(item) || !this.#endRetries(item)) return;
     if (item.child !== undefined && item.state !== "failed") return this.#command(item, "retry");
     if (item.isSpent) {
       const child = item.child && this.#effects.readChild(item.child);
@@ -330,7 +352,32 @@ export class FanOut {
     this.#start(item);
   }
 
+  /** Takes its job from an item that `isRetrying`. If an attempt is running, reopens the item and returns false. */
+  #endRetries(item: Item): boolean {
+    if (item.job === undefined) return true;
+    if (this.#effects.isRunning(item.job)) {
+      this.#reopen(item);
+      return false;
+    }
+    this.#effects.cancelJob(item.job, "");
+    item.job = undefined;
+    return true;
+  }
+
+  /** Undoes `markFailed` for an item that still has its job. */
+  #reopen(item: Item): void {
+    if (!isRetrying(item)) return;
+    // The failure may have held back other items. A sweep that is under way reaches those last.
+    const { sweep } = this.record;
+    const isUnderWay = sweep !== undefined && sweep.after < (OPEN_RANKS.pending ?? "");
+    if (item.state === "failed" && !isUnderWay) this.#startSweep(sweep?.do ?? "resume");
+    item.state = item.state === "failed" ? "running" : "compensating";
+    item.error = undefined;
+    item.stack = undefined;
+  }
+
   #skip(item: Item): undefined {
+    if (!this.#endRetries(item)) return;
     if (item.state === "failed") item.state = "skipped";
     else if (item.child === undefined || item.isSpent) item.state = "compensation-skipped";
     else if (!hasFailedAgain(item)) {

@@ -17,6 +17,7 @@ import {
   parentText,
   type PlannedStep,
   type Run,
+  isRetrying,
   type RunRef,
   runText,
   sizeProblem,
@@ -77,9 +78,21 @@ export class FanOuts {
     this.#change(ref, name, (fanOut, item) => {
       const [payload, before] = [assignmentOf(ref, fanOut, item), item.error];
       fanOut.jobEnded(item, tries, end);
-      if (end.is === "failed" || item.error !== before)
+      if (end.is === "failed" || (item.error !== undefined && item.error !== before))
         addNotice(this.#runs.jobs, name, { ...job, payload }, { ...tries, error: item.error });
     });
+  }
+
+  keepsRetrying(ref: ItemRef, name: string, job: Job, tries: Tries): boolean {
+    const goesOn = this.#change(ref, name, (fanOut, item) => {
+      if (!fanOut.mustFinish(item)) return false;
+      if (isRetrying(item)) return true;
+      const payload = assignmentOf(ref, fanOut, item);
+      fanOut.markFailed(item, tries);
+      addNotice(this.#runs.jobs, name, { ...job, payload }, { ...tries, error: item.error });
+      return true;
+    });
+    return goesOn === true;
   }
 
   returned(ref: ItemRef, name: string): void {
@@ -131,6 +144,7 @@ export class FanOuts {
       addJob: (index) =>
         runs.addJob({ ...ref, index }, items.record, index, items.record.concurrency),
       cancelJob: (name, reason) => runs.cancelJob(name, reason),
+      isRunning: (name) => runs.isRunning(name),
       startChild: (index, start) => this.#startChild({ ...ref, index }, items, start),
       readChild: (child) => sagas.of(child.prefix).read(child.id),
       reportFailure: (item) => runs.reportFailure(assignmentOf(ref, fanOut, item), item.error),
@@ -160,7 +174,8 @@ export class FanOuts {
   }
 }
 
-function assignmentOf({ id, nonce, step }: FanOutRef, { record }: FanOut, item: Item): Assignment {
+function assignmentOf({ id, nonce, step }: FanOutRef, fanOut: FanOut, item: Item): Assignment {
+  const { record } = fanOut;
   const { hasChildren, hasCompensation, traceparent, tracedAt } = record;
   const { index, value, child, result } = item;
   const kind = record.isSingle ? "child" : "each";
@@ -168,5 +183,6 @@ function assignmentOf({ id, nonce, step }: FanOutRef, { record }: FanOut, item: 
     ...{ id, nonce, traceparent, tracedAt, action: itemActionOf(item, hasChildren), earlier: [] },
     step: { name: step, kind, hasCompensation: hasCompensation || undefined, result },
     item: { index, value, child, hasChildren },
+    mustFinish: fanOut.mustFinish(item) || undefined,
   };
 }

@@ -88,7 +88,7 @@ export interface Step extends PlannedStep {
   hasCompensation?: true | undefined;
   /** Set if a worker that treats this step as the pivot has claimed it. */
   isFinal?: true | undefined;
-  /** The job that is working on the step. */
+  /** The job that is working on the step. A step that has failed keeps it while it `isRetrying`. */
   job?: string | undefined;
   isPrepared?: true | undefined;
   /** Set if the step's condition has skipped it. */
@@ -102,7 +102,10 @@ export interface Step extends PlannedStep {
   items?: Progress | undefined;
   /** Set once no item is left to run. */
   hasAllItems?: true | undefined;
-  /** Set while a worker checks the result with which an operator skips the step. */
+  /**
+   * Set while a worker checks the result with which an operator skips the step. For a compensation,
+   * it is set while the operator's skip waits for the attempt in progress.
+   */
   skip?: { readonly result?: unknown } | undefined;
   /** Set with `skip` if the operator has done the step. It stays, even if the result is refused. */
   isDoneByHand?: true | undefined;
@@ -114,7 +117,7 @@ export interface Step extends PlannedStep {
   isOptional?: boolean | undefined;
   /** The `timeoutMs` of a lock step. */
   lockMs?: number | undefined;
-  /** An operator's skip of a loop or a sleep. It waits for the attempt in progress. */
+  /** An operator's skip of a loop, a sleep or a step that is retried. It waits for the attempt in progress. */
   stop?: Step["skip"];
   /** When the run reached the step and when the step ended. A retry clears the end. */
   startedAt?: number | undefined;
@@ -439,6 +442,17 @@ export function isActive({ state }: { readonly state: string }): boolean {
   return state === "running" || state === "waiting" || state === "compensating";
 }
 
+/** Reports whether a step or an item needs attention, while its job keeps trying. */
+export function isRetrying({
+  state,
+  job,
+}: {
+  readonly state: string;
+  readonly job?: string | undefined;
+}): boolean {
+  return job !== undefined && state.endsWith("failed");
+}
+
 export function isFanOut({ kind }: Pick<PlannedStep, "kind">): boolean {
   return kind === "each" || kind === "child";
 }
@@ -479,7 +493,7 @@ export function compensatedText({ cause }: Run): string {
 
 /** Returns what the step's job does. */
 export function actionOf(step: Step): StepAction {
-  if (step.state === "compensating") return "compensate";
+  if (step.state === "compensating" || step.state === "compensation-failed") return "compensate";
   if (step.skip !== undefined) return "skip";
   const needsPreparing = isWait(step) || isFanOut(step) || step.hasCondition === true;
   return needsPreparing && step.isPrepared === undefined ? "prepare" : "run";

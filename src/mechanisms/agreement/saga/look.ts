@@ -25,6 +25,7 @@ export interface FoundRun {
 }
 
 const [OPEN_SHOWN, FAILED_SHOWN] = [3, 10];
+const DECIDED_STATES = ["failed", "skipped", "compensation-failed", "compensation-skipped"];
 /** The items of earlier steps are left out once this much is read. */
 const [READS_MAX, BYTES_MAX] = [64, 1_048_576];
 
@@ -41,7 +42,7 @@ export function look(runs: Runs, id: string, run: Run): FoundRun {
 }
 
 /**
- * Identifies a run and its present trouble: its failed steps, its stuck children and a job that the
+ * Identifies a run and its present trouble: its failed steps, its stuck children and the jobs that the
  * workers refuse. After a `~` follows its progress, because an operator can also skip a healthy loop.
  */
 export function etagOf({ run, jobs = [], items = [] }: FoundRun): string {
@@ -64,14 +65,18 @@ export function etagOf({ run, jobs = [], items = [] }: FoundRun): string {
     if (count) trouble.push("child", index, stuckChildren, count, failed);
   }
   // A job keeps `refusedAt` while a worker that accepts it runs it.
-  const refused = jobs.find(
+  const refused = jobs.filter(
     ({ state, tries }) => state !== "running" && tries.refusedAt !== undefined,
   );
-  if (refused !== undefined) {
+  for (const { name, tries } of refused) {
     // Refusals add to neither count, so these show whether the code has run between two of them.
-    const work = [...run.steps, ...items].find(({ job }) => job === refused.name);
-    trouble.push("refused", refused.name, work?.claims ?? 0, refused.tries.count);
+    const work = [...run.steps, ...items].find(({ job }) => job === name);
+    trouble.push("refused", name, work?.claims ?? 0, tries.count);
   }
+  // A decision about a refused item also covers the other items that have failed or were refused.
+  for (const step of refused.length > 0 ? run.steps.filter(isActive) : [])
+    for (const state of step.items === undefined ? [] : DECIDED_STATES)
+      trouble.push(step.items?.counts[state] ?? 0);
   return `${[run.nonce, ...trouble].join("-")}~${progress.join("-")}`;
 }
 

@@ -8,6 +8,8 @@
  * - I3 Compensation starts when no step is running. It goes in reverse order, one step at a time.
  * - I4 Once the pivot may have happened, only an operator can make the run compensate.
  * - I5 An open run has a job, waits for a deadline, a signal, a lock or its items, or needs attention.
+ * - I6 A step that needs attention can keep its job, which retries. An operator's decision ends that
+ *   job first, or waits for its attempt.
  *
  * Source: Garcia-Molina and Salem, Sagas (SIGMOD 1987); Richardson, Microservices Patterns (2018),
  * §4.3, for the pivot and semantic locks.
@@ -20,6 +22,7 @@ import {
   actionOf,
   followsItems,
   isFanOut,
+  isRetrying,
   type List,
   progressSchema,
   roundSchema,
@@ -49,6 +52,7 @@ export interface Effects {
    * That worker reports its end later.
    */
   cancelJob(name: string, reason: string): Tries | undefined;
+  isRunning(name: string): boolean;
   /** Stores a timeout for a worker's listener. */
   reportTimeout(step: Step, error: string): void;
   setDeadline(atMs: number): void;
@@ -132,7 +136,14 @@ export class Machine {
     if (actionOf(step) === "run") step.claims = Math.max(0, (step.claims ?? 0) + by);
   }
 
+  /** Makes a step need attention, although its job goes on. */
+  markStuck(step: Step, error: string): void {
+    step.state = actionOf(step) === "compensate" ? "compensation-failed" : "failed";
+    step.error = shortened(error);
+  }
+
   jobEnded(step: Step, tries: Tries, end: End): void {
+    reopen(step);
     const [{ run }, action] = [this, actionOf(step)];
     const error = shortened(tries.error ?? "its job has ended");
     const isRound = step.kind === "repeat" && action === "run";
@@ -152,7 +163,8 @@ export class Machine {
     const { skip } = step;
     [step.job, step.skip] = [undefined, undefined];
     if (action === "compensate") {
-      step.state = end.is === "done" ? "compensated" : "compensation-failed";
+      const unfinished = skip === undefined ? "compensation-failed" : "compensation-skipped";
+      step.state = end.is === "done" ? "compensated" : unfinished;
       if (end.is !== "done") step.error = error;
     } else if (end.is === "failed") {
       if (action === "run" && end.isRejected === true) this.#rejected(step, error);
@@ -198,8 +210,10 @@ export class Machine {
 
   /** Makes the run compensate, unless it does already. A child that is done opens again. */
   turnBack(error: string, step: Step | undefined = this.#current()): void {
-    if (this.run.cause === undefined)
-      [this.run.cause, this.run.endedAt] = [{ step: step?.name, error }, undefined];
+    if (this.run.cause !== undefined) return;
+    this.run.cause = { step: step?.name, error };
+    this.run.endedAt = undefined;
+    this.run.steps.forEach(reopen);
   }
 
   /** Applies the decision that an operator has made for the run's parent. */
@@ -215,6 +229,7 @@ export class Machine {
 
   retry(step: Step): void {
     if (followsItems(step, this.run)) return this.fanOutOf(step)?.retry();
+    if (!this.#endRetries(step)) return;
     if (step.state === "compensation-failed" && step.kind !== "lock")
       return this.#startJob(step, "compensating");
     [step.state, step.error] = ["pending", undefined];
@@ -226,6 +241,11 @@ export class Machine {
     step.stop = undefined;
     const fanOut = this.fanOutOf(step);
     if (fanOut !== undefined) return fanOut.skip("failed");
+    if (!this.#endRetries(step)) {
+      if (this.run.cause === undefined) step.stop = { result };
+      else step.skip = {};
+      return;
+    }
     if (step.items !== undefined) step.hasAllItems = true;
     if (this.run.cause !== undefined) step.state = "compensation-skipped";
     else if (step.hasSchema) {
@@ -238,6 +258,17 @@ export class Machine {
       this.setResult(step, result);
       step.state = "skipped";
     }
+  }
+
+  /** Takes its job from a step that `isRetrying`. If an attempt is running, reopens the step and returns false. */
+  #endRetries(step: Step): boolean {
+    if (step.job === undefined || !isRetrying(step)) return true;
+    const tries = this.#effects.isRunning(step.job)
+      ? undefined
+      : this.#effects.cancelJob(step.job, "");
+    if (tries === undefined) reopen(step);
+    else this.jobEnded(step, tries, { is: "failed" });
+    return tries !== undefined;
   }
 
   #current(): Step | undefined {
@@ -295,7 +326,7 @@ export class Machine {
     return "compensated";
   }
 
-  /** Skips a loop or a sleep, once no worker has its job. */
+  /** Applies `stop`, once no worker has the job of the step. */
   #stop(step: Step, result: unknown): void {
     const tries = step.job && this.#effects.cancelJob(step.job, "skipped by an operator");
     if (tries) this.jobEnded(step, tries, { is: "cancelled" });
@@ -461,6 +492,15 @@ export class Machine {
 /** A skipped pivot counts too, because the steps after it need not have compensations. */
 export function isPastPivot({ steps }: Run): boolean {
   return steps.some(isPassedPivot);
+}
+
+/** Undoes `markStuck`. */
+function reopen(step: Step): void {
+  if (!isRetrying(step)) return;
+  step.error = undefined;
+  if (step.state === "failed") step.endedAt = undefined;
+  else step.compensationEndedAt = undefined;
+  step.state = step.state === "failed" ? "running" : "compensating";
 }
 
 function needsCompensation(step: Step): boolean {

@@ -15,6 +15,9 @@ import {
   actionText,
   entryOf,
   isActive,
+  isRetrying,
+  runPart,
+  runRecord,
   jsonBytes,
   LACKS_CODE,
   mismatchText,
@@ -32,6 +35,8 @@ import {
   STEPS_MAX,
   stuckSteps,
 } from "./layout.ts";
+import type { JoinedTransaction } from "../../../contract/sql.ts";
+import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { etagOf, type FoundRun, look } from "./look.ts";
 import { isPastPivot, isPivot, type Machine } from "./machine.ts";
 import type { Runs } from "./runs.ts";
@@ -163,6 +168,19 @@ export function requireSameInput(
   throw fail("INVALID", { object, what, remedy: "Give each run its own id." });
 }
 
+/** Reports whether a user's transaction sees the run `id`. Throws INVALID if that has another input. */
+export async function isStarted(
+  on: PrimitiveObject,
+  joined: JoinedTransaction,
+  start: Pick<RunRef, "id"> & Pick<Run, "input">,
+): Promise<boolean> {
+  const { values, now } = await joined.read([on.key(runPart(start.id))], true);
+  const run = values[0] === undefined ? undefined : runRecord.read({ value: values[0] });
+  if (run === undefined || hasExpired(run, now)) return false;
+  requireSameInput(on.object, text(start.id as Bytes), run, start);
+  return true;
+}
+
 function refuse(reason: string, why: string): RunReply {
   return { is: "refused", reason, why };
 }
@@ -270,7 +288,9 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
   const index = request.do === "skip" ? request.item : undefined;
   const item = refusedItem(runs, fanOut, index);
   const withItems = active && (item || fanOut?.hasStuckChild) ? [active] : [];
-  const stuck = [...stuckSteps(run), ...refused.map(({ step }) => step), ...withItems];
+  const stuck = [
+    ...new Set([...stuckSteps(run), ...refused.map(({ step }) => step), ...withItems]),
+  ];
   // Nothing else can end a loop or a sleep after the pivot.
   const mayStop = stuck.length === 0 && run.cause === undefined && isPastPivot(run);
   if (mayStop && request.do === "skip" && request.step === active?.name && isStoppable(active)) {
@@ -286,6 +306,13 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
       isInCheck:
         fanOut?.record.sweep !== undefined ||
         isInCheck(runs, [...run.steps, openItem(fanOut, index)]),
+    };
+  if (request.do === "skip" && isItemInAttempt(runs, machine, request))
+    return {
+      is: "refused",
+      reason: "not-stuck",
+      why: "is retrying this item at the moment: try again",
+      isInCheck: true,
     };
   // Fail the refused steps now, instead of after an hour. `skip` fails only the named step, because
   // the failure of a parallel one would make the run compensate.
@@ -304,6 +331,18 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
 }
 
 type Skip = RunRequest & { readonly do: "skip" };
+
+/** Reports whether the request names an item that needs attention, and a worker is retrying it. */
+function isItemInAttempt(
+  runs: Runs,
+  machine: Machine,
+  { step: name, item: index, result }: Skip,
+): boolean {
+  const step = machine.run.steps.find((each) => each.name === name);
+  if (step === undefined || (index === undefined && result === undefined)) return false;
+  const item = machine.fanOutOf(step)?.items.get(index ?? 0);
+  return item !== undefined && isRetrying(item) && runs.isRunning(item.job);
+}
 
 /** Replaces an item's result if the step's schema has refused the list. No later step has seen it then. */
 function correctItem(runs: Runs, machine: Machine, request: RunRef & Skip): RunReply | undefined {

@@ -32,6 +32,7 @@ import {
   failuresOf,
   type HandOver,
   handOverSchema,
+  isRetrying,
   type ItemRef,
   itemRefSchema,
   jsonBytes,
@@ -76,6 +77,8 @@ export interface Assignment extends Pick<Run, "input" | "nonce" | "traceparent" 
   /** The number of the round that runs. For a compensation, of the last that may have begun. */
   readonly round?: number | undefined;
   readonly item?: Pick<Item, "index" | "value" | "child"> & { hasChildren?: boolean | undefined };
+  /** Set if giving up would leave the run half done: for a compensation, and from the pivot on. */
+  readonly mustFinish?: boolean | undefined;
   /** Why the worker must not begin the action. */
   readonly cancelled?: string | undefined;
   /** Why the worker must not call its functions for this step. */
@@ -213,10 +216,33 @@ export class Runs implements JobOwner {
       });
   }
 
+  keepsRetrying(name: string, job: Job, tries: Tries): boolean {
+    const item = itemRefSchema.read(job.payload);
+    if (item !== undefined) return this.fanOuts.keepsRetrying(item, name, job, tries);
+    let goesOn = false;
+    this.#changeStep(name, job, (machine, step) => {
+      const payload = assignmentOf(String(job.payload), machine.run, step);
+      goesOn = payload.mustFinish === true && step.skip === undefined;
+      if (!goesOn || isRetrying(step)) return;
+      machine.markStuck(step, tries.error ?? "");
+      addNotice(this.jobs, name, { ...job, payload }, { ...tries, error: step.error });
+    });
+    return goesOn;
+  }
+
   returned(name: string, job: Job): void {
     const item = itemRefSchema.read(job.payload);
-    if (item !== undefined) this.fanOuts.returned(item, name);
-    else this.#changeStep(name, job, (machine, step) => machine.countClaim(step, -1));
+    if (item === undefined)
+      return this.#changeStep(name, job, (machine, step) => machine.countClaim(step, -1));
+    this.fanOuts.returned(item, name);
+    // `delete` cannot cancel the jobs of all items that are being retried. No worker can run them now.
+    if (this.fanOuts.get(item) === undefined && !this.has(item.id))
+      this.jobs.markCancelled(name, "its run was deleted");
+  }
+
+  /** Reports whether a worker has claimed the job. */
+  isRunning(job: string | undefined): boolean {
+    return job !== undefined && this.jobs.find(job)?.state === "running";
   }
 
   /** An older worker passes the job on to the newest ones. Those offer it to all workers. */
@@ -308,6 +334,8 @@ export class Runs implements JobOwner {
     this.#known.set(id, undefined);
     if (run === undefined) return this.jobs.delete(OVERDUE + id);
     if (run.tenant) this.jobs.delete(tenantPart(run.tenant) + id);
+    for (const step of run.steps.filter(isRetrying))
+      this.cancelJob(step.job ?? "", "its run was deleted");
     this.#endTimeLimit(id, run);
     const last = run.steps.findLast(({ items, state }) => items && state.endsWith("failed"));
     // Delete the fan-out now, so that a child that finishes later does not start the next item.
@@ -502,6 +530,7 @@ export class Runs implements JobOwner {
       now: tx.now,
       addJob: (round) => this.addJob(id, run, round),
       cancelJob: (name, reason) => this.cancelJob(name, reason),
+      isRunning: (name) => this.isRunning(name),
       reportTimeout: (step, error) => this.reportFailure(assignmentOf(id, run, step), error),
       setDeadline: (atMs) =>
         tx.setDeadline(atMs, prefix + runPart(id), this.sagas.deadlines.wake, { prefix, id }),
@@ -554,7 +583,9 @@ function assignmentOf(id: string, run: Run, found: Step): Assignment {
   const step = { name, kind, hasCompensation, result };
   const last = Math.max(1, action === "compensate" && claims === 0 ? rounds : rounds + 1);
   const round = kind === "repeat" ? last : undefined;
-  return { id, input, nonce, traceparent, tracedAt, action, step, earlier, round };
+  const isBound = action === "compensate" || (run.cause === undefined && isPastPivot(run));
+  const mustFinish = (isBound && action !== "skip") || undefined;
+  return { id, input, nonce, traceparent, tracedAt, action, step, earlier, round, mustFinish };
 }
 
 /** Reports whether the run's list is older than `rank`, and none of its jobs has ended. */

@@ -76,7 +76,7 @@ import {
 import { ITEM_STATES, itemRecord, type ItemState } from "./item-layout.ts";
 import type { FoundRun } from "./look.ts";
 import { sagaRequests } from "./procedures.ts";
-import { requireSameInput, type RunReply, type RunRequest } from "./requests.ts";
+import { requireSameInput, type RunReply, type RunRequest, isStarted } from "./requests.ts";
 import {
   infoOf,
   isProvisional,
@@ -100,8 +100,9 @@ import { type PeriodStats, readStats, type StatsOptions } from "../../kit/record
 const [CHECK_WAIT_MS, CHECK_POLL_MS] = [2_000, 250];
 
 /**
- * With `tx`, the run starts about 50 ms after the commit. `duplicate` is always false. If the id has
- * another input by then, the call is set aside, and `explain` reports it.
+ * With `tx`, the run starts about 50 ms after the commit. If the transaction sees a run with the id,
+ * the call is a `duplicate`, or throws INVALID for another input. That costs one more statement. If
+ * such a run begins only later, the call is set aside, and `explain` reports it.
  */
 export interface StartOptions extends TxOptions {
   /** The run's id, up to 512 bytes. Default: a random id. Set it to repeat `start` safely. */
@@ -334,10 +335,12 @@ class Saga extends PolicyCalls implements SagaHandle {
       }
       const step = { ...request, prefix: on.prefix, id: this.#idOf(id) };
       const deferred = { ...sagaRequests.defer(step), scope: scopeOf([step]) };
-      const staging = (await joining).stage([deferred]);
+      const joined = await joining;
+      const duplicate = id !== nonce && (await isStarted(on, joined, step));
+      const staging = joined.stage([deferred]);
       onSent();
       await staging;
-      return { ok: true, duplicate: false, id, result };
+      return { ok: true, duplicate, id, result };
     };
     if (tx === undefined) return await send(await prepare(), () => {}, { signal, timeoutMs });
     return await inCallOrder(on, options, { hasSchema: true, prepare, send });

@@ -33,7 +33,8 @@ export interface StepContext<I = unknown, R = Readonly<Record<string, unknown>>>
   readonly token: FencingToken;
   /**
    * Aborts if the run compensates (CANCELLED), the attempt times out (TIMEOUT), its claim is lost
-   * (LOST) or the worker shuts down (SHUTDOWN). Cancelling a run never aborts a compensation.
+   * (LOST) or the worker shuts down (SHUTDOWN). Cancelling a run never aborts a compensation. A step
+   * that has seen another abort than CANCELLED has not succeeded, even if it returns.
    */
   readonly signal: AbortSignal;
 }

@@ -14,6 +14,7 @@ import { JobSource } from "../../assignment/queue/job-source.ts";
 import { exceedsLimit } from "../../kit/records/batch.ts";
 import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { fencingToken } from "../../kit/holds/token.ts";
+import { lastAttemptOf } from "../../kit/worker/attempt-history.ts";
 import type * as kit from "../../kit/worker/work-source.ts";
 import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker/worker.ts";
 import { type Action, Actions, type WorkerSteps } from "./actions.ts";
@@ -81,7 +82,10 @@ class SagaSource extends JobSource<Call> {
     const { id, action, step, traceparent, item, round } = assignment;
     const code = this.#actions.steps.get(step.name);
     const part = { index: step.kind === "each" ? item?.index : undefined, round };
-    const retry = withRetry(this.policy.retry, action === "run" ? code?.retry : undefined);
+    const own = action === "run" ? code?.retry : undefined;
+    const retry = withRetry(this.policy.retry, own);
+    const hasLimit = own?.attempts !== undefined || this.policy.hasAttempts;
+    const mustFinish = assignment.mustFinish === true && !hasLimit;
     return {
       ...task,
       retry,
@@ -90,7 +94,8 @@ class SagaSource extends JobSource<Call> {
       id: text(id as Bytes),
       step: action === "run" ? step.name : `${action} ${step.name}`,
       label: `${actionText(action, step.name, part)} of run ${text(id as Bytes)}`,
-      lastAttempt: retry[0] + (task.lost ?? 0),
+      lastAttempt: lastAttemptOf(task.attempt, retry[0] + (task.lost ?? 0), mustFinish),
+      mustFinish: mustFinish || undefined,
       timeoutMs: code?.timeoutMs ?? this.policy.timeoutMs,
     };
   }
@@ -114,12 +119,13 @@ class SagaSource extends JobSource<Call> {
       signal: signal(),
     };
     const { code, dataOf } = found;
-    if (!assignment.reportsStart) return { argument: { code, context }, dataOf };
+    const rest = { dataOf, keepsResultIfCancelled: true };
+    if (!assignment.reportsStart) return { argument: { code, context }, ...rest };
     const reportAndRun: Call["code"] = (given) => {
       onProgress({ job: job.name, claim: job.claim, is: "progress" });
       return code(given);
     };
-    return { argument: { code: reportAndRun, context }, dataOf };
+    return { argument: { code: reportAndRun, context }, ...rest };
   }
 }
 

@@ -2,7 +2,7 @@
  * Adds a list of jobs in pages. Each job is checked and added by the code of `add`.
  *
  * Invariants:
- * - I1 All jobs are checked before the first one is sent.
+ * - I1 All jobs are checked before the first one is added, also against `maxWaiting`.
  * - I2 A page is atomic, and is sent after the reply to the page before it. So the added jobs are
  *   always the first of the list.
  * - I3 With `tx`, each job is a staged call of its own. A staged page could not be split if it
@@ -20,9 +20,10 @@ import type { TxOptions } from "../../kit/object/sql-transaction.ts";
 import type { QueueDefinition } from "./definition.ts";
 import { jsonBytes } from "./layout.ts";
 import { missingParts } from "./policy.ts";
-import { type Addition, PAGE_JOBS, type PageReply, queueSteps } from "./procedures.ts";
+import { type Addition, NEEDS_MAX, PAGE_JOBS, type PageReply, queueSteps } from "./procedures.ts";
 import { addedOf, deferAdd, explainSize, JOB_OPTIONS, prepareJob } from "./producer.ts";
 import type { Added, BulkJob } from "./queue.ts";
+import { findDuplicates } from "./staged-duplicates.ts";
 import { warnOfOtherPolicy } from "../../kit/records/stored-policy.ts";
 
 const FIELDS = { payload: 0, ...JOB_OPTIONS, id: 0, replace: 0 };
@@ -63,9 +64,11 @@ export async function addMany(
       const joined = await joining;
       const [additions, calls]: [Addition[], DeferredCall[]] = [[], []];
       for (let slice = first; ; slice = await prepare(additions.length)) {
-        for (const { call, added } of joined ? slice.map((each) => deferAdd(on, each)) : []) {
+        const deferred = joined ? slice.map((each) => deferAdd(on, each)) : [];
+        const duplicates = joined ? await findDuplicates(on, joined, slice) : [];
+        for (const [at, { call, added }] of deferred.entries()) {
           calls.push(call);
-          progress.added.push(added);
+          progress.added.push({ ...added, duplicate: duplicates[at] === true });
         }
         if (additions.push(...slice) === jobs.length) break;
         await joined?.pin?.();
@@ -106,9 +109,8 @@ async function sendPages(
   while (added.length < all.length) {
     const end = pageEnd(all, added.length, most, ({ job }) => jsonBytes(job.payload));
     const jobs = all.slice(added.length, end);
-    const missing =
-      added.length === 0 && end < all.length ? missingParts(all.map(({ job }) => job)) : undefined;
-    const step = { do: "addMany", prefix: on.prefix, jobs, missing } as const;
+    const whole = added.length === 0 && end < all.length ? summaryOf(all) : undefined;
+    const step = { do: "addMany", prefix: on.prefix, jobs, ...whole } as const;
     progress.sent = jobs.length;
     try {
       // If the first job has no tenant, the first page has waited for all earlier commits.
@@ -125,6 +127,19 @@ async function sendPages(
       most.count = Math.ceil(jobs.length / 2);
     }
   }
+}
+
+/** Describes a list for the checks of its first page, so that a later page is not the first to be refused. */
+function summaryOf(all: readonly Addition[]) {
+  // A job with `replace` may take the place of another.
+  const added = all.filter(({ replace }) => replace !== true);
+  const tenants = [...Map.groupBy(added, ({ job }) => job.tenant)]
+    .flatMap(([tenant, { length }]) => (tenant === undefined ? [] : { tenant, count: length }))
+    .sort((a, b) => b.count - a.count);
+  return {
+    missing: missingParts(all.map(({ job }) => job)),
+    needs: [{ count: added.length }, ...tenants].slice(0, NEEDS_MAX),
+  };
 }
 
 /** Attaches the progress to `error`. It stays definite only if no job can have been added. */

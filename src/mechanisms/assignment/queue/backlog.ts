@@ -101,11 +101,17 @@ export class Backlog {
 
   /** Throws OVERLOADED unless all children of a flow fit. Its root must have been added. */
   admitChildren({ children, tenant }: FlowSize): void {
+    this.requireRoomFor(children, tenant);
+  }
+
+  /** Throws OVERLOADED unless `count` more jobs fit now, or INVALID if they never can. */
+  requireRoomFor(count: number, tenant: string | undefined): void {
     const most = this.#limitOf(tenant);
     if (!most) return;
     if (!tenant) this.countPage();
     const waiting = tenant ? this.#jobs.tenants.get(tenant).waiting : this.#read()[0];
-    if (waiting + children > most) throw this.#noRoom("OVERLOADED", most, partText(tenant));
+    if (waiting + count > most)
+      throw this.#noRoom(count > most ? "INVALID" : "OVERLOADED", most, partText(tenant));
   }
 
   #limitOf(tenant: string | undefined): number | undefined {

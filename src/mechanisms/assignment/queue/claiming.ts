@@ -253,7 +253,7 @@ function serveTenant(
     }
     // The worker of a saga gets the step's data, which is not stored with its job.
     turn.bytes += bytes + estimateBytes(jobs.owner?.dataOf(name, job.payload));
-    const whole = jobs.withPayload(name, job);
+    const whole = jobs.withPayload(name, tries.count === 0 ? jobs.settlePolicy(name, job) : job);
     if (whole.isUnreadable === true) {
       jobs.setAside(name, job, tries, true);
       continue;

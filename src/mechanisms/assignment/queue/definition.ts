@@ -46,8 +46,8 @@ export interface TenantLimits {
 export interface QueueOptions<T> {
   /**
    * Returns the ordering key of a job. Jobs with the same key start in the order they were added.
-   * Later jobs may start while a job waits for a delay, for its children or for a running job with
-   * its id.
+   * If a job first waits for a delay or for its children, it counts as added when that wait ends.
+   * Later jobs may also start while it waits for a running job with its id.
    */
   readonly key?: ((payload: T) => string | number) | undefined;
   /** Limits for each key: the number of concurrent jobs (default 1), and the rate of job starts. */

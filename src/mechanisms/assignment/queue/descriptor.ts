@@ -33,7 +33,7 @@ export const queueDescriptor: Descriptor = {
   ],
   layout: [
     "q/<name>/j<job>: JSON record, J<job>: a payload over 1 KiB, plus one of these state entries:",
-    "r<tenant>/<priority><job> ready, d<instant><job> delayed, p<key>/<job> parked, h<job> blocked, c<worker>/<job> claimed, f<instant><job> failed, e<instant><job> done",
+    "r<tenant>/<priority><job> ready, d<instant><job> delayed, p<key>/[<place>/]<job> parked, h<job> blocked, c<worker>/<job> claimed, f<instant><job> failed, e<instant><job> done",
   ],
   examples: [
     'emails add \'{"to":"ann"}\' --id welcome/ann',

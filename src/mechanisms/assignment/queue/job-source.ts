@@ -275,5 +275,5 @@ function reportOf(
   const isFinal =
     outcome.is === "failed" && (outcome.final === true || task.attempt >= task.lastAttempt);
   if (isFull && !isFinal) return { job, claim, worker: old, is: "release" };
-  return { job, claim, worker: old, retry: task.retry, ...outcome };
+  return { job, claim, worker: old, retry: task.retry, mustFinish: task.mustFinish, ...outcome };
 }

@@ -35,6 +35,7 @@ import {
   instantOf,
   type Job,
   jobName,
+  jobNumber,
   jobRecord,
   type JobRequest,
   type JobState,
@@ -166,6 +167,8 @@ export interface ExpireArgs extends QueueArgs {
  */
 export interface JobOwner {
   ended(name: string, job: Job, tries: Tries, end: End): void;
+  /** The job has used up its attempts, and its worker offers more. Returns true if it gets them. */
+  keepsRetrying(name: string, job: Job, tries: Tries): boolean;
   /** A worker has claimed the job, and returned it without starting its handler. */
   returned(name: string, job: Job): void;
   /** Called after `returned` if the worker has refused the job. */
@@ -506,7 +509,7 @@ export class Jobs {
       return at("delayed", keys.timed("delayed", instantOf(delayed), name), instantOf(delayed));
     const waits =
       at("ready", keys.ready(tenant, priority, name)) ??
-      (key === undefined ? undefined : at("parked", keys.parked(key, name))) ??
+      (key === undefined ? undefined : at("parked", keys.parked(key, name, job.place))) ??
       (job.id === undefined ? undefined : at("parked", keys.parkedForId(name))) ??
       (job.isParent === true ? at("blocked", keys.blocked(name)) : undefined) ??
       at("failed", SET_ASIDE + name);
@@ -549,8 +552,25 @@ export class Jobs {
       retry: withRetry(retry, ownRetry),
       keep,
       timeoutMs: job.timeoutMs ?? timeoutMs,
+      provisional: this.stored.policy === undefined ? (ownRetry ?? {}) : undefined,
     };
     return Object.assign(job, applied, job.key === undefined ? undefined : { slots, rate });
+  }
+
+  /** Gives a job the policy that the queue has got since the job was added. Call it at its first claim. */
+  settlePolicy(name: string, job: Job): Job {
+    if (job.provisional === undefined || Object.keys(this.stored.policy ?? {}).length === 0)
+      return job;
+    const { retry, keep, timeoutMs } = this.policy;
+    const settled = {
+      ...job,
+      retry: withRetry(retry, job.provisional),
+      keep,
+      timeoutMs: job.timeoutMs ?? timeoutMs,
+      provisional: undefined,
+    };
+    this.putJob(name, settled);
+    return settled;
   }
 
   /** Throws INVALID if the policy needs one of the parts that a caller has left out. */
@@ -599,8 +619,24 @@ export class Jobs {
     if (earlier !== undefined && (trustsId || this.find(earlier)?.state === "running"))
       return this.addEntry(keys.parkedForId(name), name, tries, job.tenant);
     if (key !== undefined && slot !== true && !takeSlot(this, name, key, job.slots))
-      return this.addEntry(keys.parked(key, name), name, tries, job.tenant);
+      return this.addEntry(
+        keys.parked(key, name, this.#placeOf(name, job)),
+        name,
+        tries,
+        job.tenant,
+      );
     this.ready(name, job, tries);
+  }
+
+  /** A job that has waited for a delay or for its children goes behind the jobs that were added meanwhile. */
+  #placeOf(name: string, job: Job): number | undefined {
+    const hasWaited = job.dueAt !== undefined || job.isParent === true;
+    if (!hasWaited || job.place !== undefined || job.resets !== undefined) return job.place;
+    const place = this.lastNumber + 1;
+    if (place === jobNumber(name) + 1) return undefined;
+    this.put(keys.lastNumber, String(place));
+    this.putJob(name, { ...job, place });
+    return place;
   }
 
   /** Marks a job as ready to be claimed, and wakes a worker if one is needed. See `addReady`. */

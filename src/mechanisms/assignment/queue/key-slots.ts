@@ -105,10 +105,11 @@ function withoutBar(usage: KeyUsage, name: string): KeyUsage {
 
 /** Stores the usage of a key, and gives a slot to the first parked job if there is room. */
 function unpark(jobs: Jobs, key: string, usage: KeyUsage): void {
-  for (const { rest: name, value } of jobs.scan(ranges.parked(key), UNPARK_MAX)) {
+  for (const { rest, value } of jobs.scan(ranges.parked(key), UNPARK_MAX)) {
+    const name = rest.slice(rest.lastIndexOf("/") + 1);
     const job = jobs.job(name);
     if (job !== undefined && !hasRoom(usage, job.slots)) break;
-    jobs.delete(keys.parked(key, name));
+    jobs.delete(ranges.parked(key) + rest);
     if (job === undefined) continue;
     jobs.ready(name, job, triesOf(value), usage.ticket);
     return setKeyUsage(jobs, key, withHolder(usage, name));

@@ -140,7 +140,8 @@ export const keys = {
   timed: (kind: TimedKind, atMs: number, jobOrKey: string): string =>
     ranges.timed(kind) + encodeInstant(atMs) + jobOrKey,
   delay: (job: string): string => `i${job}`,
-  parked: (key: string, job: string): string => ranges.parked(key) + job,
+  parked: (key: string, job: string, place?: number): string =>
+    ranges.parked(key) + (place === undefined ? job : `${jobName(place)}/${job}`),
   parkedForId: (job: string): string => ranges.parked("") + job,
   blocked: (job: string): string => STATE_LETTERS.blocked + job,
   claim: (worker: string, job: string): string => ranges.claims(worker) + job,
@@ -211,6 +212,10 @@ export interface Job {
   readonly key?: string | undefined;
   readonly slots?: number | undefined;
   readonly rate?: readonly number[] | undefined;
+  /** The number that orders it among the parked jobs of its key, if that is not its own. */
+  readonly place?: number | undefined;
+  /** Set if the queue had no policy when the job was added. It has the producer's own `retry`. */
+  readonly provisional?: RetryOptions | undefined;
   /** The retry policy: `[attempts, minMs, maxMs]`. */
   readonly retry: readonly number[];
   readonly timeoutMs?: number | undefined;
@@ -326,6 +331,8 @@ const jobFields: is.FieldsOf<Omit<Job, "isUnreadable">> = {
   payloadBytes: is.optional(is.count),
   slots: is.optional(is.positive),
   rate: is.optional(rateSchema),
+  place: is.optional(is.positive),
+  provisional: is.optional(retrySchema),
   retry: is.list(is.durationMs, 3),
   keep: is.list(is.durationMs, 2),
   addedAt: is.instantMs,

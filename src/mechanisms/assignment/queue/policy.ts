@@ -86,6 +86,8 @@ export function missingParts(jobs: readonly { [P in JobPart | "policy"]?: unknow
 /** A parsed policy, with its defaults. */
 export interface QueuePolicy {
   readonly retry: readonly [attempts: number, minMs: number, maxMs: number];
+  /** False if the attempts of `retry` are the default. */
+  readonly hasAttempts: boolean;
   readonly keep: readonly [resultMs: number, failedMs: number];
   readonly keepRunMs: number;
   readonly runTimeoutMs?: number | undefined;
@@ -122,6 +124,7 @@ export function applyDefaults(
   const attempts = isOutbox ? Number.MAX_SAFE_INTEGER : RETRY.attempts;
   return {
     retry: withRetry([attempts, RETRY.minMs, RETRY.maxMs], policy.retry),
+    hasAttempts: policy.retry?.attempts !== undefined,
     keep: [policy.keepResultMs ?? 0, policy.keepFailedMs ?? 14 * DAY_MS],
     keepRunMs: policy.keepMs ?? DAY_MS,
     runTimeoutMs: policy.runTimeoutMs,

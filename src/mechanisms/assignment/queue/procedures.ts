@@ -76,6 +76,7 @@ import {
   TIMED_KINDS,
   type Tries,
   triesOf,
+  tenantFields,
 } from "./layout.ts";
 import * as is from "../../kit/records/schema.ts";
 import { readJson } from "../../kit/records/record.ts";
@@ -101,6 +102,8 @@ import {
 
 /** The most jobs in one step. If they have ids, they still fit into one transaction. */
 export const PAGE_JOBS = 200;
+/** Each entry of `needs` can cost a read. */
+export const NEEDS_MAX = 16;
 
 export interface Addition extends JobToAdd {
   /** Replaces an existing job with the same id. */
@@ -140,11 +143,15 @@ export type QueueStep = QueueArgs &
     | CallerStep
     | AddStep
     | PolicyStep
-    /** `missing` covers the later pages too. */
+    /** `missing` and `needs` cover the later pages too. */
     | {
         readonly do: "addMany";
         readonly jobs: readonly Addition[];
         readonly missing?: readonly JobPart[] | undefined;
+        /** The number of jobs in all, and of the largest tenants. */
+        readonly needs?:
+          | readonly { readonly count: number; readonly tenant?: string | undefined }[]
+          | undefined;
       }
     | {
         readonly do: "extend";
@@ -183,6 +190,9 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
     addMany: {
       jobs: is.list(is.struct<Addition>(additionFields), PAGE_JOBS),
       missing: is.optional(is.list(is.oneOf("key", "tenant"), 2)),
+      needs: is.optional(
+        is.list(is.shape({ count: is.count, tenant: tenantFields.tenant }), NEEDS_MAX),
+      ),
     },
     extend: {
       open: is.list(is.struct<JobRef>(refFields)),
@@ -392,6 +402,9 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
         return withOtherPolicy(jobs, add(jobs, step), step);
       case "addMany": {
         jobs.requireParts(step.missing);
+        if (step.needs !== undefined) jobs.stored.offer(step.jobs[0]?.job.policy);
+        for (const { count, tenant } of step.needs ?? [])
+          jobs.backlog.requireRoomFor(count, tenant);
         const replies = step.jobs.map((each) => add(jobs, each));
         return withOtherPolicy(jobs, { is: "page", replies }, step.jobs[0]);
       }

@@ -108,10 +108,12 @@ import type { Define, PolicyMethods } from "./policy-calls.ts";
 import { warnOfOtherPolicy } from "../../kit/records/stored-policy.ts";
 import { type PeriodStats, readStats, type StatsOptions } from "../../kit/records/stats.ts";
 import { type EndedJob, readLastEnded } from "./history.ts";
+import { findDuplicates } from "./staged-duplicates.ts";
 
 /**
- * With `tx`, the job is added about 50 ms after the commit, and `id` defaults to a random id. If
- * the id is in use by then, the job is dropped even though `add` returned `duplicate: false`.
+ * With `tx`, the job is added about 50 ms after the commit, and `id` defaults to a random id.
+ * `duplicate` says whether the transaction sees a job with the id, which costs one more statement.
+ * The commit decides: the job is added unless its id is in use by then.
  */
 export interface AddOptions<Children = readonly ChildJob[]>
   extends TxOptions, JobOptions<Children> {
@@ -367,11 +369,15 @@ export class Queue<K extends string> extends Claims<unknown> {
         "Add a single job whose handler adds the flow.",
       );
     if (joining !== undefined) {
-      const { call, added } = deferAdd(on, { job, ...start, replace });
-      const staging = (await joining).stage([call]);
+      const addition = { job, ...start, replace };
+      const { call, added } = deferAdd(on, addition);
+      const joined = await joining;
+      const [duplicate = false] =
+        job.id === undefined ? [] : await findDuplicates(on, joined, [addition]);
+      const staging = joined.stage([call]);
       onSent();
       await staging;
-      return added;
+      return { ...added, duplicate };
     }
     // The children may belong to other queues.
     const call = parts === false ? left : await waitForStaged(on, left, queuesOf(on, children));

@@ -80,6 +80,8 @@ export const reportSchema = is.shape({
   changes: is.optional(is.list(changeSchema, CHANGES_MAX)),
   /** The retry policy for a failed attempt, if it is not the one that is stored with the job. */
   retry: is.optional(is.list(is.durationMs, 3)),
+  /** Asks the job's owner for more attempts than `retry` has. */
+  mustFinish: is.optional(is.flag),
   /** The log of this attempt. Only in `progress` reports. */
   lines: is.optional(linesSchema),
   /** The claim under which this log began, if the worker has claimed the job again since. */
@@ -188,7 +190,9 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
   if (outcome === "done") return succeed(jobs, job, ended, report);
   const failures = tries.count - (tries.lost ?? 0);
   const { retry = job.retry } = report;
-  const isFinal = report.final === true || failures >= (retry[0] ?? 1);
+  const goesOn = (): boolean =>
+    report.mustFinish === true && jobs.owner?.keepsRetrying(name, job, ended) === true;
+  const isFinal = report.final === true || (failures >= (retry[0] ?? 1) && !goesOn());
   const delayMs = report.retryAfterMs ?? retryDelay(name, Math.max(1, failures), retry);
   const retryAt = Math.max(now, report.retryAtMs ?? now + delayMs);
   const isRejected = report.final === true && report.hasSucceeded !== true;

@@ -61,7 +61,8 @@ export interface RunningJob<T> {
   readonly token: FencingToken;
   /**
    * Aborts if the job is cancelled (CANCELLED), times out (TIMEOUT) or loses its claim (LOST), or if
-   * the worker shuts down (SHUTDOWN). To give up, throw. A handler that returns has done its job.
+   * the worker shuts down (SHUTDOWN). A handler that has seen the abort has not succeeded, even
+   * if it returns.
    */
   readonly signal: AbortSignal;
   /** Changes that commit together with the job's success, such as adding the next job. */

@@ -1,19 +1,17 @@
 /**
- * Decides which definition of a schedule is in force. A definition is alive while a process holds a
- * key for it with its session. A schedule that has never changed has no list and no such keys.
+ * Decides which definition of a schedule is in force. The last `addTo` wins. Workers follow the rule
+ * of a queue's policy, in `kit/records/stored-policy.ts`.
  *
  * Invariants:
- * - I1 Only an explicit call brings an earlier definition back while a later one is alive.
- * - I2 An outage ends all sessions. So an earlier definition also needs `takeover`, which its
- *   process sends only after it has waited for the others to return.
- * - I3 A repeated request creates no schedule. If its definition is unknown, that counts as the oldest.
+ * - I1 Only an explicit call brings an earlier definition of workers back while a later one is alive.
+ * - I2 Workers renew their definitions only while several are alive. So when a definition arrives
+ *   after a silence, as after an outage, the later ones get time to answer.
+ * - I3 A repeated request creates no schedule, and replaces none that `addTo` has stored.
  */
-import { type Bytes, utf8 } from "../../../base/bytes.ts";
+import { must } from "../../../base/assert.ts";
+import { utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
-import type { KeyValue } from "../../../contract/requests.ts";
-import { prefixEnd } from "../../kit/values/name.ts";
-import { lockProcedure } from "../../kit/records/procedure.ts";
 import * as is from "../../kit/records/schema.ts";
 import { Definitions, DEFINITIONS_MAX } from "../../kit/records/stored-policy.ts";
 import { requireRoom } from "../queue/layout.ts";
@@ -27,88 +25,45 @@ import {
   wasMoved,
 } from "./times.ts";
 
+/** How often a worker repeats its definition, while `isContested`. */
+export const REPEAT_MS = 5_000;
+const ALIVE_MS = 4 * REPEAT_MS;
+
 export const defineFields = {
   plan: planSchema,
-  /**
-   * - `set`: an explicit call.
-   * - `unheld`: the process will hold no key, so its definition stays alive until a new one appears.
-   * - `repeat`: the process has sent this definition before.
-   */
-  how: is.optional(is.oneOf("set", "unheld", "repeat")),
-  /** The id of the connection. If a connection changes its own definition, that counts as an explicit call. */
-  by: is.optional(is.shortText),
-  /** Lets the request replace the definition `from`, unless it arrives after `until`. */
-  takeover: is.optional(is.shape({ from: is.text, until: is.number })),
+  /** `set`: an explicit call. `repeat`: this worker has sent its definition before. */
+  how: is.optional(is.oneOf("set", "repeat")),
 };
 export type Define = is.Shape<typeof defineFields>;
 
-/**
- * Why the caller's definition does not apply.
- * - `set`: an explicit call stored a later one, or the caller's single run has begun.
- * - `alive`: a process holds a later one.
- * - `gone`: no process holds the later one any more.
- */
-export type Later = "set" | "alive" | "gone";
-
-/** Returns up to `limit` of the keys that are held for the definitions whose ids begin with `id`. */
-export function readHolders(tx: Tx, key: string, id: string, limit: number): readonly KeyValue[] {
-  const prefix = `${key}/${id}` as Bytes;
-  return tx.range(prefix, prefixEnd(prefix), { limit });
-}
+type Known = NonNullable<ScheduleState["definitions"]>[number];
 
 /** Returns the state after the request. It is the same object if nothing changes. */
 export function define(
   tx: Tx,
-  { key, plan: given, how, by, takeover }: Define & { readonly key: string },
+  { plan, how }: Define,
   state: ScheduleState | undefined,
-): { readonly after: ScheduleState | undefined; readonly later?: Later } {
-  const plan = how === "set" && state !== undefined ? keepDelay(given, state) : given;
-  const installer = plan.target && by;
-  if (state === undefined)
-    return { after: how === "repeat" ? state : { ...withPlan(tx, plan, state), installer } };
-  const [id, inForce] = [idOfPlan(plan), idOfPlan(state.plan)];
-  if (id === inForce && state.definitions === undefined) return { after: state };
-  const definitions = new Definitions<NonNullable<ScheduleState["definitions"]>[number]>(
-    state.definitions ?? [{ id: inForce }],
-    tx.now,
-    (each) => readHolders(tx, key, `${each.id}/`, 1).length > 0,
-  );
-  const rankOf = (of: string): number => definitions.all.findIndex((each) => each.id === of);
-  const hasOtherTarget = (): boolean =>
-    idOfPlan({ ...state.plan, target: plan.target }) !== inForce;
-  const isOwn = by !== undefined && by === state.installer;
-  const isExplicit = how === "set" || (isOwn && id !== inForce);
-  const current = definitions.find(inForce);
-  // `setPolicy` is the only explicit call without `by`.
-  const inherits = how === "set" && by === undefined && (!current?.isSet || current.inherits);
-  const spare = definitions.all.findIndex(({ isCall }) => isCall);
-  const isNew = how !== "repeat" && rankOf(id) < 0;
-  if (isNew && spare >= 0 && definitions.all.length >= DEFINITIONS_MAX)
-    definitions.all.splice(spare, 1);
-  if (isExplicit) definitions.set({ id, isCall: true });
-  else if (id !== inForce && !isNew) {
-    if (hasHadItsRun(state, plan)) return { after: state, later: "set" };
-    if (current?.inherits && hasOtherTarget()) current.isSet = undefined;
-    const newest = definitions.newerThan(id).at(-1);
-    if (newest !== undefined) return { after: state, later: newest.isSet ? "set" : "alive" };
-    const hasWaited = takeover?.from === inForce && tx.now <= takeover.until;
-    if (rankOf(id) <= rankOf(inForce) && !hasWaited) return { after: state, later: "gone" };
-  }
-  const own = definitions.arrive({ id });
-  own.inherits = inherits || undefined;
-  if (!isExplicit) own.isCall = undefined;
-  if (isExplicit || how === "unheld") own.isSet = true;
-  if (id === inForce)
-    return {
-      after: isSame(definitions.all, state.definitions)
-        ? state
-        : { ...state, definitions: definitions.all },
-    };
-  const oldAt = oneShotTime(state.plan.times, state.since);
-  if (current !== undefined)
-    [current.since, current.at] = [intervalStart(state.plan.times, state.since, tx.now), oldAt];
-  const since = isExplicit ? undefined : resumedSince(state, plan.times, own.since, tx.now);
-  const hasNewJob = isExplicit && plan.target !== undefined && hasOtherTarget();
+): ScheduleState | undefined {
+  if (state === undefined) return how === "repeat" ? state : withPlan(tx, plan, state);
+  if (plan.target !== undefined) return replaceJob(tx, keepDelay(plan, state), state);
+  if (state.plan.target !== undefined)
+    return how === "repeat" ? state : { ...withPlan(tx, plan, state), definitions: undefined };
+  return arrive(tx, how === "set" ? keepDelay(plan, state) : plan, how, state);
+}
+
+/** Reports whether a worker must repeat its definition, to keep it in force or to bring it back. */
+export function isContested(state: ScheduleState, own: Plan, now: number): boolean {
+  if (state.plan.target !== undefined) return false;
+  const id = idOfPlan(own);
+  const definitions = new Definitions(state.definitions, now);
+  if (id === idOfPlan(state.plan)) return definitions.newerThan().some((each) => each.id !== id);
+  return !hasHadItsRun(state, own) && !definitions.newerThan(id).some(({ isSet }) => isSet);
+}
+
+function replaceJob(tx: Tx, plan: Plan, state: ScheduleState): ScheduleState {
+  const inForce = idOfPlan(state.plan);
+  if (idOfPlan(plan) === inForce) return state;
+  const hasNewJob = idOfPlan({ ...state.plan, target: plan.target }) !== inForce;
   if (hasNewJob && (plan.times.at ?? Infinity) <= (state.begun ?? -Infinity))
     throw fail("INVALID", {
       object: "schedule",
@@ -116,12 +71,74 @@ export function define(
       remedy: "Give a later time.",
     });
   // A single run that is over is planned again. Otherwise the new job would never be added.
-  const restarts = hasNewJob && ((oldAt ?? Infinity) <= state.last || wasMoved(state));
-  const after = withPlan(tx, plan, state, since, restarts);
+  const isOver = (oneShotTime(state.plan.times, state.since) ?? Infinity) <= state.last;
+  const after = withPlan(tx, plan, state, undefined, hasNewJob && (isOver || wasMoved(state)));
+  return {
+    ...after,
+    definitions: undefined,
+    movedFrom: after.since === state.since ? state.movedFrom : undefined,
+  };
+}
+
+/** Handles the definition of a worker, or `setPolicy` on a schedule of workers. */
+function arrive(tx: Tx, plan: Plan, how: Define["how"], state: ScheduleState): ScheduleState {
+  const id = idOfPlan(plan);
+  const inForce = idOfPlan(state.plan);
+  if (id === inForce && state.definitions === undefined && how !== "set") return state;
+  const definitions = new Definitions<Known>(
+    state.definitions ?? [{ id: inForce, aliveUntil: 0 }],
+    tx.now,
+  );
+  const isNew = how !== "repeat" && definitions.find(id) === undefined;
+  if (how !== "set" && id !== inForce && !isNew && hasHadItsRun(state, plan)) return state;
+  const own = how === "set" ? setExplicitly(definitions, id) : renew(definitions, id, how, tx.now);
+  if (id === inForce || definitions.newerThan(id).length > 0)
+    return isSame(definitions.all, state.definitions)
+      ? state
+      : { ...state, definitions: definitions.all };
+
+  const oldAt = oneShotTime(state.plan.times, state.since);
+  const replaced = definitions.find(inForce);
+  if (replaced !== undefined) {
+    replaced.since = intervalStart(state.plan.times, state.since, tx.now);
+    replaced.at = oldAt;
+  }
+  const since = how === "set" ? undefined : resumedSince(state, plan.times, own.since, tx.now);
+  const after = withPlan(tx, plan, state, since);
   const newAt = oneShotTime(plan.times, after.since);
-  const isPlannedAgain = restarts || ((isExplicit || isNew) && newAt !== oldAt);
+  const isPlannedAgain = (how === "set" || isNew) && newAt !== oldAt;
   const movedFrom = state.movedFrom?.filter((at) => !isPlannedAgain || at !== newAt);
-  return { after: { ...after, installer, movedFrom, definitions: definitions.all } };
+  return { ...after, movedFrom, definitions: definitions.all };
+}
+
+function setExplicitly(definitions: Definitions<Known>, id: string): Known {
+  const { all } = definitions;
+  // Forget a definition that never had a worker. A deployed one would come back as the newest.
+  const spare = all.findIndex((each) => each.aliveUntil === undefined && each.id !== id);
+  if (spare >= 0 && all.length >= DEFINITIONS_MAX) all.splice(spare, 1);
+  definitions.set({ id });
+  return must(definitions.find(id), "the definition that was set");
+}
+
+/** Notes that a worker with the definition `id` is alive. */
+function renew(
+  definitions: Definitions<Known>,
+  id: string,
+  how: Define["how"],
+  now: number,
+): Known {
+  const { all } = definitions;
+  if (how === "repeat" && definitions.find(id) === undefined) {
+    // The schedule has forgotten it, so it is the oldest.
+    if (all.length >= DEFINITIONS_MAX) all.shift();
+    all.unshift({ id });
+  }
+  const own = definitions.arrive({ id });
+  const wasSilent = (own.aliveUntil ?? 0) - ALIVE_MS + 2 * REPEAT_MS < now;
+  own.aliveUntil = now + ALIVE_MS;
+  for (const later of wasSilent ? all.slice(all.indexOf(own) + 1) : [])
+    if (later.aliveUntil !== undefined) later.aliveUntil = now + ALIVE_MS;
+  return own;
 }
 
 /**
@@ -156,14 +173,3 @@ function withPlan(
 function isSame(a: unknown, b: unknown): boolean {
   return JSON.stringify(a) === JSON.stringify(b);
 }
-
-/** Keeps a definition alive for as long as a session. `holder` begins with its id and a slash. */
-export const holdDefinition = lockProcedure(
-  "assignment/schedule/hold@1",
-  is.shape({ key: is.key, holder: is.key, lease: is.leaseId }),
-  (tx, { key, holder, lease }): void => {
-    if (tx.get(key as Bytes) !== undefined)
-      tx.put(`${key}/${holder}` as Bytes, "" as Bytes, { lease: BigInt(lease) });
-  },
-  ({ key }) => key,
-);

@@ -23,13 +23,12 @@ export const scheduleDescriptor: Descriptor = {
     "a process that dies may leave its work half done: make the work idempotent, or guard its writes with the token",
     "work that blocks the event loop for longer than claimMs loses its claim: raise claimMs",
     "each worker uses one watch: for thousands of schedules, use addTo",
-    "a one-shot schedule stays stored until you delete it, so that it does not run again",
+    "a schedule with delayMs stays stored until you delete it, so that it does not run again",
   ],
   layout: [
     "schedule/<name>/state",
-    'value: JSON {"layout":1,"plan","definitions","movedFrom","installer","createdAt","since","former","last","begun","run","ended","done","failed","busy","skipped","paused","pauses","resumedAt","backfill","added","waitedAt","dueAt"}',
+    'value: JSON {"layout":1,"plan","definitions","movedFrom","createdAt","since","former","last","begun","run","ended","done","failed","busy","skipped","paused","pauses","resumedAt","backfill","added","waitedAt","dueAt","expiresAt"}',
     "state.d<slot> and state.f<slot>: JSON; the last runs that have succeeded and failed",
-    "state/<definition>/<session>: empty; a process holds it for a definition that has replaced another",
   ],
   examples: [
     "report last-ended",

@@ -15,6 +15,7 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { unwrapStep } from "../../kit/records/batch.ts";
 import { jobsOf, queueSteps } from "../queue/procedures.ts";
 import { cronTimes } from "./cron.ts";
+import { putSchedule } from "./expiry.ts";
 import {
   FIRE,
   isWaitingForJob,
@@ -64,7 +65,7 @@ function addDueJobs(tx: Tx, { key, queue }: FireArgs): void {
   const page = Math.min(PAGE, Math.ceil(PAGE_BYTES / kv.value.length));
   for (let left = page; left > 0 && dueAt === tx.now; left--)
     [state, dueAt] = advance(tx, times, state, target);
-  tx.put(kv.key, scheduleState.encode(withDeadline(tx, key, state, dueAt)));
+  putSchedule(tx, kv.key, withDeadline(tx, key, state, dueAt));
 }
 
 /**

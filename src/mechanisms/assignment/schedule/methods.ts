@@ -13,7 +13,6 @@ import {
   type Target,
   write,
 } from "../../kit/methods/method.ts";
-import type { Accepted } from "../../kit/object/results.ts";
 import { END_STATES } from "../queue/history.ts";
 import { scheduleDescriptor } from "./descriptor.ts";
 import type { ScheduleExplanation } from "./explanation.ts";
@@ -137,13 +136,7 @@ export const scheduleApi: Api = {
       // The handle checks that exactly one of the timing options is given.
       call: async (at, { queue, payload, key, tenant, ...options }) => {
         const defined = schedule(at, at.name, bounded(at, options) as ScheduleOptions);
-        // A request is not a deployment, so it always replaces the stored schedule.
-        return (await defined.addTo(queue, payload, {
-          key,
-          tenant,
-          replace: true,
-          ...at.options,
-        })) as Accepted;
+        return await defined.addTo(queue, payload, { key, tenant, ...at.options });
       },
     }),
     setPolicy: write({

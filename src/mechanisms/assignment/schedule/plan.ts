@@ -10,7 +10,13 @@ import {
 } from "../../../contract/retry-options.ts";
 import { parseWhen, type When, type Delay, type Instant } from "../../kit/values/when.ts";
 import { type Plan, RETRY } from "./state.ts";
-import { type FormerTimes, latestTime, loadPlannedTimes, oneShotTime } from "./times.ts";
+import {
+  type FormerTimes,
+  latestTime,
+  loadPlannedTimes,
+  oneShotTime,
+  SINGLE_RUN_KEEP_MS,
+} from "./times.ts";
 
 /** When a schedule runs. `Time` is an `Instant`, and `Span` is a `Delay`. In a result, they are a `Date` and a number. */
 export type ScheduleTimes<Time = Instant, Span = Delay> =
@@ -199,4 +205,12 @@ export async function warnOfDropped(on: PrimitiveObject, old: FormerTimes): Prom
     why,
     on.layer.logger ?? on.layer.standardError,
   );
+}
+
+/** Warns if a call has stored a single run that is too old to run. */
+export function warnIfTooOld(on: PrimitiveObject, { times }: Plan, now: number): void {
+  if ((times.at ?? Infinity) >= now - SINGLE_RUN_KEEP_MS) return;
+  const { logger = on.layer.standardError } = on.layer;
+  const remedy = "to run it now, give a later time or delayMs: 0";
+  warn(on, "does not run, because at is more than 7 days ago", remedy, logger);
 }

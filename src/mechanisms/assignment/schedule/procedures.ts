@@ -6,11 +6,11 @@
  *   or skipped. A claim succeeds only if `last` has not changed since the worker read it.
  * - I2 Only the current claim can end a run. Another worker can take over the run only after that
  *   claim has expired or was released.
- * - I3 Only a schedule that adds jobs to a queue has a deadline. It has exactly one, unless it is
+ * - I3 Only a schedule that adds jobs to a queue has a deadline to fire. It has exactly one, unless it is
  *   paused or has no planned time left.
  *
- * Cost: each step reads at most five keys and writes at most five, unless it cancels a job, deletes
- * the last runs or looks at the holders of definitions.
+ * Cost: each step reads at most five keys and writes at most five, unless it cancels a job or deletes
+ * the last runs.
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
@@ -29,7 +29,8 @@ import {
   LOST_ERROR,
   withAttempt,
 } from "../../kit/worker/attempt-history.ts";
-import { define, type Define, defineFields, type Later, readHolders } from "./define.ts";
+import { define, type Define, defineFields } from "./define.ts";
+import { cancelExpiry, putSchedule } from "./expiry.ts";
 import { dropRuns, keepRun } from "./history.ts";
 import {
   type Added,
@@ -133,7 +134,6 @@ export interface ScheduleReply {
   readonly ok: boolean;
   /** True if the record was already in the requested state. */
   readonly duplicate?: boolean | undefined;
-  readonly later?: Later | undefined;
   /** The former times that this change dropped, because the record keeps only `FORMER_MAX`. */
   readonly dropped?: FormerTimes | undefined;
   /** For `look`: what the policy of the queue needs, and the job lacks. */
@@ -168,8 +168,7 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
     const kv = tx.get(key);
     if (step.do === "delete") return remove(tx, key, kv);
     const before = kv === undefined ? undefined : scheduleState.decode(kv);
-    const { after, later } =
-      step.do === "define" ? define(tx, step, before) : { after: change(tx, step, before) };
+    const after = step.do === "define" ? define(tx, step, before) : change(tx, step, before);
     const target = step.do === "define" && step.how !== "repeat" ? step.plan.target : undefined;
     if (target && after && after.plan !== before?.plan) requireAddable(tx, target, after);
     if (after !== undefined && after !== before) store(tx, key, after, step.do);
@@ -190,7 +189,6 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
         state,
         ok,
         duplicate: "plan" in step ? after?.plan === before?.plan : after === before,
-        later,
         dropped,
         lacks: step.do === "look" && state ? findLackingPart(tx, state) : undefined,
         revision: 0,
@@ -259,8 +257,8 @@ export function stateOfJob(
   if (found?.plannedAt !== at || found.end !== undefined) return "ended";
   const isAwaited = target?.queue === queue || misfire === "all" || tx.now - addedAt < LATE_MS;
   if (isAwaited && !backfill) return "open";
-  const { tenant = "", priority, key = "" } = found;
-  const waiting = get(keys.ready(tenant, priority, job)) ?? get(keys.parked(key, job));
+  const { tenant = "", priority, key = "", place } = found;
+  const waiting = get(keys.ready(tenant, priority, job)) ?? get(keys.parked(key, job, place));
   if (waiting === undefined) return "open";
   const pauses = [keys.paused, keys.pausedTenant(tenant, true), keys.pausedTenant(tenant, false)];
   if (isAwaited && pauses.some(get)) return "queued";
@@ -320,14 +318,14 @@ function store(tx: Tx, key: Bytes, state: ScheduleState, verb: ScheduleStep["do"
     // A worker from before the change to `addTo` needs no permission on the queue. The deadline
     // then stays as it is, and fires at the latest when that worker's claim expires.
     if (["claim", "extend", "end", "told"].includes(verb) && !mayAdd)
-      return tx.put(key, scheduleState.encode(state));
+      return putSchedule(tx, key, state);
     // These calls fail unless the caller may read and write the queue, as the deadline must. A paused
     // schedule needs the check too, because it will add its jobs as the user who resumes it.
     if (!mayAdd) tx.get(probe);
     tx.delete(probe);
   }
   const dueAt = state.paused === true ? undefined : tx.now;
-  tx.put(key, scheduleState.encode(withDeadline(tx, key, state, dueAt)));
+  putSchedule(tx, key, withDeadline(tx, key, state, dueAt));
 }
 
 /** Also deletes an unreadable schedule. Its deadline then finds no record and does nothing. */
@@ -336,8 +334,7 @@ function remove(tx: Tx, key: Bytes, kv: KeyValue | undefined): ScheduleReply {
   if (state?.dueAt !== undefined) tx.cancelDeadline(state.dueAt, key);
   tx.delete(key);
   dropRuns(tx, key);
-  // Any remaining holder keys are deleted when their sessions end.
-  if (state?.definitions) for (const holder of readHolders(tx, key, "", 64)) tx.delete(holder.key);
+  if (state !== undefined) cancelExpiry(tx, key, state);
   return { now: tx.now, ok: kv !== undefined, revision: 0, tokenBase: 0 };
 }
 
@@ -351,7 +348,7 @@ function didClaim(step: ScheduleStep, { run }: ScheduleState): boolean {
 
 function setPolicy(
   tx: Tx,
-  { key, plan, hasOverlap, hasRetry }: ScheduleStep & { readonly do: "set" },
+  { plan, hasOverlap, hasRetry }: ScheduleStep & { readonly do: "set" },
   state: ScheduleState,
 ): ScheduleState | undefined {
   const { target } = state.plan;
@@ -360,7 +357,7 @@ function setPolicy(
     throw fail("INVALID", { object: "schedule", what, remedy: "Leave that option out." });
   }
   const overlap = target && !hasOverlap ? "allow" : plan.overlap;
-  return define(tx, { key, plan: { ...plan, overlap, target }, how: "set" }, state).after;
+  return define(tx, { plan: { ...plan, overlap, target }, how: "set" }, state);
 }
 
 /** Returns the state after a step, or undefined if the step no longer applies. */

@@ -27,7 +27,6 @@ import { type Accepted, type Deleted, deleteResult, notFound } from "../../kit/o
 import { instantMs, type Instant } from "../../kit/values/when.ts";
 import type { WorkerEvents } from "../../kit/worker/work-source.ts";
 import { startWorker, type Work, type WorkOptions } from "../../kit/worker/worker.ts";
-import { Declaration } from "./declaration.ts";
 import { explainSchedule, type ScheduleExplanation } from "./explanation.ts";
 import { type EndedRun, readLastRuns } from "./history.ts";
 import {
@@ -35,6 +34,7 @@ import {
   requireCron,
   type ScheduleOptions,
   type SchedulePolicy,
+  warnIfTooOld,
   warnOfDropped,
 } from "./plan.ts";
 import { scheduleSteps } from "./procedures.ts";
@@ -58,10 +58,7 @@ export type RunRequested =
   | Refused<"not-found" | "paused" | "busy">;
 
 export interface AddToOptions extends CallOptions {
-  /**
-   * Stores the schedule whatever was stored before. Use it for a change that a user or a script makes,
-   * and not for a schedule that each pod declares when it starts. Default: false.
-   */
+  /** Has no effect, because every call replaces the stored schedule. */
   readonly replace?: boolean | undefined;
   /** The key of the jobs. Default: the result of `key` of the queue's definition. */
   readonly key?: string | number | undefined;
@@ -93,14 +90,12 @@ export interface ScheduleHandle {
    * Stores a schedule that adds one job to `queue` at each planned time, even after this process
    * has exited. The job's `plannedAt` holds the time.
    *
-   * A new definition replaces the stored one. A definition that was stored earlier is assumed to
-   * come from an old pod, so the call returns `superseded` unless you give `replace`. That
-   * definition still takes effect if this process outlives the processes with the later one.
+   * The last call wins, at once, whichever process makes it.
    * An identical call changes nothing, so it is safe to retry after any error.
    *
    * Throws INVALID (definite) if the times never occur or the payload is invalid. Also throws it
    * if the schedule's name begins with `#` or has over 487 bytes, because job ids contain it.
-   * With `replace`, it throws INVALID if the queue or payload is new and `at` can no longer run.
+   * It throws INVALID if the queue or payload is new and `at` can no longer run.
    * After `delete`, it throws INVALID while an unfinished job has the same `at` and another payload.
    *
    * Cost: one round trip and flush.
@@ -109,11 +104,11 @@ export interface ScheduleHandle {
     queue: QueueDefinition<In, Out> | Name,
     payload: NoInfer<In>,
     options?: AddToOptions,
-  ): Promise<Accepted | Refused<"superseded">>;
+  ): Promise<Accepted>;
   /**
    * Replaces the whole stored policy, by default with that of this handle. The queue and the payload
-   * stay. Processes whose definitions have appeared before do not undo that, unless a rollback changes
-   * the queue or the payload. It is safe to repeat.
+   * stay. Workers whose definitions have appeared before do not undo that, but the next `addTo` does.
+   * It is safe to repeat.
    *
    * Cost: one round trip and flush.
    */
@@ -228,11 +223,13 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
       // Each run starts its own trace. Otherwise one trace would grow for as long as the schedule.
       const untraced = { ...job, traceparent: undefined };
       const target = { queue: definition.name, job: untraced, schedule: object.name };
-      const declaration = new Declaration(object, { ...requirePlan(), overlap, target });
-      const { later, duplicate = false } = await declaration.store(replace, call);
-      if (later === undefined) return { ok: true, duplicate };
-      const why = `${object.object} has had this definition, and now has a later one: to go back, give replace: true`;
-      return { ok: false, reason: "superseded", why };
+      const stored = { ...requirePlan(), overlap, target };
+      await requireCron(object, stored.times);
+      const sent = { do: "define", key, plan: stored, how: "set" } as const;
+      const { duplicate = false, dropped, now } = await object.step(scheduleSteps, sent, call);
+      if (!duplicate) warnIfTooOld(object, stored, now);
+      if (dropped !== undefined) await warnOfDropped(object, dropped);
+      return { ok: true, duplicate };
     },
     setPolicy: async (policy, call) =>
       await setPolicy(
@@ -258,7 +255,6 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
     resume: (call) => toggle("resume", call),
     delete: async (call) => {
       const { ok } = await step("delete", call);
-      Declaration.forget(object);
       return deleteResult(object.object, ok);
     },
     explain: async (call) => await explainSchedule(object, await step("look", call), call),

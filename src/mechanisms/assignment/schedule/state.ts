@@ -99,7 +99,7 @@ export const scheduleState = record(
   is.shape({
     plan: planSchema,
     /**
-     * The known definitions, oldest first. Absent until the first change. Each keeps its `since`, so a
+     * The known definitions of workers, oldest first. Absent until the first change. Each keeps its `since`, so a
      * rollback continues its delay or interval.
      */
     definitions: is.optional(
@@ -107,20 +107,11 @@ export const scheduleState = record(
         is.struct<
           Appeared & {
             since?: number | undefined;
-            isCall?: boolean | undefined;
-            inherits?: boolean | undefined;
             at?: number | undefined;
           }
         >({
           ...appearedFields,
           since: is.optional(is.count),
-          /** Only explicit calls have stored it. No pod declares it, so it is forgotten first. */
-          isCall: is.optional(is.flag),
-          /**
-           * Set if `setPolicy` stored this definition and inherited the queue and payload of a
-           * deployment. A rollback of that deployment also ends this definition.
-           */
-          inherits: is.optional(is.flag),
           /** The time of its single run when another definition replaced it. */
           at: is.optional(is.number),
         }),
@@ -129,8 +120,6 @@ export const scheduleState = record(
     ),
     /** The original times of a single run that was moved, and has begun. A rollback does not run them. */
     movedFrom: is.optional(is.list(is.number, DEFINITIONS_MAX)),
-    /** The connection whose `addTo` has stored the plan. */
-    installer: is.optional(is.shortText),
     /** Distinguishes this schedule from a deleted one of the same name. */
     createdAt: is.optional(is.number),
     /** When `plan.times` was first stored or last changed. */
@@ -214,6 +203,8 @@ export const scheduleState = record(
     waitedAt: is.optional(is.number),
     /** When the schedule's deadline fires next. Undefined if no deadline is set. */
     dueAt: is.optional(is.instantMs),
+    /** When a schedule with `at` is deleted. It is set once nothing is left to run. */
+    expiresAt: is.optional(is.instantMs),
   }),
 );
 export type ScheduleState = RecordOf<typeof scheduleState>;

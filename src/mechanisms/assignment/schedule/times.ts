@@ -23,6 +23,8 @@ type ReadCron = (cron: string, timeZone: string) => NextTime;
 
 /** A planned time is overdue after this long. With `misfire: "skip"`, it is then skipped. */
 export const LATE_MS = 60_000;
+/** A schedule with `at` is kept this long after its run. */
+export const SINGLE_RUN_KEEP_MS: number = 7 * 86_400_000;
 /**
  * The maximum number of binary search steps, which is enough for all dates. It ends the search even
  * if the planned times do not increase.
@@ -129,12 +131,16 @@ export function changeTimes(
   now: number,
   since: number = now,
 ): ScheduleState {
-  const start = startOf(plan.times, since);
-  if (state === undefined) return { plan, createdAt: now, since, last: start };
+  const at = plan.times.at ?? Infinity;
+  const missed = { from: at, to: at, why: "missed" } as const;
+  // This time may have run under a schedule that has expired since.
+  const isTooOld = at < now - SINGLE_RUN_KEEP_MS;
+  const start = isTooOld ? at : startOf(plan.times, since);
+  if (state === undefined)
+    return { plan, createdAt: now, since, last: start, ...(isTooOld && { skipped: missed }) };
   const { former } = endTimes(state, now);
   const last = Math.max(Math.min(former[0]?.from ?? start, start), state.begun ?? -Infinity);
-  const at = plan.times.at ?? Infinity;
-  const skipped = at < last ? ({ from: at, to: at, why: "missed" } as const) : state.skipped;
+  const skipped = at < last || isTooOld ? missed : state.skipped;
   return {
     ...state,
     plan,

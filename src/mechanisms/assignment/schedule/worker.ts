@@ -40,7 +40,7 @@ export interface ScheduledRun {
   readonly token: FencingToken;
   /**
    * Aborts if the run times out (TIMEOUT) or loses its claim (LOST), or if the worker shuts down
-   * (SHUTDOWN). To give up, throw. If the work returns, the run is done.
+   * (SHUTDOWN). Work that has seen the abort has not succeeded, even if it returns.
    */
   readonly signal: AbortSignal;
 }
@@ -328,11 +328,11 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
         this.#events.flush();
       created = kv?.createRevision;
       const state = kv && scheduleState.read(kv);
-      const { run, busy: _, added: __, ...others } = state ?? {};
-      const defined = state?.definitions && JSON.stringify([state.plan, state.definitions]);
+      const { run, definitions, busy: _, added: __, ...others } = state ?? {};
+      const defined = definitions && JSON.stringify([state?.plan, definitions]);
       if (defined !== definedBefore) this.#declaration.notice();
       definedBefore = defined;
-      // Neither the renewal of a claim nor a check of the latest job is a reason to take a turn.
+      // Neither a renewal nor a check of the latest job is a reason to take a turn.
       const signature = JSON.stringify([others, run?.claim, run?.attempt]);
       if (signature === before) continue;
       before = signature;

@@ -9,7 +9,6 @@
  */
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import type { Cancel } from "../../../base/ports/clock.ts";
-import { liveSignal } from "./live-signal.ts";
 import type { PrimitiveObject } from "../object/object.ts";
 
 /**
@@ -78,32 +77,5 @@ export class Claim {
     const leftMs = Math.ceil(this.#safeUntil - clock.monotonicMs());
     this.#cancelTimer();
     this.#cancelTimer = clock.after(leftMs, check, { idle: true });
-  }
-}
-
-/** The abort signal of a handler. It is created on first use, because short work rarely reads it. */
-export class HandlerSignal {
-  /** The reason of the first abort. */
-  reason: QuorateError | undefined;
-  readonly #check: () => void;
-  #controller: AbortController | undefined;
-
-  /** `check` runs whenever the handler reads the signal's state, and may call `abort`. */
-  constructor(check: () => void) {
-    this.#check = check;
-  }
-
-  get(): AbortSignal {
-    if (this.#controller === undefined) {
-      this.#controller = new AbortController();
-      liveSignal(this.#controller.signal, this.#check);
-      if (this.reason !== undefined) this.#controller.abort(this.reason);
-    }
-    return this.#controller.signal;
-  }
-
-  abort(reason: QuorateError): void {
-    this.reason ??= reason;
-    this.#controller?.abort(this.reason);
   }
 }

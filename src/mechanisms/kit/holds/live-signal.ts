@@ -8,15 +8,20 @@
  */
 
 /**
- * Makes `signal` call `check` before it reports its state. `check` may abort the signal. Returns
- * the same signal.
+ * Makes `signal` call `check` before it reports its state. `check` may abort the signal. `onSeen`
+ * runs whenever a read finds it aborted. Returns the same signal.
  */
-export function liveSignal(signal: AbortSignal, check: () => void): AbortSignal {
+export function liveSignal(
+  signal: AbortSignal,
+  check: () => void,
+  onSeen?: () => void,
+): AbortSignal {
   const prototype: unknown = Object.getPrototypeOf(signal);
   const read = (name: "aborted" | "reason"): unknown =>
     Reflect.get(prototype as object, name, signal);
   const checked = (name: "aborted" | "reason"): unknown => {
     if (read("aborted") !== true) check();
+    if (read("aborted") === true) onSeen?.();
     return read(name);
   };
   return Object.defineProperties(signal, {

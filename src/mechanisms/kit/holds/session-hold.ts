@@ -11,6 +11,7 @@ import { fail, QuorateError } from "../../../base/errors.ts";
 import type { CommitmentLayer, Session } from "../../../contract/layer.ts";
 import type { Compare } from "../../../contract/requests.ts";
 import { subjectOf } from "../object/diagnostics.ts";
+import { closingOfHolds } from "./enclosing.ts";
 import { liveSignal } from "./live-signal.ts";
 import { retryRelease } from "./retry-release.ts";
 import type { FencingToken } from "./token.ts";
@@ -48,6 +49,7 @@ export class Held implements AsyncDisposable {
   readonly #init: HoldInit;
   readonly #done: () => void;
   readonly #endWork: () => void;
+  readonly #closing: AbortSignal;
   /** By the monotonic clock. Set only if the channel `release` has subscribers. */
   readonly #acquiredAt: number | undefined;
   #linked: LinkedSignal | undefined;
@@ -67,6 +69,7 @@ export class Held implements AsyncDisposable {
     this.created = init.created;
     this.#done = init.layer.keepProcessAlive();
     this.#endWork = init.session.retain();
+    this.#closing = closingOfHolds(init.layer);
     const { channels, clock } = init.layer;
     if (channels?.release.hasSubscribers === true) this.#acquiredAt = clock.monotonicMs();
   }
@@ -117,9 +120,8 @@ export class Held implements AsyncDisposable {
    * listeners, and the release must create an error with a stack trace for it.
    */
   static isAborted(held: Held): boolean {
-    const { session, layer } = held.#init;
     const isStopped = held.#endReason !== undefined || held.#stopReason !== undefined;
-    return isStopped || session.signal.aborted || layer.closing.aborted;
+    return isStopped || held.#init.session.signal.aborted || held.#closing.aborted;
   }
 
   /**
@@ -135,7 +137,7 @@ export class Held implements AsyncDisposable {
     const lost: unknown = session.signal.reason;
     if (QuorateError.is(lost) && hasCause(error, (each) => QuorateError.is(each, lost.code)))
       return held.#lostError(lost);
-    return hasCause(error, (each) => each === layer.closing.reason) ? signal.reason : undefined;
+    return hasCause(error, (each) => each === layer.stopping.reason) ? signal.reason : undefined;
   }
 
   /**
@@ -214,7 +216,7 @@ export class Held implements AsyncDisposable {
       return { signal, stop: () => {}, abort };
     }
     const { layer } = this.#init;
-    const { signal: end, stop } = layer.anySignal([session, layer.closing]);
+    const { signal: end, stop } = layer.anySignal([session, this.#closing]);
     const onEnd = (): void => {
       if (session.aborted) return abort(this.#lostError(session.reason));
       this.#stopReason ??= this.#shutdownError(end.reason);

@@ -89,7 +89,9 @@ export class AttemptBatches<T extends Task, J, D> {
     for (const [at, attempt] of batch.entries())
       void attempt.call(async () => {
         try {
-          const result = await (await (results ??= callBatch(traced, given)))[at];
+          const each = await (results ??= callBatch(traced, given));
+          if (each.length === 0) throwIfStopped(batch, attempt);
+          const result = await each[at];
           if (isError(result)) throw result;
           return result;
         } catch (thrown) {
@@ -102,9 +104,21 @@ export class AttemptBatches<T extends Task, J, D> {
   }
 
   get #isFree(): boolean {
-    this.#running = this.#running.filter((all) => all.some((a) => a.outcome === undefined));
+    this.#running = this.#running.filter((all) => all.some(({ needsSlot }) => needsSlot));
     return this.#running.length < this.#concurrency;
   }
+}
+
+/**
+ * A shutdown or a lost claim aborts all signals of a batch, but the handler may look
+ * at only one. Without a result for each item, nothing shows which of them it has finished.
+ */
+function throwIfStopped<T extends Task, J, D>(
+  batch: readonly Attempt<T, J, D>[],
+  own: Attempt<T, J, D>,
+): void {
+  if (own.reason === undefined) return;
+  if (batch.some(({ seenReason }) => seenReason === own.reason)) throw own.reason;
 }
 
 function cannotWait({ task }: { readonly task: Task }): boolean {

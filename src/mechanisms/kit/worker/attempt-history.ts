@@ -92,3 +92,8 @@ export interface AttemptInfo {
 export function attemptInfoOf(ended: AttemptRecord): AttemptInfo {
   return { ...ended, startedAt: dateOf(ended.startedAt), endedAt: dateOf(ended.endedAt) };
 }
+
+/** Returns the `lastAttempt` of a task. Work that must finish reports its final failure only once. */
+export function lastAttemptOf(attempt: number, last: number, mustFinish: boolean): number {
+  return mustFinish && attempt > last ? Number.MAX_SAFE_INTEGER : last;
+}

@@ -3,16 +3,21 @@
  *
  * Invariants:
  * - I1 The handler runs at most once, and begins only while the claim is certain to be held.
- * - I2 An attempt has one outcome. Whatever the handler does after a timeout is ignored.
- * - I3 Nothing that a handler or `onError` throws reaches the worker.
+ * - I2 An attempt has one outcome. After a timeout it is a failure, whatever the handler does.
+ * - I3 That failure waits for the handler, up to `overrunMs`. So the handler keeps its claim, and
+ *   overlaps with no retry, no compensation and no later work of its key.
+ * - I4 A handler that has seen its signal abort has not succeeded, even if it returns.
+ * - I5 Nothing that a handler or `onError` throws reaches the worker.
  */
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import { type Cancel, REAL_IO_REMEDY } from "../../../base/ports/clock.ts";
 import { plural } from "../../../base/plural.ts";
 import type { DiagnosticEvents } from "../../../contract/diagnostics.ts";
-import type { CommitmentLayer } from "../../../contract/layer.ts";
+import type { CommitmentLayer, Frame } from "../../../contract/layer.ts";
 import { type Failure, LOST_ERROR } from "./attempt-history.ts";
-import { type Claim, HandlerSignal } from "../holds/claim.ts";
+import type { Claim } from "../holds/claim.ts";
+import { runInside } from "../holds/enclosing.ts";
+import { HandlerSignal } from "../holds/handler-signal.ts";
 import { subjectOf, traceProcess } from "../object/diagnostics.ts";
 import { errorText } from "../values/error-text.ts";
 import { warn } from "../object/warn.ts";
@@ -36,11 +41,21 @@ export interface AttemptContext<T extends Task, J, D> {
   /** Set if the backend confirms final failures. `onError` gets them only after that. */
   readonly storesFailures?: boolean | undefined;
   readonly onEnd: (attempt: Attempt<T, J, D>) => void;
+  /** The handler goes on after its timeout. It keeps its claim, but other work may use its slot. */
+  readonly onOverrun: (attempt: Attempt<T, J, D>) => void;
   readonly onProgress?: (attempt: Attempt<T, J, D>) => void;
 }
 
 /** An outbox retries without limit, and a message should not show that number. */
 const ATTEMPTS_SHOWN_MAX = 1_000_000;
+
+/** The longest wait is that of `fetch` for a response. */
+const OVERRUN = { timeouts: 10, minMs: 5_000, maxMs: 300_000 };
+
+/** Returns how long an attempt waits for a handler that goes on after its timeout. It may hang for good. */
+export function overrunMs(timeoutMs: number): number {
+  return Math.min(OVERRUN.maxMs, Math.max(OVERRUN.minMs, OVERRUN.timeouts * timeoutMs));
+}
 
 /** Returns the fields of a log line about a task. */
 export function logFieldsOf(task: Task, isFinal?: boolean): object {
@@ -70,6 +85,11 @@ export class Attempt<T extends Task, J, D> {
   #isMuted = false;
   #hasReturned = false;
   #cancelTimeout: Cancel | undefined;
+  /** Set from the timeout on. */
+  #timeoutError: QuorateError | undefined;
+  /** Set while the handler runs, until the attempt ends. */
+  #frame: Frame | undefined;
+  #untrack: (() => void) | undefined;
   /** When the handler began, by the monotonic clock. Set only if the channel has subscribers. */
   #beganAt: number | undefined;
 
@@ -81,9 +101,24 @@ export class Attempt<T extends Task, J, D> {
     return this.#claim !== undefined;
   }
 
+  /** True until the attempt has ended or timed out. */
+  get needsSlot(): boolean {
+    return this.outcome === undefined && this.#timeoutError === undefined;
+  }
+
   /** The handler's argument, once `prepare` has built it. */
   get argument(): J | undefined {
     return this.#prepared?.argument;
+  }
+
+  /** The reason of the handler's signal, if it has aborted. */
+  get reason(): QuorateError | undefined {
+    return this.#signal.reason;
+  }
+
+  /** The same, if the handler has noticed it. */
+  get seenReason(): QuorateError | undefined {
+    return this.#signal.seenReason;
   }
 
   /** Runs the handler. Never rejects. */
@@ -95,6 +130,7 @@ export class Attempt<T extends Task, J, D> {
   /** The first part of `run`. Starts the timeout, and builds the handler's argument. */
   async prepare(claim: Pick<Claim, "isHeld">): Promise<void> {
     this.#claim = claim;
+    if (this.outcome === undefined) this.#untrack = this.#context.on.layer.trackHandler();
     this.#setTimeout();
     this.#logLostClaims();
     const prepared = await this.#prepare();
@@ -114,20 +150,29 @@ export class Attempt<T extends Task, J, D> {
     const prepared = this.#prepared as Prepared<J, D>;
     try {
       const result = await this.#callHandler(handler, prepared.argument);
+      const seen = this.#timeoutError ?? this.seenReason;
+      const isKept = seen?.code === "CANCELLED" && prepared.keepsResultIfCancelled === true;
+      if (seen !== undefined && !isKept) throw seen;
       this.#hasReturned = true;
       const data = await prepared.dataOf?.(result);
       this.#cancelTimeout?.();
       if (data !== undefined) await prepared.beforeReport?.();
       this.end({ is: "done", data });
     } catch (thrown) {
+      if (this.outcome !== undefined) return;
+      if (this.#timeoutError !== undefined) return this.fail(this.#timeoutError);
       const interruption = this.#hasReturned ? undefined : this.#interruptionOf(thrown);
-      if (interruption !== undefined) this.end({ is: interruption });
-      else if (this.outcome === undefined) this.fail(thrown);
+      if (interruption === undefined) this.fail(thrown);
+      else this.end({ is: interruption });
     }
   }
 
   abort(reason: QuorateError): void {
-    if (this.outcome === undefined) this.#signal.abort(reason);
+    if (this.outcome !== undefined) return;
+    this.#signal.abort(reason);
+    // The process is about to exit, which ends the handler too.
+    if (reason.code === "SHUTDOWN" && this.#timeoutError !== undefined)
+      this.fail(this.#timeoutError);
   }
 
   /** Reports whether this work's cancellation or timeout caused the error of `other` in its batch. */
@@ -160,6 +205,8 @@ export class Attempt<T extends Task, J, D> {
     if (this.outcome !== undefined) return;
     this.outcome = outcome;
     this.#cancelTimeout?.();
+    this.#untrack?.();
+    if (this.#frame !== undefined) this.#frame.hasEnded = true;
     if (this.#beganAt !== undefined) this.#publish(outcome, this.#beganAt);
     this.#context.onEnd(this);
   }
@@ -206,8 +253,12 @@ export class Attempt<T extends Task, J, D> {
   async #tell(thrown: unknown, isFinal: boolean, what = this.#title): Promise<void> {
     const [{ on, onError }, { argument }] = [this.#context, this];
     const logger = on.layer.logger ?? (isFinal ? on.layer.standardError : undefined);
-    if (onError === undefined || argument === undefined)
-      return this.#log(`${what}${isFinal ? ", failed for good" : ""}`, thrown, logger, isFinal);
+    if (onError === undefined || argument === undefined) {
+      const isRetried = this.task.mustFinish === true && failureOf(thrown).final !== true;
+      const end =
+        isRetried && this.hasStarted ? ", needs attention and is retried" : ", failed for good";
+      return this.#log(what + (isFinal ? end : ""), thrown, logger, isFinal);
+    }
     try {
       await onError(thrown, argument, { isFinal });
     } catch (error) {
@@ -245,7 +296,10 @@ export class Attempt<T extends Task, J, D> {
     const { on } = this.#context;
     const { channels, clock } = on.layer;
     if (channels?.attempt.hasSubscribers === true) this.#beganAt = clock.monotonicMs();
-    return traceProcess(on, this.task, () => handler(argument));
+    this.#frame = { isHandler: true, hasEnded: false };
+    return runInside(on.layer, this.#frame, () =>
+      traceProcess(on, this.task, () => handler(argument)),
+    );
   }
 
   #publish(ended: Outcome<D>, beganAt: number): void {
@@ -300,8 +354,11 @@ export class Attempt<T extends Task, J, D> {
       // The stack of a timer says nothing about the handler.
       error.stack = "";
       this.abort(error);
-      // End the attempt now, so that a hung handler blocks neither later work nor a shutdown.
-      this.fail(error);
+      if (this.#frame === undefined || this.#signal.reason?.code === "SHUTDOWN")
+        return this.fail(error);
+      this.#timeoutError = error;
+      this.#cancelTimeout = on.layer.clock.after(overrunMs(timeoutMs), () => this.fail(error));
+      this.#context.onOverrun(this);
     });
   }
 

@@ -29,8 +29,8 @@ export class Attempts<T extends Task, J, D> {
   readonly #all = new Map<string, Attempt<T, J, D>>();
   /** Those that have not started, oldest first. */
   readonly #waiting = new Set<Attempt<T, J, D>>();
-  /** The number of those without an outcome. */
-  #unfinished = 0;
+  /** Those that count against the concurrency. */
+  readonly #inSlots = new Set<Attempt<T, J, D>>();
   /** The latest attempt that must run alone. */
   #alone: Attempt<T, J, D> | undefined;
   /** An estimate of how many handlers can start within `START_MS`. */
@@ -40,7 +40,7 @@ export class Attempts<T extends Task, J, D> {
   constructor(context: AttemptContext<T, J, D>, concurrency: number, batching?: Batching<J>) {
     const onEnd = (attempt: Attempt<T, J, D>): void => {
       this.#waiting.delete(attempt);
-      this.#unfinished--;
+      this.#inSlots.delete(attempt);
       const tookMs = context.on.layer.clock.monotonicMs() - attempt.claimedAt;
       this.#shortInARow = tookMs < SHORT.ms ? this.#shortInARow + 1 : 0;
       context.onEnd(attempt);
@@ -49,7 +49,11 @@ export class Attempts<T extends Task, J, D> {
       // A handler can go on after its outcome is stored.
       if (this.#all.get(attempt.task.key) === attempt) context.onProgress?.(attempt);
     };
-    this.#context = { ...context, onEnd, onProgress };
+    const onOverrun = (attempt: Attempt<T, J, D>): void => {
+      this.#inSlots.delete(attempt);
+      context.onOverrun(attempt);
+    };
+    this.#context = { ...context, onEnd, onOverrun, onProgress };
     this.#concurrency = concurrency;
     this.#batches = batching && new AttemptBatches(context.on, batching, concurrency);
   }
@@ -71,13 +75,13 @@ export class Attempts<T extends Task, J, D> {
   get capacity(): number {
     if (this.#batches !== undefined) return this.#batches.room(this.#waiting.size);
     if (this.#waiting.size > 0) return 0;
-    return Math.min(this.#concurrency - this.#unfinished, this.#startLimit);
+    return Math.min(this.#concurrency - this.#inSlots.size, this.#startLimit);
   }
 
   /** The monotonic time before which no task should be claimed. */
   get restsUntil(): number {
-    const { outcome, claimedAt = 0, task } = this.#alone ?? {};
-    const aloneUntil = outcome === undefined ? claimedAt + (task?.aloneMs ?? 0) : 0;
+    const { needsSlot, claimedAt = 0, task } = this.#alone ?? {};
+    const aloneUntil = needsSlot === true ? claimedAt + (task?.aloneMs ?? 0) : 0;
     return Math.max(aloneUntil, this.#batches?.restsUntil ?? 0);
   }
 
@@ -91,11 +95,11 @@ export class Attempts<T extends Task, J, D> {
     return this.#batches === undefined && this.#waiting.size > 0;
   }
 
-  /** Returns the age of the newest attempt that is not `leaving`. One that has not started is new. */
+  /** Returns the age of the newest attempt that is not `leaving` or timed out. One that has not started is new. */
   busyMs(leaving: ReadonlySet<Attempt<T, J, D>>, now: number): number | undefined {
     let latest = -Infinity;
     for (const attempt of this.#all.values())
-      if (!leaving.has(attempt))
+      if (!leaving.has(attempt) && (attempt.needsSlot || attempt.outcome !== undefined))
         latest = Math.max(latest, attempt.hasStarted ? attempt.claimedAt : now);
     return latest === -Infinity ? undefined : Math.floor(now - latest);
   }
@@ -109,7 +113,7 @@ export class Attempts<T extends Task, J, D> {
     else {
       this.#all.set(task.key, attempt);
       this.#waiting.add(attempt);
-      this.#unfinished++;
+      this.#inSlots.add(attempt);
     }
     if (task.aloneMs !== undefined) this.#alone = attempt;
     return continues ? undefined : earlier;

@@ -27,7 +27,7 @@ interface Loop {
   /** Called when a watch finds that the store is gone. The loop's next request reports it. */
   onGone(): void;
   stop(): void;
-  /** Follows `stop` when the connection closes. Handlers should not finish what they have begun. */
+  /** Follows `stop` when a closing connection waits no longer for handlers to finish. */
   interrupt(): void;
   /** Called `drainMs` after the stop, unless the loop has ended. */
   endDrain?(): void;
@@ -40,14 +40,14 @@ export async function runLoop(
   drainMs: number,
   loop: Loop,
 ): Promise<void> {
-  if (layer.closing.aborted) throw layer.closing.reason;
+  if (layer.stopping.aborted) throw layer.stopping.reason;
   if (signal?.aborted === true) return;
   const [clock, watching] = [idle(layer.clock), new AbortController()];
-  const forgetSignal = onAbort(signal, () => loop.stop());
-  const forgetClosing = onAbort(layer.closing, () => {
-    loop.stop();
-    loop.interrupt();
-  });
+  const listeners = [
+    onAbort(signal, () => loop.stop()),
+    onAbort(layer.stopping, () => loop.stop()),
+    onAbort(layer.closing, () => loop.interrupt()),
+  ];
   const ends = [layer.trackCallback(`a ${loop.role} of ${object}`), layer.keepProcessAlive()];
   const gaveUp = new Promise<void>((resolve) => {
     onAbort(loop.stopping, () => {
@@ -60,8 +60,7 @@ export async function runLoop(
     void keepWatching(layer, (until) => watch(until).catch(onError), watching.signal);
   const ended = loop.run().finally(() => {
     watching.abort();
-    forgetSignal();
-    forgetClosing();
+    for (const forget of listeners) forget();
   });
   const done = Promise.race([ended, gaveUp]).finally(() => {
     for (const end of ends) end();

@@ -16,6 +16,8 @@ export interface Task extends Traceable {
   readonly attempt: number;
   /** The number of the last attempt. A failure of that attempt is final. */
   readonly lastAttempt: number;
+  /** True if the work is retried even after that failure, until it succeeds or an operator ends it. */
+  readonly mustFinish?: boolean | undefined;
   /** True if a failure is never final, because the parts of the work then run one at a time. */
   readonly isBatch?: boolean | undefined;
   /** The number of earlier claims that were lost. */
@@ -104,6 +106,8 @@ export interface Prepared<J, D> {
   readonly argument: J;
   /** Returns the data to store. Throws `unstorableResult` if there is no way to store it. */
   readonly dataOf?: ((result: unknown) => Promise<D | undefined>) | undefined;
+  /** True if a handler's result counts although it has seen its cancellation. A compensation needs it. */
+  readonly keepsResultIfCancelled?: boolean | undefined;
   /** Resolves when the data may be stored. Never rejects, and has no time limit. */
   readonly beforeReport?: (() => Promise<void> | undefined) | undefined;
   /** Called when the attempt continues under a new claim. `task` comes from the same source. */

@@ -81,7 +81,7 @@ export class WorkerLoop<T extends Task, J, D> implements WorkerEvents<T> {
       this.#pending.add(attempt);
       this.#wake();
     };
-    const events = { onError, onEnd: report, onProgress: report };
+    const events = { onError, onEnd: report, onProgress: report, onOverrun: () => this.#wake() };
     const context = { on, source: this.#source, handler, storesFailures: true, ...events };
     this.#attempts = new Attempts(context, concurrency, batching);
     this.#failures = new FinalFailures(context, () => this.flush());
@@ -326,7 +326,7 @@ export class WorkerLoop<T extends Task, J, D> implements WorkerEvents<T> {
   }
 
   #shutDown(what: string): void {
-    const remedy = "Finish and return, or throw so that another worker runs the work again.";
+    const remedy = "Stop the work. Another worker runs it again.";
     this.#attempts.interruptAll(fail("SHUTDOWN", { object: this.#on.object, what, remedy }));
   }
 

@@ -1,5 +1,6 @@
 /** The options of every worker, and the function that checks them and starts its loop. */
 import {
+  invalidValue,
   requireCallback,
   requireKnownOptions,
   type OptionNames,
@@ -77,10 +78,15 @@ export function readDrainMs<J>(
   handler: (work: J) => unknown,
   { drainMs = DRAIN_MS, onError }: WorkOptions<J>,
 ): number {
-  if (!(typeof drainMs === "number" && drainMs >= 0 && drainMs <= TIMER_MS_MAX))
-    throw on.invalidValue("drainMs", drainMs, "Give milliseconds, up to 24 days.");
+  requireDrainMs(on.object, drainMs);
   requireCallback(on.object, handler);
   if (onError !== undefined && typeof onError !== "function")
     throw on.invalidValue("onError", onError, "Give a function.");
   return drainMs;
+}
+
+/** Throws INVALID unless a timer can wait for `drainMs`. */
+export function requireDrainMs(object: string, drainMs: unknown): void {
+  if (typeof drainMs === "number" && drainMs >= 0 && drainMs <= TIMER_MS_MAX) return;
+  throw invalidValue(object, "drainMs", drainMs, "Give milliseconds, up to 24 days.");
 }

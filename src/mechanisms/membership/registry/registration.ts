@@ -122,7 +122,7 @@ export class OwnMember implements Registration {
       else for (const end of member.#sessionUses) end();
       throw error;
     });
-    const { signal, stop } = on.layer.anySignal([on.layer.closing, member.#leaving.signal]);
+    const { signal, stop } = on.layer.anySignal([on.layer.stopping, member.#leaving.signal]);
     member.#stopKeepingAlive = on.layer.keepProcessAlive();
     // Closing waits for running callbacks. The member must get no new requests meanwhile.
     void member.#stayRegistered(signal).finally(() => {

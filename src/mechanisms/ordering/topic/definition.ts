@@ -82,8 +82,9 @@ export interface TopicOptions<T> {
    */
   readonly retention?: RetentionOptions | undefined;
   /**
-   * How `work` retries a handler that throws. Default: `{ attempts: 5, minMs: 1000, maxMs: 60000
-   * }`.
+   * How `work` retries a handler that throws. Default: 5 attempts, with a delay that doubles from
+   * `minMs` (1,000) up to `maxMs` (60,000). Unless you give `attempts`, an event that then stops its
+   * partition is still retried.
    */
   readonly retry?: RetryOptions | undefined;
   /** The timeout of one attempt of a handler in `work`. Default: no limit. */

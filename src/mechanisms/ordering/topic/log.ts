@@ -104,6 +104,8 @@ export function readHead(tx: Tx, prefix: string, partition: number): Head {
 }
 
 interface AppendOptions {
+  /** Set if the caller can handle a refusal that leaves the last room of the store to other objects. */
+  readonly mayRefuse?: boolean;
   /** Events without a key and a partition go to this partition, modulo the number of partitions. */
   readonly spread?: number;
   /** Set if the events were checked in their SQL transaction. A later policy does not refuse them. */
@@ -117,12 +119,19 @@ export function appendEvents(
   tx: Tx,
   topic: TopicRef,
   events: readonly EventLines[],
-  { spread = Math.floor(tx.now), isCommitted = false, isBrief }: AppendOptions = {},
+  {
+    spread = Math.floor(tx.now),
+    isCommitted = false,
+    isBrief,
+    mayRefuse = false,
+  }: AppendOptions = {},
 ): Appended {
   const stored = readSettings(tx, topic.prefix);
   let settings = withDefinition(stored, topic, tx);
   const refusal = isCommitted ? undefined : refusalOf(topic, settings, events);
   if (refusal !== undefined) throw refusal;
+  if (mayRefuse && settings.retention.sizeBytes === undefined && tx.room !== "ample")
+    throw crowdedError();
   if (settings.isOpen && hasLine(events, WITH_KEY)) settings = { ...settings, isOpen: undefined };
   if (settings.isDefault && topic.hasKey !== undefined)
     settings = { ...settings, isDefault: undefined };
@@ -199,4 +208,14 @@ function cutSegment(lines: Bytes, start: number): { readonly end: number; readon
 
 function invalid(what: string, remedy: string): Error {
   return fail("INVALID", { object: "topic", what, remedy });
+}
+
+/** Without a size limit, a topic could fill the store, which would then refuse all jobs too. */
+function crowdedError(): Error {
+  return fail("QUOTA", {
+    object: "topic",
+    what: "has no retention.sizeBytes, and the store is nearly full",
+    remedy: "Set retention.sizeBytes, shorten retention.ageMs, or raise the quota.",
+    outcome: "definite",
+  });
 }

@@ -74,7 +74,7 @@ export const publish: Procedure<PublishArgs, Appended> = {
       if (stored?.sequence === sequence)
         return { partitions: stored.partitions, firsts: stored.firsts };
       if (sequence < (stored?.sequence ?? 0)) throw overtaken();
-      const appended = appendEvents(tx, topic, events, { spread });
+      const appended = appendEvents(tx, topic, events, { spread, mayRefuse: true });
       const { partitions, firsts } = appended;
       putProducer(tx, topic.prefix, id, stored, { epoch, sequence, partitions, firsts });
       return appended;

@@ -28,6 +28,7 @@ import type { Session } from "../../../contract/layer.ts";
 import { CallTime } from "../../kit/object/call-time.ts";
 import { subjectOf } from "../../kit/object/diagnostics.ts";
 import { attachObjectName } from "../../kit/object/object.ts";
+import { closingOfHolds, enclosing, runInside, SELF_WAIT_MS } from "../../kit/holds/enclosing.ts";
 import { retryRelease, undoLateJoin } from "../../kit/holds/retry-release.ts";
 import { asIndefinite, retryWhileWaiting } from "../../kit/object/retry-waiting.ts";
 import { Held } from "../../kit/holds/session-hold.ts";
@@ -43,7 +44,7 @@ import {
   type LockWaitOptions,
 } from "./api.ts";
 import type { QueuePosition } from "./contenders.ts";
-import { contenderKey } from "./layout.ts";
+import { contenderKey, prefixOfKey } from "./layout.ts";
 import type { Queues } from "./lock-object.ts";
 import { type Acquired, type Claim, Ticket } from "./ticket.ts";
 import { Waiter } from "./waiter.ts";
@@ -110,14 +111,16 @@ async function run<H extends Held, C, T>(
   const held = await acquire(recipe, options);
   // Makes close() wait for the work and the release.
   const done = recipe.on.layer.trackCallback(recipe.on.object);
+  const frame = { isHandler: false, hold: held, hasEnded: false };
   try {
     if (Held.isAborted(held)) throw held.signal.reason;
     try {
-      return resultIfHeld(held, await work(held));
+      return resultIfHeld(held, await runInside(recipe.on.layer, frame, () => work(held)));
     } catch (error) {
       throw errorOfWork(held, error);
     }
   } finally {
+    frame.hasEnded = true;
     await held.release();
     done();
   }
@@ -132,15 +135,18 @@ async function tryRun<H extends Held, C, T>(
   const held = await tryAcquire(recipe, options);
   if (!held.ok) return held;
   const done = recipe.on.layer.trackCallback(recipe.on.object);
+  const frame = { isHandler: false, hold: held, hasEnded: false };
   try {
     if (Held.isAborted(held)) {
       const reason: unknown = held.signal.reason;
       return notHeld("lost", reason instanceof Error ? reason.message : String(reason));
     }
-    return { ok: true, value: resultIfHeld(held, await work(held)), token: held.token };
+    const value = await runInside(recipe.on.layer, frame, () => work(held));
+    return { ok: true, value: resultIfHeld(held, value), token: held.token };
   } catch (error) {
     throw errorOfWork(held, error);
   } finally {
+    frame.hasEnded = true;
     await held.release();
     done();
   }
@@ -179,9 +185,34 @@ export async function acquire<H extends Held, C>(
   const claim = recipe.parseClaim(options);
   const { signal, timeoutMs, within }: LockWaitOptions = options ?? {};
   const endless = { signal, timeoutMs, within, waitMs: Infinity };
-  const held = await reportAcquire(recipe.on, () => contend(recipe, claim, endless));
+  const held = await reportAcquire(recipe.on, () =>
+    within === undefined && enclosingHolds(recipe.on).length > 0
+      ? contendInside(recipe, claim, endless)
+      : contend(recipe, claim, endless),
+  );
   if (held.ok) return held;
   throw fail("BUG", { object, what: "an endless wait ended", remedy: "Report this." });
+}
+
+/** Returns the holds on these very locks whose work has made the current call. */
+function enclosingHolds({ layer, prefix, prefixes = [prefix] }: Queues): readonly Held[] {
+  return enclosing(layer).flatMap(({ hold }) => {
+    if (!(hold instanceof Held) || !hold.belongsTo(layer) || hold.remainingMs() === 0) return [];
+    return hold.keys.some((key) => prefixes.includes(prefixOfKey(key))) ? [hold] : [];
+  });
+}
+
+/** Waits from inside the work of the same lock. If that work goes on, it counts as named in `within`. */
+async function contendInside<H extends Held, C>(
+  recipe: Recipe<H, C>,
+  claim: Claim,
+  endless: AcquireOptions,
+): Promise<H | NotHeld> {
+  const time = new CallTime(recipe.on.layer.clock, endless, 0);
+  const first = await contend(recipe, claim, { ...endless, waitMs: SELF_WAIT_MS });
+  if (first.ok) return first;
+  const within = enclosingHolds(recipe.on);
+  return await contend(recipe, claim, within.length > 0 ? { ...endless, within } : endless, time);
 }
 
 async function tryAcquire<H extends Held, C>(
@@ -378,7 +409,7 @@ async function waitInQueue(
   // `anySignal` would add a listener for each waiter, and each addition searches all listeners.
   const stopping = new AbortController();
   const { signal } = stopping;
-  const stops = [attempt.signal, session.signal, on.layer.closing].map((each) =>
+  const stops = [attempt.signal, session.signal, closingOfHolds(on.layer)].map((each) =>
     onAbort(each, () => stopping.abort(each?.reason)),
   );
   // Retry a failed request here, so that the caller keeps its place in the queue.
@@ -448,7 +479,7 @@ async function yieldLocks(
 /** Throws if the session is lost, the caller has aborted, or the connection is closing. */
 function throwIfStopped({ ticket: { on }, session, signal }: Attempt): void {
   if (session.signal.aborted) throw session.signal.reason;
-  const stop = signal?.aborted === true ? signal : on.layer.closing;
+  const stop = signal?.aborted === true ? signal : closingOfHolds(on.layer);
   if (!stop.aborted) return;
   const what = "was aborted while it waited, and has left the queue";
   const remedy = "Nothing is held.";

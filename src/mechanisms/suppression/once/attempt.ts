@@ -1,7 +1,9 @@
-/** The argument of the work that `once` runs. */
+/** Calls the work that `once` runs, and builds its argument. */
+import type { Bytes } from "../../../base/bytes.ts";
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
-import { HandlerSignal } from "../../kit/holds/claim.ts";
+import { enclosing, runInside } from "../../kit/holds/enclosing.ts";
+import { HandlerSignal } from "../../kit/holds/handler-signal.ts";
 import type { PrimitiveObject } from "../../kit/object/object.ts";
 
 /** The argument passed to the work function. */
@@ -18,8 +20,9 @@ export interface OnceAttempt<Key = string> {
   /** The attempt number, starting at 1. It increases after an attempt with an unknown outcome. */
   readonly attempt: number;
   /**
-   * Aborts when this process has lost the claim (LOST), or the connection closes (SHUTDOWN). To give
-   * up, throw. Work that returns is done. The reason is indefinite, because the work has begun.
+   * Aborts when this process has lost the claim (LOST), or `close` waits no longer (SHUTDOWN). Work
+   * that has seen the abort has an unknown outcome, even if it returns: the call throws the reason,
+   * which is indefinite.
    */
   readonly signal: AbortSignal;
   /**
@@ -97,9 +100,48 @@ export class WorkSignal extends HandlerSignal {
   }
 }
 
+/** What the work of a key holds, as its `Frame` shows it to the calls that it makes. */
+export class KeyHold {
+  readonly #on: PrimitiveObject;
+  readonly #key: Bytes;
+
+  constructor(on: PrimitiveObject, key: Bytes) {
+    this.#on = on;
+    this.#key = key;
+  }
+
+  /** Reports whether the work of `key` encloses the calling code, and still runs. */
+  static encloses({ layer }: PrimitiveObject, key: Bytes): boolean {
+    return enclosing(layer).some(({ hold }) => {
+      if (!(hold instanceof KeyHold) || hold.#key !== key) return false;
+      const { keyspace, prefix } = hold.#on.layer;
+      return keyspace === layer.keyspace && prefix === layer.prefix;
+    });
+  }
+}
+
+/** Calls the work of `key`. Throws the reason of `signal` if the work returns after it has seen that. */
+export async function callWork(
+  on: PrimitiveObject,
+  key: Bytes,
+  signal: WorkSignal,
+  work: () => unknown,
+): Promise<unknown> {
+  const frame = { isHandler: true, hold: new KeyHold(on, key), hasEnded: false };
+  const untrack = on.layer.trackHandler();
+  try {
+    const value = await runInside(on.layer, frame, work);
+    if (signal.seenReason !== undefined) throw signal.seenReason;
+    return value;
+  } finally {
+    frame.hasEnded = true;
+    untrack();
+  }
+}
+
 /** The reason of the work's signal when the connection closes. */
-export function shutdownError({ object, layer }: PrimitiveObject): QuorateError {
+function shutdownError({ object, layer }: PrimitiveObject): QuorateError {
   const what = "its connection is being closed";
-  const remedy = "Finish the work, or throw to give up.";
+  const remedy = "Stop the work. Its outcome is unknown.";
   return fail("SHUTDOWN", { object, what, remedy, outcome: "indefinite" }, layer.closing.reason);
 }

@@ -88,11 +88,13 @@ export function newClaim(
 /**
  * Returns a claim, or else the result of the call. `isRenewal` is true if an earlier request has
  * already got this claim. If the call throws, it releases the claim, because no work has begun.
+ * `onRequest` runs before each request, and the function that it returns runs after it.
  */
 export async function claimKey(
   on: PrimitiveObject,
   { name, step, wait }: Wanted,
   isRenewal = false,
+  onRequest?: () => () => void,
 ): Promise<Claimed | Answered> {
   const { clock, sha256 } = on.layer;
   const { key, claim, claimMs } = step;
@@ -104,11 +106,17 @@ export async function claimKey(
     const begun = hasSql
       ? beginBesideTransactions(on, via, step, wait, () => (mayHold = true))
       : via.step(onceSteps, { ...step, salt: claim }, wait.call());
-    const reply = await begun.catch((error: unknown) => {
+    const untrack = onRequest?.();
+    let reply: Awaited<typeof begun>;
+    try {
+      reply = await begun;
+    } catch (error) {
       if (mayHold || !QuorateError.is(error) || error.outcome === "indefinite")
         releaseClaim(on, step);
       throw error;
-    });
+    } finally {
+      untrack?.();
+    }
     switch (reply.is) {
       case "yours": {
         const { attempt, until } = reply;

@@ -10,12 +10,11 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
-import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { JoinedTransaction, StagedWrite } from "../../../contract/sql.ts";
 import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { asIndefinite } from "../../kit/object/retry-waiting.ts";
-import { type OnceAttempt, shutdownError } from "./attempt.ts";
+import { callWork, type OnceAttempt, WorkSignal } from "./attempt.ts";
 import { answerOf, type Answered, refuseInFlight, type Wanted } from "./begin.ts";
 import { keysOf, POLL_PAUSES, type Seen, seenIn } from "./beside-transactions.ts";
 import * as layout from "./layout.ts";
@@ -36,7 +35,7 @@ export async function runInTransaction(
 ): Promise<Answered | { readonly ok: true; readonly value: unknown; readonly duplicate: false }> {
   const seen = await lockKey(on, joined, wanted);
   if ("ok" in seen) return seen;
-  const { clock, sha256, closing } = on.layer;
+  const { clock, sha256 } = on.layer;
   const { key, claim, print, keepMs } = wanted.step;
   // The signal cannot interrupt the statement that waits for another transaction.
   const interruption = wanted.wait.interruption();
@@ -56,10 +55,7 @@ export async function runInTransaction(
   let isForgotten = false;
   let isFirstUse = false;
   let isRunning = true;
-  const stop = new AbortController();
-  const abort = (): void => stop.abort(shutdownError(on));
-  if (closing.aborted) abort();
-  const stopListening = closing.aborted ? undefined : onAbort(closing, abort);
+  const signal = new WorkSignal(on, () => {});
   const given: OnceAttempt<PromiseLike<string>> = {
     effectKey: lazyKey(on, async () => {
       const use = { beganAt: seen.now, key, claim, counter: counter ?? 0, keepMs };
@@ -71,12 +67,12 @@ export async function runInTransaction(
       return layout.effectKeyOf(key, { salt, counter }, sha256);
     }),
     attempt,
-    signal: stop.signal,
+    signal: signal.get(),
     forget: () => void (isForgotten = true),
   };
   let hasReturned = false;
   try {
-    const copy = toJsonData(await work(given), "result");
+    const copy = toJsonData(await callWork(on, key, signal, () => work(given)), "result");
     hasReturned = true;
     if ("problem" in copy) throw unstorable(copy.problem, JSON_REMEDY);
     const until = Math.ceil(seen.now + clock.monotonicMs() - beganAt);
@@ -103,7 +99,7 @@ export async function runInTransaction(
     throw hasReturned ? asIndefinite(error) : error;
   } finally {
     isRunning = false;
-    stopListening?.();
+    signal.end();
   }
 }
 

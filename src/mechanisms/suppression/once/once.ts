@@ -18,6 +18,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { type BulkOptions, deleteAllEnded, deleteEnded } from "../../kit/object/bulk.ts";
+import { closingOfHolds, SELF_WAIT_MS } from "../../kit/holds/enclosing.ts";
 import { canonicalJson } from "../../kit/values/fingerprint.ts";
 import { changed, type IfMatchOptions, splitIfMatch } from "../../kit/records/if-match.ts";
 import type { Listed, ListOptions } from "../../kit/object/list.ts";
@@ -31,7 +32,7 @@ import {
 import { type Accepted, notFound } from "../../kit/object/results.ts";
 import { joinTransaction, type TxOptions } from "../../kit/object/sql-transaction.ts";
 import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
-import type { OnceAttempt } from "./attempt.ts";
+import { KeyHold, type OnceAttempt } from "./attempt.ts";
 import {
   type BeginOptions,
   claimKey,
@@ -97,8 +98,8 @@ export interface OnceHandle extends OnceClaimMethods {
    * the result is still stored later. If the result is not JSON data, this call and its duplicates
    * throw INVALID, and the work does not run again.
    *
-   * If `work` calls `run` with the same key, the inner call blocks until `waitMs` has passed.
-   * Without `waitMs`, it blocks forever.
+   * If `work` calls `run` with the same key and no `waitMs`, the inner call throws DEADLOCK after a
+   * second, unless the work has ended by then.
    *
    * Cost: two round trips and two flushes, one of each before the work and after it. All callers in
    * this process share them. PostgreSQL needs one more read before the work. If the first reply takes
@@ -157,7 +158,7 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
     name: object.name,
     run: async <T>(key: string, work: (once: never) => unknown, given?: OnceRunOptions) => {
       const { layer } = object;
-      if (layer.closing.aborted) throw layer.closing.reason;
+      closingOfHolds(layer).throwIfAborted();
       const ended = layer.trackCallback(object.object);
       try {
         return await run<JsonOf<T>>(object, options, key, work as Work, given);
@@ -192,6 +193,15 @@ async function run<T>(
   requireCallOptions(on.object, options, RUN_OPTIONS);
   requireCallback(on.object, work);
   const wanted = newClaim(on, policy, name, options);
+  const mayWaitForItself = (): boolean =>
+    wanted.wait.until === Infinity && KeyHold.encloses(on, wanted.step.key);
+  if (mayWaitForItself()) {
+    const first = await run<T>(on, policy, name, work, { ...options, waitMs: SELF_WAIT_MS });
+    if (first.ok || first.reason !== "in-flight" || options.tx !== undefined) return first;
+    const what = `the work for ${name} has called run with the same key`;
+    const remedy = "Give the inner call another key.";
+    if (mayWaitForItself()) throw fail("DEADLOCK", { object: on.object, what, remedy });
+  }
   if (options.tx !== undefined) {
     if (wanted.step.hold)
       throw on.invalid('onUnknown: "hold" cannot be used with tx', 'Use onUnknown: "rerun".');
@@ -210,7 +220,8 @@ export async function claimAndRun<T>(
   const { name, step, wait } = wanted;
   for (let lateReplies = 0; lateReplies < LATE_REPLIES_MAX; lateReplies++) {
     const isRenewal = lateReplies > 0;
-    const claimed = await claimKey(on, wanted, isRenewal);
+    // A closing connection lets the work finish, also if its claim is still on the way.
+    const claimed = await claimKey(on, wanted, isRenewal, on.layer.trackHandler);
     if ("ok" in claimed) return claimed as OnceResult<T>;
     // A request that has waited in a backlog leaves little of its claim. Renew that before the work.
     const ageMs = on.layer.clock.monotonicMs() - claimed.sentAt;

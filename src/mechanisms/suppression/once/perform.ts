@@ -14,7 +14,7 @@ import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { keepRenewing, type Renewals } from "../../kit/holds/renewals.ts";
 import { waitBounded } from "../../kit/holds/retry-release.ts";
 import { asIndefinite } from "../../kit/object/retry-waiting.ts";
-import { Attempt, type OnceAttempt, WorkSignal } from "./attempt.ts";
+import { Attempt, callWork, type OnceAttempt, WorkSignal } from "./attempt.ts";
 import { sendStep } from "./beside-transactions.ts";
 import { type ClaimRef, type Finished, sendOutcome, type Step, storeResult } from "./outcome.ts";
 
@@ -67,7 +67,7 @@ export async function perform(
 
   let value: unknown;
   try {
-    value = await work(attempt);
+    value = await callWork(on, claimed.key, signal, () => work(attempt));
   } catch (error) {
     await giveUp(isForgotten ? { do: "forget" } : { do: "fail", error: errorText(error) });
     throw error;

@@ -73,10 +73,10 @@ const PUBLISH_OPTIONS = { id: true, tx: true, key: true, retry: true, attemptTim
 export interface OutboxHandle<In = unknown, Out = In>
   extends Pick<QueueHandle<In, Out>, Shared>, PolicyMethods<OutboxOptions<never>> {
   /**
-   * Publishes a message, unless an undelivered message has the same `id`. With `tx`, `duplicate` is
-   * always false, because that check runs after the commit. Throws INVALID for an invalid payload.
+   * Publishes a message, unless an undelivered message has the same `id`. With `tx`, `duplicate` says
+   * what the transaction sees, and the commit decides. Throws INVALID for an invalid payload.
    *
-   * Cost: one statement in `tx`, or one round trip and flush.
+   * Cost: one statement in `tx` and up to two more with an `id`, or one round trip and flush.
    */
   publish(payload: In, options?: OutboxPublishOptions): Promise<Added>;
   /**

@@ -123,7 +123,7 @@ test("[LIM-8] a bucket in regular use is not deleted between its calls", () => {
     fixture.store.tick(9_000);
     assert.ok(fixture.store.kvs.has("l/x/t" as Bytes));
   }
-  fixture.store.tick(10_000);
+  fixture.store.tick(60_000);
   assert.equal(fixture.store.kvs.size, 0);
 });
 

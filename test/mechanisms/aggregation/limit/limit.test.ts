@@ -34,9 +34,21 @@ describe("limit in virtual time", { timeout: 60_000 }, () => {
       const free = q.limit("api", { rate: "10/h", onOutage: "closed", algorithm });
       assert.ok((await pro.allow("ann", { cost: 900 })).ok);
       const { retryAfterMs } = refused(await free.allow("ann"));
-      assert.ok(retryAfterMs <= (3_600_000 * 17) / 16, `${retryAfterMs} ms`);
+      // One period, and the time for one token.
+      assert.ok(retryAfterMs <= 3_600_000 + 360_000, `${retryAfterMs} ms`);
       await clock.advance(retryAfterMs);
       assert.ok((await free.allow("ann")).ok);
+    });
+
+  for (const algorithm of ALGORITHMS)
+    test(`[LIM-4] a lower rate counts usage that the earlier rate would have forgiven: ${algorithm}`, async () => {
+      await using made = await virtual();
+      const { q, clock } = made;
+      const pro = q.limit("api", { rate: "1000/h", onOutage: "closed", algorithm });
+      const free = q.limit("api", { rate: "10/h", onOutage: "closed", algorithm });
+      assert.ok((await pro.allow("ann", { cost: 20 })).ok);
+      await clock.advance(120_000);
+      assert.equal((await free.allow("ann")).ok, false);
     });
 
   for (const algorithm of ALGORITHMS)

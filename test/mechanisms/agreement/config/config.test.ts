@@ -175,7 +175,8 @@ test("[CFG-8] a stored value that the schema refuses is reported, and never reac
 
   const refusal = { code: "LAYOUT", outcome: "definite" };
   await assert.rejects(limit.get(), refusal);
-  await assert.rejects(limit.follow(), refusal);
+  await using late = await limit.follow();
+  assert.deepEqual([late.value, late.revision, late.problem], [live.value, good, live.problem]);
   await assert.rejects(limit.set({ max: 2 }, { ifRevision: good }), refusal);
   const { revision: bad, value, problem } = await limit.explain();
   assert.deepEqual(value, { max: "many" });

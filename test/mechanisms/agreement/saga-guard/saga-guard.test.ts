@@ -57,7 +57,7 @@ describe("a saga whose step times out", () => {
   });
 
   test("[SAG-2] [SAG-31] a charge that arrives after its refund is refused", async () => {
-    assert.deepEqual(await chargeSlowly([3_000, 0, 0]), ["compensated", "refused: compensated"]);
+    assert.deepEqual(await chargeSlowly([30_000, 0, 0]), ["compensated", "refused: compensated"]);
   });
 
   test("[SAG-32] a charge that is slow inside the receiver is refunded when it has ended", async () => {

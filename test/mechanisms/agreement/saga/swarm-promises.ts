@@ -1,4 +1,5 @@
 /** What the guides promise about one run. Each check compares a view of the run with its calls. */
+import { overrunMs } from "../../../../src/mechanisms/kit/worker/attempt.ts";
 import type { RunInfo, StepInfo } from "../../../../src/sdk/index.ts";
 import type { World } from "../../swarm/world.ts";
 import { isWait, type Plan } from "./swarm-program.ts";
@@ -94,7 +95,21 @@ function checkCalls(view: View, step: StepInfo): void {
     if (repeated.length > 0) run.mustReport.add(step.name);
     const failures = calls.filter((call) => call.end !== undefined && counts(view, call)).length;
     const rounds = 1 + run.decisions.filter((each) => /^(retry|compensate)/.test(each)).length;
-    check(view, "attempts-are-limited", failures <= rounds * attemptsOf(view), step);
+    const isLimited = failures <= rounds * attemptsOf(view);
+    check(view, "attempts-are-limited", isLimited || mayBeRetried(view, calls), step);
+  }
+  // "If a step times out, its retry and its compensation wait for its handler."
+  for (const call of [...forward, ...back].filter((each) => isSound(view, each))) {
+    const { timeoutMs = 30_000 } = workers.program.options;
+    const until = Math.min(
+      call.endedAt ?? Infinity,
+      call.beganAt + timeoutMs + overrunMs(timeoutMs),
+    );
+    const next = [...forward, ...back].filter(
+      (each) => run.calls.indexOf(each) > run.calls.indexOf(call),
+    );
+    const waits = (each: Call): boolean => !isSound(view, each) || each.beganAt + 1 >= until;
+    check(view, "timed-out-steps-are-awaited", !world.isExact || next.every(waits), step);
   }
   for (const call of [...forward, ...back]) {
     check(view, "old-workers-miss-no-result", !missesResult(view, call), step);
@@ -134,6 +149,30 @@ function checkCalls(view: View, step: StepInfo): void {
     (call) => call.end === "threw" && isSound(view, call) && !mayBeLeftOut(call),
   );
   check(view, "attempts-are-recorded", recorded >= thrown.length, step);
+}
+
+/** "Its step or compensation is still retried", unless "you have set `retry.attempts`". */
+function mayBeRetried({ workers, run, info }: View, [call]: readonly Call[]): boolean {
+  if (workers.program.options.attempts !== undefined) return false;
+  const isPivot = ({ context, worker }: Call): boolean =>
+    workers.pivotOf(worker.version) === context.step;
+  const isPastPivot = info.steps.some((s) => s.kind === "pivot" && s.state !== "pending");
+  return call?.context.action === "compensate" || isPastPivot || run.calls.some(isPivot);
+}
+
+/** Reports whether a run that needs attention must go on without an operator, once its steps succeed. */
+export function healsItself({ program, all }: Workers, { calls, decisions }: Run): boolean {
+  const isPlain = ({ end, result }: Call): boolean =>
+    end === "threw" || (end === "returned" && String(result).length < 1e5);
+  const isCalm = all.every(({ disturbedAt, version }) => disturbedAt === Infinity && version === 0);
+  const hasThrown = calls.at(-1)?.end === "threw";
+  return (
+    program.options.attempts === undefined &&
+    isCalm &&
+    decisions.length === 0 &&
+    hasThrown &&
+    calls.every(isPlain)
+  );
 }
 
 function attemptsOf({ workers }: View): number {

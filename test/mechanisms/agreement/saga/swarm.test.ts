@@ -22,7 +22,7 @@ import {
   type SagaProgram,
   type Start,
 } from "./swarm-program.ts";
-import { checkLocks, checkRun } from "./swarm-promises.ts";
+import { checkLocks, checkRun, healsItself } from "./swarm-promises.ts";
 import { checkSlowness, checkWait } from "./swarm-waits.ts";
 import { type Run, SLOW_MS, Workers } from "./swarm-workers.ts";
 import { checkCounts } from "../../swarm/counts.ts";
@@ -103,11 +103,28 @@ class Operator {
   }
 
   /** Heals the steps and lets the last release finish all runs, with an operator's help. */
+  /** "The run goes on by itself after an outage." */
+  async #checkHealing(): Promise<void> {
+    const [world, workers] = [this.#world, this.#workers];
+    for (const { id, state, input, why } of await this.#observe()) {
+      const run = workers.runs[input as number] as Run;
+      if (state !== "needs-attention" || !healsItself(workers, run) || !/\d+\.\d+/.test(why))
+        continue;
+      const { length } = run.calls;
+      const goesOn = await world.until(
+        () => run.calls.length > length,
+        world.isExact ? 3_000_000 : 60_000,
+      );
+      world.check("refunds-are-not-given-up", goesOn, () => `run ${id}: ${why}`);
+    }
+  }
+
   async drain(): Promise<void> {
     const [world, workers] = [this.#world, this.#workers];
     // What waits now becomes slow.
     await this.act({ do: "wait", ms: SLOW_MS + 100 });
     workers.isHealed = true;
+    await this.#checkHealing();
     await this.act({ do: "work", version: 2, replaces: "stop" });
     let open: readonly RunInfo[] = [];
     const earlier = [0, 1];

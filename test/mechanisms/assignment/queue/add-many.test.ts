@@ -105,3 +105,16 @@ test("[QUE-75] a list follows earlier calls. With tx, later calls follow it", as
     [30, 20, 10, 20, 10, 0],
   );
 });
+
+for (const [limit, options] of [
+  ["its queue", { maxWaiting: 1_050 }],
+  ["a tenant", { tenant: () => "ann", perTenant: { maxWaiting: 1_050 } }],
+] as const)
+  test(`[QUE-75] a list that exceeds the maxWaiting of ${limit} adds no page`, async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue("j", options);
+    await jobs.addMany(listOf(600));
+    await assert.rejects(jobs.addMany(listOf(1_000)), { code: "OVERLOADED", outcome: "definite" });
+    assert.equal((await jobs.explain()).ready, 600);
+    assert.equal((await jobs.addMany(listOf(450))).length, 450);
+  });

@@ -42,3 +42,17 @@ test("[QUE-74] a call gives up on a slow schema, and later calls go on", async (
   await world.clock.advance(60_000);
   assert.equal((await jobs.explain()).ready, 1);
 });
+
+test("[QUE-8] in a backlog, a delayed job joins the order of its key when its delay ends", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue<string>("j", { key: () => "k" });
+  await jobs.add("first");
+  await jobs.add("delayed", { delayMs: 1_000 });
+  await jobs.add("during the delay");
+  await world.clock.advance(2_000);
+  await jobs.add("after the delay");
+  const ran: string[] = [];
+  jobs.work(({ payload }) => void ran.push(payload));
+  await world.clock.advance(1_000);
+  assert.deepEqual(ran, ["first", "during the delay", "delayed", "after the delay"]);
+});

@@ -56,7 +56,7 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string, isRevi
       const { slot } = triesOf(value);
       if (job.key !== undefined && ("rc".includes(letter) || slot === true)) add(slots, job.key, 1);
       if (letter === "c") add(held, before, 1);
-      if (letter === "p" && before !== "") parked.add(before);
+      if (letter === "p" && before !== "") parked.add(rest.slice(0, rest.indexOf("/")));
       if (letter === "p" && before === "")
         assert.ok(
           all.some((each) => each.value.startsWith(`${name} `)),

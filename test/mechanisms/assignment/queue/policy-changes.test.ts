@@ -240,3 +240,14 @@ test("[POL-7] an override of perTenant frees held tenants, and keeps the limits 
     code: "INVALID",
   });
 });
+
+test("[POL-1] a job that was added before any policy gets that of its first worker", async () => {
+  await using world = await virtual();
+  const { clock, q } = world;
+  const { id } = await q.queue("x").add(0);
+  let runs = 0;
+  const fail = (): never => assert.fail(`run ${++runs}`);
+  q.queue(define.queue("x", { retry: { attempts: 1 } })).work(fail, { onError: () => {} });
+  await clock.advance(60_000);
+  assert.deepEqual([runs, (await q.queue("x").get(id))?.state], [1, "failed"]);
+});

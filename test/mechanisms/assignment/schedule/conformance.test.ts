@@ -1,7 +1,5 @@
 /** Conformance tests for schedules. Tests that span more time are in test/mechanisms/assignment. */
 import assert from "node:assert/strict";
-import { utf8 } from "../../../../src/base/bytes.ts";
-import { prefixEnd } from "../../../../src/mechanisms/kit/values/name.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
 import type { ScheduledRun, ScheduleExplanation, Quorate } from "../../../../src/sdk/index.ts";
 import { keysOf } from "../../../support/shorthands.ts";
@@ -85,7 +83,7 @@ for (const variant of variants) {
       a,
       b,
     }) => {
-      const at = new Date(0);
+      const at = new Date(Date.now() - 3_600_000);
       let runs = 0;
       const work = async (): Promise<void> => {
         const each = [a, b].map((q) => q.schedule("single", { at }).work(() => void runs++));
@@ -100,23 +98,14 @@ for (const variant of variants) {
       assert.equal(runs, 2);
     });
 
-    test("[SCH-27] [SCH-30] an earlier definition needs an explicit call while a later one is held", async ({
-      a,
-      b,
-    }) => {
+    test("[SCH-28] the last addTo wins", async ({ a, b }) => {
       const [old, fresh] = [{ everyMs: 3_600_000 }, { everyMs: 7_200_000 }];
       const store = (q: Quorate, times: typeof old) =>
         despiteContention(() => q.schedule("deployed", times).addTo("unused", null));
       await store(a, old);
       await store(b, fresh);
-      const key = utf8(`${a.commitment.prefix}schedule/deployed/state/`);
-      const holders = { kind: "range", key, end: prefixEnd(key) } as const;
-      await eventually(
-        async () => (await a.commitment.keyspace.call(holders)).count === 1,
-        () => "no holder",
-      );
-      assert.equal((await store(a, old)).ok, false);
-      await despiteContention(() => a.schedule("deployed").setPolicy(old));
+      assert.deepEqual(await store(a, old), { ok: true, duplicate: false });
+      assert.partialDeepStrictEqual((await b.schedule("deployed").explain()).policy, old);
       assert.deepEqual(await store(a, old), { ok: true, duplicate: true });
       await despiteContention(() => a.schedule("deployed").delete());
     });
@@ -168,11 +157,11 @@ for (const variant of variants) {
       a,
       b,
     }) => {
-      const at = new Date(1_000);
+      const at = new Date(Date.now() - 3_600_000);
       await a.schedule("too-late", { at, misfire: "skip" }).addTo("late", null);
       await a.schedule("behind", { everyMs: 20, overlap: "skip" }).addTo("unworked", null);
       await a.schedule("late", { at }).addTo("late", null);
-      assert.deepEqual(await plannedJobs(b, "late", 1), [1_000]);
+      assert.deepEqual(await plannedJobs(b, "late", 1), [at.getTime()]);
       for (const [name, why] of [
         ["too-late", "missed"],
         ["behind", "overlap"],

@@ -1,17 +1,18 @@
 /** Tests which definition of a schedule is in force through deployments, in virtual time. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { describe, test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import type { Quorate, ScheduleOptions } from "../../../../src/sdk/index.ts";
 import { type Virtual, virtual } from "../../../../src/testing/index.ts";
 import { upTo } from "../../../support/shorthands.ts";
 
+const DAY_MS = 86_400_000;
 const START = Date.parse("2026-01-01T00:00:00Z");
 const at = (second: number) => ({ at: new Date(START + second * 1_000) });
 const every = (seconds: number) => ({ cron: `*/${seconds} * * * * *` });
 const [OLD, NEW, NEWER] = [every(10), every(15), every(20)];
-/** What the guide promises for a rollback, and the lifetime of a dead process's session. */
-const [ROLLBACK_MS, SESSION_MS] = [25_100, 10_000];
+/** What the guide promises for a rollback. */
+const ROLLBACK_MS = 25_100;
 
 async function assertInForce(q: Quorate, times: object, name = "s"): Promise<void> {
   const { policy } = await q.schedule(name).explain();
@@ -44,10 +45,10 @@ function deploymentOf(world: Virtual, how: "work" | "addTo") {
   return { ran, start, expectAfter };
 }
 
-for (const how of ["work", "addTo"] as const) {
-  test(`[SCH-27] [SCH-28] ${how}: old, new, one old pod again, rollback and newer run each time once`, async () => {
+describe("the definitions of workers", () => {
+  test(`[SCH-27] old, new, one old pod again, rollback and newer run each time once`, async () => {
     await using world = await virtual({ strict: true });
-    const { ran, start, expectAfter } = deploymentOf(world, how);
+    const { ran, start, expectAfter } = deploymentOf(world, "work");
     const old = await start(OLD);
     await expectAfter(22_000, OLD);
     const [first, second] = [await start(NEW), await start(NEW)];
@@ -61,16 +62,16 @@ for (const how of ["work", "addTo"] as const) {
     await expectAfter(15_000, OLD);
     const newer = await start(NEWER);
     await expectAfter(30_000, NEWER);
-    assert.deepEqual(ran, [10, 20, 30, 45, 60, 75, 90, 105, 120, 135, 140, 150, 160, 180]);
+    assert.deepEqual(ran, [10, 20, 30, 45, 60, 75, 90, 105, 120, 140, 150, 160, 180]);
     await start(OLD);
     newer.kill();
-    await expectAfter(SESSION_MS + ROLLBACK_MS, OLD);
+    await expectAfter(ROLLBACK_MS, OLD);
     assert.equal(new Set(ran).size, ran.length);
   });
 
-  test(`[SCH-27] ${how}: an outage that ends all sessions brings no old definition back`, async () => {
+  test(`[SCH-27] an outage that ends all sessions brings no old definition back`, async () => {
     await using world = await virtual();
-    const { start, expectAfter } = deploymentOf(world, how);
+    const { start, expectAfter } = deploymentOf(world, "work");
     const pods = [await start(OLD), await start(NEW), await start(OLD)];
     pods.forEach((pod, index) => pod.pause(index === 1 ? 70_000 : 60_000));
     await expectAfter(60_000, NEW);
@@ -79,9 +80,9 @@ for (const how of ["work", "addTo"] as const) {
   });
 
   for (const single of [at(1), { delayMs: 1_000 }])
-    test(`[SCH-29] ${how}: neither an old pod nor a rollback repeats a run with ${Object.keys(single)[0]}`, async () => {
+    test(`[SCH-29] neither an old pod nor a rollback repeats a run with ${Object.keys(single)[0]}`, async () => {
       await using world = await virtual();
-      const { ran, start, expectAfter } = deploymentOf(world, how);
+      const { ran, start, expectAfter } = deploymentOf(world, "work");
       await start(single);
       await world.clock.advance(2_000);
       const next = await start(at(3_600));
@@ -99,9 +100,9 @@ for (const how of ["work", "addTo"] as const) {
     [900_000, 60_000, [100, 200, 300]],
     [70_000, 60_000, [100, 190, 300]],
   ] as const)
-    test(`[SCH-29] ${how}: an interval continues after ${forMs} ms of a release with ${everyMs}`, async () => {
+    test(`[SCH-29] an interval continues after ${forMs} ms of a release with ${everyMs}`, async () => {
       await using world = await virtual({ strict: true });
-      const { ran, start, expectAfter } = deploymentOf(world, how);
+      const { ran, start, expectAfter } = deploymentOf(world, "work");
       const old = { everyMs: 100_000, misfire: "all" } as const;
       await start(old);
       await expectAfter(119_999, old);
@@ -113,9 +114,9 @@ for (const how of ["work", "addTo"] as const) {
       assert.deepEqual(ran, runs);
     });
 
-  test(`[SCH-29] ${how}: an interval continues when its release returns after a rollback`, async () => {
+  test(`[SCH-29] an interval continues when its release returns after a rollback`, async () => {
     await using world = await virtual({ strict: true });
-    const { ran, start, expectAfter } = deploymentOf(world, how);
+    const { ran, start, expectAfter } = deploymentOf(world, "work");
     const [old, fresh] = [{ everyMs: 900_000 }, { everyMs: 100_000 }];
     await start(old);
     const first = await start(fresh);
@@ -131,9 +132,9 @@ for (const how of ["work", "addTo"] as const) {
     [10, [10]],
     [-900, [100]],
   ] as const)
-    test(`[SCH-29] ${how}: a single run that is moved to ${moved} and rolled back runs once`, async () => {
+    test(`[SCH-29] a single run that is moved to ${moved} and rolled back runs once`, async () => {
       await using world = await virtual();
-      const { ran, start } = deploymentOf(world, how);
+      const { ran, start } = deploymentOf(world, "work");
       await (await start(at(100))).close();
       const next = await start({ ...at(moved), misfire: "skip" });
       await start(at(100));
@@ -149,9 +150,9 @@ for (const how of ["work", "addTo"] as const) {
     ["a past date", [at(1), at(200), at(-900), at(200)]],
     ["a time that has run", [at(1), at(200), { ...at(1), misfire: "all" }, at(200)]],
   ] as const)
-    test(`[SCH-27] ${how}: a single run returns after a release with ${wrong}`, async () => {
+    test(`[SCH-27] a single run returns after a release with ${wrong}`, async () => {
       await using world = await virtual();
-      const { ran, start } = deploymentOf(world, how);
+      const { ran, start } = deploymentOf(world, "work");
       let before: Awaited<ReturnType<typeof start>> | undefined;
       for (const times of releases) {
         const pod = await start(times);
@@ -163,9 +164,9 @@ for (const how of ["work", "addTo"] as const) {
       assert.deepEqual(ran.map(Math.round), [1, 200]);
     });
 
-  test(`[SCH-12] ${how}: a postponed run that has run after a rollback does not run again`, async () => {
+  test(`[SCH-12] a postponed run that has run after a rollback does not run again`, async () => {
     await using world = await virtual();
-    const { ran, start } = deploymentOf(world, how);
+    const { ran, start } = deploymentOf(world, "work");
     let before: Awaited<ReturnType<typeof start>> | undefined;
     for (const times of [at(100), at(300), at(100), at(300)]) {
       const pod = await start(times);
@@ -179,9 +180,9 @@ for (const how of ["work", "addTo"] as const) {
 
   for (const first of [at(200), { delayMs: 200_000 }])
     for (const further of [at(300), { everyMs: 900_000 }])
-      test(`[SCH-27] ${how}: a moved run with ${Object.keys(first)[0]} stays ended after a release with ${Object.keys(further)[0]} and a rollback`, async () => {
+      test(`[SCH-27] a moved run with ${Object.keys(first)[0]} stays ended after a release with ${Object.keys(further)[0]} and a rollback`, async () => {
         await using world = await virtual();
-        const { ran, start } = deploymentOf(world, how);
+        const { ran, start } = deploymentOf(world, "work");
         for (const times of [first, at(40), further, first]) {
           const pod = await start(times);
           await world.clock.advance(30_000);
@@ -196,9 +197,9 @@ for (const how of ["work", "addTo"] as const) {
       });
 
   for (const isSet of [false, true])
-    test(`[SCH-27] ${how}: a rollback keeps a single run that ${isSet ? "setPolicy" : "a release"} has planned again`, async () => {
+    test(`[SCH-27] a rollback keeps a single run that ${isSet ? "setPolicy" : "a release"} has planned again`, async () => {
       await using world = await virtual();
-      const { ran, start } = deploymentOf(world, how);
+      const { ran, start } = deploymentOf(world, "work");
       const release = async (options: ScheduleOptions) => {
         const pod = await start(options);
         await world.clock.advance(20_000);
@@ -213,9 +214,9 @@ for (const how of ["work", "addTo"] as const) {
       assert.deepEqual(ran, [30, 200]);
     });
 
-  test(`[SCH-28] ${how}: a rollback that overtakes another ends with its own definition`, async () => {
+  test(`[SCH-27] a rollback that overtakes another ends with its own definition`, async () => {
     await using world = await virtual();
-    const { start, expectAfter } = deploymentOf(world, how);
+    const { start, expectAfter } = deploymentOf(world, "work");
     for (const times of [OLD, NEW]) await (await start(times)).close();
     const [newer, between] = [await start(NEWER), await start(NEW), await start(OLD)];
     await newer.close();
@@ -224,32 +225,32 @@ for (const how of ["work", "addTo"] as const) {
     await expectAfter(ROLLBACK_MS, OLD);
   });
 
-  test(`[SCH-30] ${how}: a pod that restarts undoes none of many calls of setPolicy`, async () => {
+  test(`[SCH-30] a pod that restarts undoes none of many calls of setPolicy`, async () => {
     await using world = await virtual({ strict: true });
-    const { start, expectAfter } = deploymentOf(world, how);
+    const { start, expectAfter } = deploymentOf(world, "work");
     await start(OLD);
     for (const n of upTo(12)) await world.q.schedule("s").setPolicy(every(30 + n));
     await start(OLD);
     await expectAfter(0, every(41));
   });
 
-  test(`[SCH-30] ${how}: setPolicy stays until a new definition appears`, async () => {
+  test(`[SCH-30] setPolicy stays until a new definition appears`, async () => {
     await using world = await virtual({ strict: true });
-    const { start, expectAfter } = deploymentOf(world, how);
+    const { start, expectAfter } = deploymentOf(world, "work");
     await start(OLD);
     for (const duplicate of [false, true])
       assert.deepEqual(await world.q.schedule("s", NEW).setPolicy(), { ok: true, duplicate });
     await start(OLD);
-    await expectAfter(60_000, { ...NEW, overlap: how === "work" ? "skip" : "allow" });
+    await expectAfter(60_000, { ...NEW, overlap: "skip" });
     await start(NEWER);
     await expectAfter(0, NEWER);
-    const wrong = how === "work" ? ({ overlap: "allow" } as const) : { retry: { attempts: 1 } };
+    const wrong = { overlap: "allow" } as const;
     await assert.rejects(world.q.schedule("s").setPolicy({ ...OLD, ...wrong }), /INVALID/);
     await world.q.schedule("s").delete();
     await world.clock.advance(10_000);
     assert.equal(await countKeys(world.q), 0);
   });
-}
+});
 
 test("[SCH-27] workers that kept running take over from a worker that was stopped", async () => {
   await using world = await virtual();
@@ -260,45 +261,6 @@ test("[SCH-27] workers that kept running take over from a worker that was stoppe
   await expectAfter(40_000, NEW);
   stop.abort();
   await expectAfter(ROLLBACK_MS, OLD);
-});
-
-test("[SCH-28] a reminder moves back in the same process or with replace, and never by itself", async () => {
-  await using world = await virtual();
-  const { start, expectAfter } = deploymentOf(world, "addTo");
-  const [a, b, c] = [at(1_000), at(2_000), at(3_000)];
-  const move = (times: ScheduleOptions, replace = false) =>
-    world.q.schedule("s", times).addTo("jobs", null, { replace });
-  await move(a);
-  await (await start(b)).close();
-  await expectAfter(60_000, b);
-  assert.match(JSON.stringify(await move(a)), /"superseded".*replace: true/);
-  await (await start(c)).close();
-  await expectAfter(60_000, c);
-  assert.ok((await move(a, true)).ok);
-  await expectAfter(60_000, a);
-  for (const times of [at(4_000), a]) assert.ok((await move(times)).ok);
-  await expectAfter(60_000, a);
-  assert.equal(await countKeys(world.q), 1);
-});
-
-test("[SCH-28] reminders cause no requests while they wait, and a process holds at most 1,000 keys", async (t) => {
-  await using world = await virtual();
-  const { q, clock } = world;
-  const old = (await world.another("old")).q;
-  const store = (on: Quorate, second: number) =>
-    clock.runUntil(
-      Promise.all(upTo(1_010).map((n) => on.schedule(`r${n}`, at(second)).addTo("jobs", null))),
-    );
-  await store(old, 1_000);
-  assert.equal(await countKeys(q), 1_010);
-  await store(q, 2_000);
-  await clock.advance(1_000);
-  assert.equal(await countKeys(q), 2_010);
-  const { mock } = t.mock.method(q.commitment.keyspace, "run");
-  await old.schedule("r1009", at(1_000)).addTo("jobs", null);
-  await clock.advance(40_000);
-  assert.equal(mock.callCount(), 0);
-  await assertInForce(q, at(2_000), "r1009");
 });
 
 test("[SCH-29] explain shows a single run as skipped if a later time has begun", async () => {
@@ -327,30 +289,7 @@ test("[SCH-18] addTo with the name of a queue needs what the queue's policy need
   assert.equal((await q.queue("jobs").explain()).parked, 1);
 });
 
-for (const when of ["before", "during", "after replace"] as const)
-  test(`[SCH-30] setPolicy keeps a payload from a rollback only after replace: ${when}`, async () => {
-    await using world = await virtual({ strict: true });
-    const [{ q, clock }, replace] = [world, when === "after replace"];
-    const start = async (payload: string, options = {}) => {
-      const pod = (await world.another("pod")).q;
-      await pod.schedule("s", OLD).addTo("jobs", payload, options);
-      return pod;
-    };
-    let latest: unknown;
-    q.queue("jobs").work(({ payload }) => void (latest = payload));
-    await start("good");
-    const bad = await start("bad", { replace });
-    if (when === "during") await start("good");
-    for (const times of [NEWER, NEW]) await q.schedule("s").setPolicy(times);
-    if (when !== "during") await start("good");
-    await clock.advance(40_000);
-    await assertInForce(q, NEW);
-    await clock.runUntil(bad.close());
-    await clock.advance(ROLLBACK_MS + 10_000);
-    assert.equal(latest, replace ? "bad" : "good");
-  });
-
-test("[SCH-30] a delay that is over begins again only for an explicit call with another job", async () => {
+test("[SCH-30] a delay that is over begins again for another job", async () => {
   await using world = await virtual({ strict: true });
   const ran: unknown[] = [];
   world.q.queue("jobs").work(({ payload }) => void ran.push(payload));
@@ -366,8 +305,9 @@ test("[SCH-30] a delay that is over begins again only for an explicit call with 
   await store("second", true);
   assert.deepEqual(await store("second", true), { ok: true, duplicate: true });
   await world.q.schedule("s").setPolicy({ delayMs: 1_000, misfire: "all" });
-  await store("release", false);
-  assert.deepEqual(ran, ["first", "second"]);
+  await store("second", false);
+  await store("third", false);
+  assert.deepEqual(ran, ["first", "second", "third"]);
 });
 
 for (const call of ["setPolicy", "replace"])
@@ -417,52 +357,67 @@ for (const runMs of [1, 90_000])
     assert.ok(hasEnded);
   });
 
-test("[SCH-28] repeating a superseded addTo does not postpone its rollback", async () => {
-  await using world = await virtual();
-  const { start } = deploymentOf(world, "addTo");
-  for (const times of [OLD, NEW]) await (await start(times)).close();
-  for (const _ of upTo(4)) {
-    await world.q.schedule("s", OLD).addTo("jobs", null);
-    await world.clock.advance(10_000);
+test("[SCH-28] the last addTo wins at once, and nothing changes when a pod stops", async () => {
+  await using world = await virtual({ strict: true });
+  const { start, expectAfter } = deploymentOf(world, "addTo");
+  const [monday, tuesday] = [at(1_000), at(2_000)];
+  const pods = [];
+  for (const times of [monday, tuesday, monday]) {
+    pods.push(await start(times));
+    await expectAfter(0, times);
   }
-  await assertInForce(world.q, OLD);
+  for (const pod of pods) {
+    await pod.close();
+    await expectAfter(60_000, monday);
+  }
+  assert.equal(await countKeys(world.q), 1);
 });
 
-test("[SCH-28] a connection forgets the definition of a schedule that it deletes", async (t) => {
+test("[SCH-28] a worker that starts replaces addTo, and one that kept running does not", async () => {
+  await using world = await virtual({ strict: true });
+  const { start, expectAfter } = deploymentOf(world, "work");
+  await start(OLD);
+  await world.q.schedule("s", NEW).addTo("jobs", null);
+  await expectAfter(60_000, NEW);
+  await start(OLD);
+  await expectAfter(0, OLD);
+});
+
+test("[SCH-27] after a deployment, the workers repeat their definition no more", async (t) => {
   await using world = await virtual();
-  const { q, clock } = world;
-  for (const times of [OLD, NEW])
-    await (await world.another("pod")).q.schedule("s", times).addTo("jobs", null);
-  assert.equal((await q.schedule("s", OLD).addTo("jobs", null)).ok, false);
-  await clock.advance(1_000);
-  await q.schedule("s").delete();
-  const { mock } = t.mock.method(q.commitment.keyspace, "run");
-  await clock.advance(10_000);
+  const { start } = deploymentOf(world, "work");
+  const old = await start({ everyMs: 3_600_000 });
+  const fresh = await start({ everyMs: 7_200_000 });
+  await world.clock.advance(30_000);
+  await old.close();
+  await world.clock.advance(30_000);
+  const { mock } = t.mock.method(fresh.q.commitment.keyspace, "run");
+  await world.clock.advance(60_000);
   assert.equal(mock.callCount(), 0);
 });
 
-test("[SCH-28] a superseded addTo that is repeated on a schedule that was stored again rolls back", async () => {
-  await using world = await virtual();
-  const [{ start }, admin] = [deploymentOf(world, "addTo"), await world.another("admin")];
-  for (const _ of upTo(2)) {
-    await admin.q.schedule("s").delete();
-    for (const times of [OLD, NEW]) await (await start(times)).close();
-    assert.equal((await world.q.schedule("s", OLD).addTo("jobs", null)).ok, false);
-    await world.clock.advance(100);
-  }
-  await world.clock.advance(40_000);
-  await assertInForce(world.q, OLD);
-});
+for (const how of ["work", "addTo"] as const)
+  test(`[SCH-12] ${how}: a schedule with at expires a week after its run, and does not run again`, async () => {
+    await using world = await virtual({ strict: true });
+    const { ran, start } = deploymentOf(world, how);
+    await start(at(10));
+    await world.clock.advance(6 * DAY_MS);
+    await assertInForce(world.q, at(10));
+    await world.clock.advance(2 * DAY_MS);
+    assert.equal(await countKeys(world.q), 0);
+    await start(at(10));
+    await world.clock.advance(1_000);
+    assert.equal((await world.q.schedule("s").explain()).skipped?.why, "missed");
+    await world.clock.advance(8 * DAY_MS);
+    assert.deepEqual([ran, await countKeys(world.q)], [[10], 0]);
+  });
 
-test("[SCH-30] another job for the original time of a moved delay runs at that time", async () => {
-  await using world = await virtual();
+test("[SCH-12] a schedule that is planned again after its run does not expire", async () => {
+  await using world = await virtual({ strict: true });
   const { ran, start } = deploymentOf(world, "addTo");
-  for (const times of [{ delayMs: 200_000 }, at(40), at(300), { delayMs: 200_000 }]) {
-    const pod = await start(times);
-    await world.clock.advance(30_000);
-    await pod.close();
-  }
-  await world.q.schedule("s", at(200)).addTo("jobs", "other", { replace: true });
-  await world.clock.advance(300_000);
-  assert.deepEqual(ran, [40, 200]);
+  await start(at(10));
+  await world.clock.advance(DAY_MS);
+  await start(at(10 * 86_400));
+  await world.clock.advance(10 * DAY_MS);
+  assert.deepEqual(ran, [10, 10 * 86_400]);
 });

@@ -164,16 +164,15 @@ describe("schedules in virtual time", () => {
     assert.equal(reasons[1], 1);
   });
 
-  test("[SCH-5] closing the connection waits for the run, whose signal aborts with SHUTDOWN", async () => {
+  test("[SCH-5] closing the connection lets a run finish", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const closing = await world.another("closing");
     const at = new Date(clock.now().getTime());
     let end = "";
     const { done } = closing.q.schedule("once", { at }).work(async ({ signal }) => {
-      while (!signal.aborted) await clock.sleep(100);
       await clock.sleep(5_000);
-      end = QuorateError.is(signal.reason, "SHUTDOWN") ? "ended" : String(signal.reason);
+      end = signal.aborted ? String(signal.reason) : "ended";
     });
     await clock.advance(1_000);
     await clock.runUntil(closing.q.close());

@@ -37,10 +37,10 @@ export class Releases {
     this.#world.check("rollback-ends", hasEnded, () => `releases ${running.join()} run`);
   }
 
-  /** `addTo` returns `superseded` exactly if it has left another definition in force. */
-  async checkReply(release: number, { ok }: { readonly ok: boolean }): Promise<void> {
-    const applies = this.#order[await this.#inForce()] === release;
-    this.#world.check("true-replies", ok === applies, () => `addTo of release ${release}: ${ok}`);
+  /** "The last call of `addTo` wins." */
+  async checkLast(release: number): Promise<void> {
+    const actual = this.#order[await this.#inForce()];
+    this.#world.check("last-add-to-wins", actual === release, () => `${actual} after ${release}`);
   }
 
   #newestOf(running: readonly number[]): number {

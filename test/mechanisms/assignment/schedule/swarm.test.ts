@@ -33,7 +33,9 @@ class Deployment {
   #release = 0;
   readonly #releases: Releases;
   /** The processes that have called `addTo`. */
-  readonly #installers: Pick<Pod, "process" | "release">[] = [];
+  readonly #installers: Process[] = [];
+  /** The release of the last `addTo` or `setPolicy`. */
+  #lastStored = 0;
 
   constructor(world: World, program: Program, history: History) {
     [this.#world, this.#program, this.#history] = [world, program, history];
@@ -45,14 +47,13 @@ class Deployment {
     return this.#world.isExact && this.#program.options.cron === true && this.#changes > 0;
   }
 
-  /** With `addTo`, a rollback ends when the other pods have gone and one of its release has started. */
   async endDeployment(withinMs: number): Promise<void> {
     if (!this.#checksReleases) return;
-    for (const { process } of this.#installers.splice(0)) process.kill();
+    for (const process of this.#installers.splice(0)) process.kill();
+    if (this.#program.options.addTo) return await this.#releases.checkLast(this.#lastStored);
     await this.take({ do: "start" });
-    const running = this.#program.options.addTo ? this.#installers : this.#pods;
     await this.#releases.checkEnd(
-      running.map(({ release }) => release),
+      this.#pods.map(({ release }) => release),
       withinMs,
     );
   }
@@ -76,13 +77,12 @@ class Deployment {
         pauses.push({ from: world.now(), to: Infinity });
       if (step.do === "resume" && open !== undefined) open.to = world.now();
     } else if (this.#program.options.addTo !== true) await this.#disturb(step);
-    else if ("worker" in step) this.#installers.splice(step.worker, 1)[0]?.process.kill();
+    else if ("worker" in step) this.#installers.splice(step.worker, 1)[0]?.kill();
     await world.advance(0);
-    const healthy = this.#program.options.addTo
-      ? this.#installers
-      : this.#pods.filter(({ faults }) => faults.length === 0);
-    if (this.#checksReleases)
-      await this.#releases.checkNotBefore(healthy.map(({ release }) => release));
+    if (!this.#checksReleases) return;
+    if (this.#program.options.addTo) return await this.#releases.checkLast(this.#lastStored);
+    const healthy = this.#pods.filter(({ faults }) => faults.length === 0);
+    await this.#releases.checkNotBefore(healthy.map(({ release }) => release));
   }
 
   async #change(step: Step): Promise<void> {
@@ -99,6 +99,7 @@ class Deployment {
         : set();
     world.check("true-replies", (await world.wait(step.do, call)).ok, () => step.do);
     this.#releases.note(EXPLICIT);
+    this.#lastStored = EXPLICIT;
   }
 
   /** Not for `addTo`: only a healthy worker shows the test when each job was added. */
@@ -132,10 +133,10 @@ class Deployment {
     if (program.options.addTo && this.#installers.length < PODS_MAX) {
       const process = await world.start();
       const schedule = process.q.schedule("s", optionsOf(program, release));
-      const reply = await world.wait("addTo", schedule.addTo(targetOf(program), null, program.job));
-      this.#installers.push({ process, release });
+      await world.wait("addTo", schedule.addTo(targetOf(program), null, program.job));
+      this.#installers.push(process);
+      this.#lastStored = release;
       this.#releases.note(release);
-      if (this.#checksReleases) await this.#releases.checkReply(release, reply);
     }
     if (this.#pods.length >= (program.options.addTo ? 1 : PODS_MAX)) return;
     const [process, stop] = [await world.start(), new AbortController()];
@@ -298,7 +299,7 @@ async function run(world: World, drawn: Program): Promise<void> {
 }
 
 swarmTest(
-  "[SCH-1] [SCH-8] [SCH-9] [SCH-21] [SCH-25] [SCH-27] a schedule keeps the promises of its guide",
+  "[SCH-1] [SCH-8] [SCH-9] [SCH-21] [SCH-25] [SCH-27] [SCH-28] a schedule keeps the promises of its guide",
   {
     features: FEATURES,
     generate,

@@ -41,7 +41,7 @@ interface Call {
 const TAKEOVER_MS = 20_000;
 
 export function definitionOf(options: TopicProgram["options"], isOld = false, release?: number) {
-  const { partitions = 1, attempts = 5, pauseMs = 100, ...others } = options;
+  const { partitions = 1, attempts, pauseMs = 100, ...others } = options;
   return define.topic("t", {
     ...others,
     partitions,
@@ -86,6 +86,11 @@ export class Group {
 
   get isIdle(): boolean {
     return [...this.#calls].every(({ worker }) => worker.process.isKilled);
+  }
+
+  /** True if an event that has stopped its partition is still retried. */
+  get isRetried(): boolean {
+    return this.#options.attempts === undefined && this.#options.onFailure !== "dead-letter";
   }
 
   /** Notes that each event that may be a dead letter may have been redriven. */
@@ -231,7 +236,10 @@ export class Group {
       const isRepeated = finishedIn !== undefined && isCalmSince(finishedIn) && !isTwice;
       world.check("no-repeat", !isRepeated, () => `event ${id} was done, and runs again`);
       // A redrive gives "one more attempt for each". A handler cannot tell a letter from its event.
-      const wasFinal = failedIn !== undefined && isLeftAlone(failedIn) && !wasRedriven;
+      // "The event is still retried about once a minute, unless you have set `retry.attempts` or given up".
+      const isRetried = this.isRetried && event.payload.isFinal !== true;
+      const wasFinal =
+        failedIn !== undefined && isLeftAlone(failedIn) && !wasRedriven && !isRetried;
       world.check("final-is-final", !wasFinal, () => `event ${id} runs after isFinal`);
       // "A handler can throw a JobError to choose the pause."
       const isEarly = pause && isLeftAlone(pause.since) && beganAt < pause.until - world.slackMs;
@@ -239,7 +247,11 @@ export class Group {
       world.check("pause", !isEarly || wasRedriven, () => `event ${id} runs before its pause ends`);
       const isAllowed =
         event.attempt <= (this.#options.attempts ?? 5) + (wasRedriven ? this.redrives : 0);
-      world.check("attempts", isAllowed, () => `event ${id} has attempt ${event.attempt}`);
+      world.check(
+        "attempts",
+        isAllowed || this.isRetried,
+        () => `event ${id} has attempt ${event.attempt}`,
+      );
     }
     this.#checkOrder(first.payload);
   }

@@ -3,7 +3,15 @@ import type { Draw } from "../../swarm/draw.ts";
 import { traceparentOf } from "./topics.ts";
 
 export const FEATURES = [
-  ...["partitions", "two groups", "more attempts", "timeoutMs", "dead-letter", "schema"],
+  ...[
+    "partitions",
+    "two groups",
+    "more attempts",
+    "default attempts",
+    "timeoutMs",
+    "dead-letter",
+    "schema",
+  ],
   ...[
     "backlog",
     "tx",
@@ -203,7 +211,10 @@ export function generate(draw: Draw<string>): TopicProgram {
   ]);
   const options = {
     partitions: when("partitions", 2 + draw.below(2)),
-    attempts: draw.sometimes("more attempts", () => draw.pick([2, 5])) ?? 1,
+    attempts:
+      draw.has("default attempts") && draw.chance(1, 2)
+        ? undefined
+        : (draw.sometimes("more attempts", () => draw.pick([2, 5])) ?? 1),
     pauseMs: ms(1) % 2_000,
     timeoutMs,
     schemaWaitMs: draw.sometimes("schema", ms),

@@ -72,7 +72,9 @@ class Run {
       if (liveWorkers(group).length === 0) await group.work({});
       const isDone = async (): Promise<boolean> => {
         const { lag, letters, failing } = await this.#survey(group);
-        for (const event of failing) await this.#retry(group, event);
+        // An event that has only thrown needs no operator.
+        for (const { hasThrown, ...event } of failing)
+          if (!(hasThrown && group.isRetried)) await this.#retry(group, event);
         if (letters.some(({ state }) => state === "dead")) await this.#redrive(group, letters, {});
         return lag?.lag === 0 && letters.length === 0;
       };
@@ -158,7 +160,9 @@ class Run {
     const letter = options.isOne && letters[pick % letters.length];
     const chosen = letter ? [letter] : letters;
     const filter = letter ? { partition: letter.partition, position: letter.position } : {};
-    const event = failing[pick % failing.length];
+    const event = failing.map(({ partition, position }) => ({ partition, position }))[
+      pick % failing.length
+    ];
     if (verb === "redrive") await this.#redrive(group, chosen, filter);
     else if (verb === "reset") await this.#reset(group, pick, options.isOne === true);
     else if (verb === "deleteGroup") await this.#deleteGroup(group);
@@ -220,7 +224,9 @@ class Run {
     const lag = groups.find(({ group }) => group === name);
     const listed = lag?.deadLetters ? await take(this.#topic.deadLetters({ group: name })) : [];
     const failing = (lag?.partitions ?? []).flatMap(({ partition, failing: event }) =>
-      event === undefined ? [] : [{ partition, position: event.position }],
+      event === undefined
+        ? []
+        : [{ partition, position: event.position, hasThrown: event.error === "Error: failed" }],
     );
     return { lag, trouble, failing, letters: listed as Letter[] };
   }

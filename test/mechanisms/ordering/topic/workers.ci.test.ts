@@ -203,7 +203,7 @@ test("[CON-10] [WRK-9] a new owner continues the attempts and the pause that a J
   const record = (error: unknown, _: unknown, { isFinal }: { isFinal: boolean }): unknown =>
     errors.push([QuorateError.is(error) ? error.code : String(error), isFinal]);
   q.topic(Orders).work(handler, { group, onError: record, signal: stop.signal });
-  await clock.advance(5_000);
+  await clock.advance(10_000);
   stop.abort();
   (await world.another("second")).q.topic(Orders).work(handler, { group, onError: record });
   await q.topic(Orders).publish(0, { partition: 1 });

@@ -27,6 +27,8 @@ export interface Call extends Omit<Ask, "process"> {
   value: string;
   /** Set once the operator has deleted the key of the current wait or hold. */
   isDeleted?: boolean | undefined;
+  /** Set if the hold had ended when its work did. */
+  wasLost?: boolean | undefined;
   /** Set once the call has handed over. */
   hasHandedOver?: boolean | undefined;
   /** When its process was killed or closed, plus the time that its session may outlast that. */

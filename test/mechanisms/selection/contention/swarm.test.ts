@@ -108,7 +108,11 @@ class Run {
     if (given.abortsEarly === true) queueMicrotask(() => call.stop.abort());
     try {
       const result = (await this.#send(call)) as { ok?: boolean; why?: string } | undefined;
+      // "`run` and `tryRun` throw an indefinite `LOST` if the lock was lost before your function returned."
+      const isWhole = method !== "run" || isElection || call.wasLost !== true;
+      world.check("success-means-held", isWhole, () => label);
       if (result?.ok !== false) return;
+      world.check("refusals-run-nothing", method !== "run" || call.hold === undefined, () => label);
       world.note(`${label} is refused`, (call.why = result.why));
       const isDue = world.now() + 1 >= call.askedAt + (call.waitMs ?? Infinity);
       world.check("refusals-wait", isDue, () => label);
@@ -194,6 +198,7 @@ class Run {
       if (call.method === "lead" && !hold.signal.aborted)
         await (hold as Leadership).proclaim(label);
     } finally {
+      call.wasLost = hold.remainingMs() === 0;
       this.#finished.add(hold);
       call.state = call.method === "lead" ? "waits" : "ended";
     }

@@ -205,13 +205,13 @@ describe("once in virtual time", () => {
     assert.deepEqual(await clock.runUntil(next), { ok: true, value: true, duplicate: false });
   });
 
-  test("[ONC-14] close() aborts the work's signal, waits for the work and stores its result", async () => {
+  test("[ONC-14] close() lets the work finish, and stores its result", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const other = await world.another("other");
     const running = other.q.once("pay", options).run("k", async ({ signal }) => {
-      await new Promise((resolve) => signal.addEventListener("abort", resolve));
-      await clock.sleep(1_000);
+      await clock.sleep(20_000);
+      signal.throwIfAborted();
       return "charged";
     });
     await clock.advance(1);
@@ -226,18 +226,18 @@ describe("once in virtual time", () => {
     assert.deepEqual(again, { ok: true, value: "charged", duplicate: true });
   });
 
-  test("[ONC-14] work that first reads its signal after close() sees it aborted, also in a copy", async () => {
+  test("[ONC-14] work that reads its aborted signal in a copy, and then returns, is not done", async () => {
     await using world = await virtual();
-    const { clock } = world;
+    const { q, clock } = world;
     const other = await world.another("other");
     const running = other.q.once("pay", options).run("k", async (attempt) => {
       await clock.sleep(1_000);
       return { ...attempt }.signal.aborted;
     });
     await clock.advance(1);
-    const closed = other.q.close();
-    assert.deepEqual(await clock.runUntil(running), { ok: true, value: true, duplicate: false });
-    await clock.runUntil(closed);
+    const stopped = assert.rejects(running, { code: "SHUTDOWN", outcome: "indefinite" });
+    await clock.runUntil(Promise.all([stopped, other.q.close({ drainMs: 0 })]));
+    assert.equal((await q.once("pay", options).get("k"))?.state, "unknown");
   });
 
   test("[ONC-9] a key causes no writes while it waits for a call to resolve()", async () => {

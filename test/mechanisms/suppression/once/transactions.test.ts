@@ -250,10 +250,10 @@ for (const way of ["with tx", "without tx"])
     );
     await world.clock.advance(100);
     const [results] = await world.clock.runUntil(
-      Promise.all([Promise.all(running), world.q.close()]),
+      Promise.all([Promise.allSettled(running), world.q.close({ drainMs: 0 })]),
     );
     assert.deepEqual(codes, ["SHUTDOWN", "SHUTDOWN"]);
-    assert.ok(results.every(({ ok }) => ok));
+    assert.ok(results.every(({ status }) => status === "rejected"));
   });
 
 for (const way of ["with tx", "without tx"]) {
@@ -271,7 +271,7 @@ for (const way of ["with tx", "without tx"]) {
     );
     const failing = assert.rejects(running, { code: "SHUTDOWN", outcome: "indefinite" });
     await world.clock.advance(100);
-    await world.clock.runUntil(Promise.all([failing, world.q.close()]));
+    await world.clock.runUntil(Promise.all([failing, world.q.close({ drainMs: 0 })]));
   });
 
   test(`[ONC-14] an enclosing lock recognises CLOSED from a nested call of work ${way}`, async () => {
@@ -282,7 +282,7 @@ for (const way of ["with tx", "without tx"]) {
     );
     await world.clock.advance(100);
     const stopped = assert.rejects(trying, { code: "SHUTDOWN", outcome: "indefinite" });
-    await world.clock.runUntil(Promise.all([stopped, world.q.close()]));
+    await world.clock.runUntil(Promise.all([stopped, world.q.close({ drainMs: 0 })]));
   });
 }
 

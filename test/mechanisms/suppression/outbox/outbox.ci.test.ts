@@ -141,7 +141,7 @@ test("[BOX-6] a message whose receiver hangs is trouble during its attempts too"
   const box = world.q.outbox("o", { timeoutMs: 1_000, retry: { minMs: 0, maxMs: 0 } });
   await box.publish("hangs");
   box.relay(() => new Promise(() => {}), { onError: () => {} });
-  await world.clock.advance(12_000);
+  await world.clock.advance(132_500);
   const { running, trouble = "" } = await box.explain();
   assert.equal(running, 1);
   assert.match(trouble, /a message has failed 1\d times \(.*TIMEOUT/);

@@ -77,7 +77,8 @@ export interface RunningEvent<T = unknown> extends GroupEvent<T> {
   readonly attempt: number;
   /**
    * Aborts after `timeoutMs` (TIMEOUT), if the partition is lost (LOST, EXPIRED), and `drainMs` after
-   * it was revoked (REVOKED) or the worker was stopped (SHUTDOWN). To give up, throw.
+   * it was revoked (REVOKED) or the worker was stopped (SHUTDOWN). A handler that
+   * has seen the abort has not succeeded, even if it returns.
    */
   readonly signal: AbortSignal;
 }

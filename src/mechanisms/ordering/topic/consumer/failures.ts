@@ -20,6 +20,8 @@ export interface FailurePolicy extends Pick<TopicDefinition, "timeoutMs" | "onFa
   readonly minMs: number;
   readonly maxMs: number;
   readonly schemaWaitMs: number;
+  /** True if an event that stops its partition is still retried. */
+  readonly mustFinish: boolean;
 }
 
 export function failurePolicyOf(
@@ -27,7 +29,8 @@ export function failurePolicyOf(
   definition: Pick<TopicDefinition, "retry" | "timeoutMs" | "onFailure" | "schemaWaitMs">,
 ): FailurePolicy {
   const { retry, timeoutMs, onFailure, schemaWaitMs = REFUSED_MS } = definition;
-  return { ...parseRetry(on.object, RETRY, retry), timeoutMs, onFailure, schemaWaitMs };
+  const mustFinish = retry?.attempts === undefined && onFailure !== "dead-letter";
+  return { ...parseRetry(on.object, RETRY, retry), timeoutMs, onFailure, schemaWaitMs, mustFinish };
 }
 
 export function failedAttempt(
@@ -65,10 +68,11 @@ export function failureStep(
     const delayMs = Math.min(REFUSED_RETRY_MS * jitter, policy.schemaWaitMs - refusedForMs);
     if (delayMs > 0 && !hasWaited)
       return { ...step, failed: { ...failed, attempt: undefined }, delayMs };
-  } else if (outcome.final !== true && attempt < policy.attempts) {
+  } else if (outcome.final !== true && (attempt < policy.attempts || policy.mustFinish)) {
     const backoffMs =
       Math.min(policy.maxMs, policy.minMs * 2 ** Math.min(attempt - 1, 64)) * jitter;
-    return { ...step, delayMs: chosenPauseMs(on, outcome) ?? backoffMs };
+    const isStuck = attempt >= policy.attempts || undefined;
+    return { ...step, delayMs: chosenPauseMs(on, outcome) ?? backoffMs, isStuck };
   }
   return policy.onFailure === "dead-letter" ? { ...step, letter: event } : step;
 }

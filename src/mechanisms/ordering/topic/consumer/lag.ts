@@ -38,7 +38,10 @@ import { basesOf } from "./counts.ts";
 /** The event at which a partition waits. */
 export interface FailingEvent {
   readonly position: number;
-  /** `refused`: the worker's schema does not accept the payload. */
+  /**
+   * - `refused`: the worker's schema does not accept the payload.
+   * - `stopped`: it has used up its attempts. With `retryAt`, it is still retried.
+   */
   readonly state: "retrying" | "refused" | "stopped";
   readonly error: string;
   readonly retryAt?: Date | undefined;
@@ -222,11 +225,15 @@ function lagOf(
   return { partition, position, lag, ...owned, ...(failing && { failing }) };
 }
 
-function failingOf({ position, error, retryAt, refusedAt, history }: Tries): FailingEvent {
+function failingOf({ position, error, retryAt, isStuck, refusedAt, history }: Tries): FailingEvent {
   const event = { position, error, history: history.map(attemptInfoOf) };
   if (retryAt === undefined) return { ...event, state: "stopped" };
   const state = refusedAt === undefined ? "retrying" : "refused";
-  return { ...event, state, retryAt: dateOf(Math.min(retryAt, 8.64e15)) };
+  return {
+    ...event,
+    state: isStuck === true ? "stopped" : state,
+    retryAt: dateOf(Math.min(retryAt, 8.64e15)),
+  };
 }
 
 function troubleOf({

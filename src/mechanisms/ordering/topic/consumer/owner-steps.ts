@@ -103,6 +103,8 @@ export type OwnerStep =
       readonly isRefused?: boolean | undefined;
       /** The pause before the next attempt. Without it and `letter`, the partition stops. */
       readonly delayMs?: number | undefined;
+      /** True if the partition counts as stopped, although a next attempt follows. */
+      readonly isStuck?: boolean | undefined;
       readonly letter?: StoredEvent | undefined;
     })
   | (Progress & { readonly do: "take"; readonly at: number })
@@ -170,6 +172,7 @@ export const ownerStep: is.Schema<OwnerStep> = is.variants<OwnerStep, "do", keyo
       failed,
       isRefused: is.optional(is.flag),
       delayMs: is.optional(is.durationMs),
+      isStuck: is.optional(is.flag),
       letter: is.optional(storedEvent),
     },
     take: { position, at: position },
@@ -295,7 +298,7 @@ function fail(tx: Tx, stored: PositionRecord, step: Step<"fail">): PositionRecor
   const { attempt, error } = ended;
   if (at < stored.position || (attempt !== undefined && attempt !== failures + 1)) return stored;
   const retryAt = delayMs === undefined ? undefined : tx.now + delayMs;
-  const tries = { position: at, failures, history, error, retryAt };
+  const tries = { position: at, failures, history, error, retryAt, isStuck: step.isStuck };
   if (attempt === undefined)
     return { ...stored, tries: step.isRefused === true ? { ...tries, refusedAt } : tries };
   const counted = {

@@ -20,6 +20,7 @@ import {
 } from "../../../kit/worker/attempt.ts";
 import {
   hasLostTooMany,
+  lastAttemptOf,
   LOST_BEFORE_ALONE,
   LOST_ERROR,
 } from "../../../kit/worker/attempt-history.ts";
@@ -73,6 +74,7 @@ export class PartitionWorker<T> {
   readonly #wake = (): void => this.cursor.wake();
   #attempt: Attempt<Delivery, Events<T>, never> | undefined;
   #onEnd = (): void => {};
+  #ticket: Ticket | undefined;
   /** The number of events of the running batch that have succeeded, if the handler reported it. */
   #succeeded: number | undefined;
   /** Events before this position were in a batch that failed. */
@@ -92,7 +94,9 @@ export class PartitionWorker<T> {
         if (attempt === this.#attempt) this.#succeeded = index;
       });
     };
-    this.#context = { on: subscription.on, source, onError, handler, onEnd: () => this.#onEnd() };
+    const onOverrun = (): void => this.#ticket && worker.slots.release(this.#ticket);
+    const onEnd = (): void => this.#onEnd();
+    this.#context = { on: subscription.on, source, onError, handler, onEnd, onOverrun };
   }
 
   get isInHandler(): boolean {
@@ -157,7 +161,8 @@ export class PartitionWorker<T> {
     const first = firstOf(events);
     const { lost, failing } = cursor;
     const failures = failing?.position === first.position ? failing.failures : 0;
-    const delivery = this.#deliveryOf(events, failures + 1, policy.attempts, false);
+    const lastAttempt = lastAttemptOf(failures + 1, policy.attempts, policy.mustFinish);
+    const delivery = this.#deliveryOf(events, failures + 1, lastAttempt, false);
     const suspect = cursor.suspect?.position === first.position ? cursor.suspect : undefined;
     if (suspect?.isDone === true) {
       this.#finish([first]);
@@ -169,7 +174,7 @@ export class PartitionWorker<T> {
       return void this.#report(delivery, `after ${suspect.lost} lost claims`, LOST_ERROR);
     }
     const isAlone = lost >= LOST_BEFORE_SUSPECT;
-    const ticket = slots.request(isAlone, this.#wake);
+    const ticket = (this.#ticket = slots.request(isAlone, this.#wake));
     let [isMarked, outcome] = [false, UNSTARTED];
     // A worker with one slot runs every event alone.
     const aloneMs = ticket.count > 1 ? aloneMsOf(suspect) : undefined;
@@ -318,7 +323,7 @@ export class PartitionWorker<T> {
   async #redrive(at: number): Promise<void> {
     const [{ cursor }, { slots, subscription }] = [this, this.#worker];
     const { on } = subscription;
-    const ticket = slots.request(false, this.#wake);
+    const ticket = (this.#ticket = slots.request(false, this.#wake));
     try {
       await this.#awaitSlot(ticket, at);
       if (!this.#mayStart) return;
@@ -367,6 +372,7 @@ export class PartitionWorker<T> {
       label: `${which} ${position} of partition ${partition} in group ${group}`,
       attempt,
       lastAttempt,
+      mustFinish: policy.mustFinish && !isLetter,
       lost,
       isLastClaim: hasLostTooMany(lost + 1, policy.attempts),
       timeoutMs: policy.timeoutMs,

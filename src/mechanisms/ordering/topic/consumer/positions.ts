@@ -71,8 +71,10 @@ const triesSchema = is.shape({
   failures: is.count,
   history: historySchema,
   error: is.shortText,
-  /** When the next attempt may begin. Absent if the partition has stopped. */
+  /** When the next attempt may begin. Absent if only an operator can start the partition again. */
   retryAt: is.optional(is.number),
+  /** Set if the event has used up its attempts, and is still retried. */
+  isStuck: is.optional(is.flag),
   /** Since when the schemas of workers have refused the payload. */
   refusedAt: is.optional(is.instantMs),
 });

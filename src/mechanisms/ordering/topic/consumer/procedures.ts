@@ -105,7 +105,13 @@ function changePosition(tx: Tx, step: Operation & AtPosition, group: GroupRecord
   }
   if (position < stored.position) return "duplicate";
   if (tries?.position !== position) return "not-failing";
-  const again = { ...tries, failures: 0, retryAt: tx.now, refusedAt: undefined };
+  const again = {
+    ...tries,
+    failures: 0,
+    retryAt: tx.now,
+    isStuck: undefined,
+    refusedAt: undefined,
+  };
   const changed =
     step.do === "skip"
       ? { position: position + 1, tries: undefined, lost: undefined }

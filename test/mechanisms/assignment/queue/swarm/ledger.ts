@@ -22,6 +22,8 @@ export interface Run {
   outcome?: "done" | "threw";
   /** Set if a fault, a timeout or an expiry may have kept the outcome from counting. */
   isDisturbed?: boolean;
+  /** Set if its handler was told to stop before it ended, except by a cancellation. */
+  sawAbort?: boolean;
   /** Set if the run has reported an error of its own. */
   hasFailed?: boolean;
   isById?: boolean;
@@ -122,7 +124,8 @@ export class Ledger {
   }
 
   hasSucceeded({ runs }: Entry): boolean {
-    return runs.some(({ outcome }) => outcome === "done");
+    // Guide: "A handler that has noticed the abort has not succeeded, whether it throws or returns."
+    return runs.some(({ outcome, sawAbort }) => outcome === "done" && sawAbort !== true);
   }
 
   /** Reports whether the job, or a child that fails it, has had enough failures or lost claims. */
@@ -212,7 +215,6 @@ export class Ledger {
       children.some((child) => child.namedBy.size > 0 || this.mayHaveFailed(child));
     const waits = !isStarted && children.some((child) => this.isOpen(child) && !child.wasRetried);
     check("children-first", !waits, "before its children have ended");
-    // Guide: "A handler that ignores `signal` keeps running alongside the next job".
     const heldUntil = now + (this.options.timeoutMs ?? Infinity);
     const run = { job, startedAt: now, token, attempt, heldUntil, edits: given.payload.edits };
     // Limits apply to claims. Only in virtual time does a handler begin at the time of its claim.

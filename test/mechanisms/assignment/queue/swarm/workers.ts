@@ -1,5 +1,6 @@
 /** The swarm's worker loops with their handlers and faults, and its claims by id. */
 import type { CommitmentLayer } from "../../../../../src/contract/layer.ts";
+import { overrunMs } from "../../../../../src/mechanisms/kit/worker/attempt.ts";
 import {
   JobError,
   type QueueDefinition,
@@ -20,12 +21,15 @@ interface Worker {
   /** The number of its handlers that hang. */
   hanging: number;
   hadFault: boolean;
+  /** The earliest time at which a stop may abort its handlers. */
+  drainsUntil: number;
   /** Set if a pause may have let a turn time out. The worker then asks for that turn's claims. */
   mayRepeatTurn?: boolean;
 }
 
 /** The longest pause before a worker repeats a turn for the first time. */
 const FIRST_BACKOFF_MS = 50;
+const DRAIN_MS = 25_000;
 
 export class Workers {
   readonly #ledger: Ledger;
@@ -64,7 +68,8 @@ export class Workers {
     const [ledger, { concurrency, drainMs, size, waitMs }] = [this.#ledger, spec];
     const process = await ledger.world.start();
     const stop = new AbortController();
-    const worker: Worker = { process, stop, runs: [], spec, hanging: 0, hadFault: false };
+    const state = { hanging: 0, hadFault: false, drainsUntil: Infinity };
+    const worker: Worker = { process, stop, runs: [], spec, ...state };
     ledger.fillMs = Math.max(ledger.fillMs, waitMs ?? 0);
     this.#workers.push(worker);
     const onError = (_: unknown, job: RunningJob<Payload>, { isFinal }: { isFinal: boolean }) =>
@@ -101,6 +106,8 @@ export class Workers {
     const run = ledger.start(given, resumedAt + 1 >= ledger.world.now());
     const { spec, n, namedBy, runs } = run.job;
     worker.runs.push(run);
+    // Guide: until a handler that has timed out ends, "its retry and the later jobs of its key wait".
+    run.heldUntil += overrunMs(ledger.options.timeoutMs ?? 0);
     // Guide: after a pause, "another worker may now have the job".
     if (process.pausedUntil + (ledger.options.claimMs ?? 30_000) >= run.startedAt) ledger.end(run);
     signal.addEventListener("abort", () => {
@@ -111,7 +118,8 @@ export class Workers {
         TIMEOUT: ledger.mayHaveTimedOut(run, Infinity),
         // Reference: the signal aborts if the job "loses its claim (`LOST`), or if the worker shuts down".
         LOST: worker.hadFault || run.job.isDeleted || ledger.hasStalled,
-        SHUTDOWN: worker.hadFault,
+        // Guide: "It may finish", and "After `drainMs` (25 s), its signal aborts."
+        SHUTDOWN: ledger.world.now() + ledger.lagMs >= worker.drainsUntil,
       }[code];
       ledger.world.note(`job ${n} is aborted`, code);
       try {
@@ -121,7 +129,8 @@ export class Workers {
       }
       if (code === "CANCELLED") return;
       run.isDisturbed = true;
-      ledger.end(run);
+      run.sawAbort = run.outcome === undefined;
+      if (code !== "TIMEOUT") ledger.end(run);
     });
     try {
       if (spec.reportsProgress) given.progress(runs.length);
@@ -165,6 +174,15 @@ export class Workers {
     this.#ledger.risks++;
     const { faultEndsAt, world } = this.#ledger;
     this.#ledger.faultEndsAt = Math.max(faultEndsAt, world.now(), process.pausedUntil);
+    const drainMs = Math.min(
+      worker.spec.drainMs ?? DRAIN_MS,
+      kind === "close" ? DRAIN_MS : Infinity,
+    );
+    if (kind !== "pauseProcess")
+      worker.drainsUntil = Math.min(
+        worker.drainsUntil,
+        world.now() + (kind === "kill" ? 0 : drainMs),
+      );
     if (kind === "stop") return stop.abort();
     if (kind === "kill") this.#ledger.kills++;
     for (const run of runs) {
