@@ -3,6 +3,8 @@
 const OCTET = /^(25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)$/;
 const GROUPS = 8;
 const GROUP_BITS = 16;
+/** A socket for both families shows an IPv4 client as `::ffff:1.2.3.4`, and a translator as `64:ff9b::1.2.3.4`. */
+const IPV4_PREFIXES = [[0, 0, 0, 0, 0, 0xffff].join(), [0x64, 0xff9b, 0, 0, 0, 0].join()];
 
 /**
  * Returns an IPv4 address as it is, and the subnet of an IPv6 address, such as `2001:db8:1:0::/64`.
@@ -12,8 +14,7 @@ export function subnetOf(address: string, prefixBits: number): string | undefine
   if (octetsOf(address) !== undefined) return address;
   const groups = groupsOf(address.replace(/%.*/, ""));
   if (groups === undefined) return undefined;
-  // A socket for both families shows an IPv4 client in this form.
-  if (groups.slice(0, 6).join() === "0,0,0,0,0,65535") {
+  if (IPV4_PREFIXES.includes(groups.slice(0, 6).join())) {
     const octets = groups.slice(6).flatMap((group) => [group >> 8, group & 0xff]);
     return octets.join(".");
   }

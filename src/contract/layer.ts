@@ -73,6 +73,8 @@ export interface Frame {
   readonly isHandler: boolean;
   /** What the callback holds while it runs: a lock's `Held`, or the claim of a `once` key. */
   readonly hold?: object | undefined;
+  /** Called when code inside the callback finds a signal of Quorate aborted, whichever signal that is. */
+  readonly onAbortSeen?: ((reason: unknown) => void) | undefined;
   hasEnded: boolean;
 }
 

@@ -60,7 +60,8 @@ export async function fromUrl(url: string): Promise<SqlConnect> {
   const parameters = new URLSearchParams(/\?.*/s.exec(url)?.[0]);
   const binding = parameters.get("channel_binding") ?? "disable";
   const settings = {
-    connectionString: url,
+    // `pg` would read a file of this name. To libpq, it means the usual authorities.
+    connectionString: url.replace(/(?<=[?&])sslrootcert=system(?=&|$)/, "sslmode=verify-full"),
     connectionTimeoutMillis: CONNECT_MS,
     enableChannelBinding: binding !== "disable",
     // An idle client sends no statements, so a firewall might forget its connections.

@@ -11,6 +11,7 @@
  */
 import { constants } from "node:os";
 import type { Quorate } from "./quorate.ts";
+import { CLOSE_MS } from "./running.ts";
 
 /**
  * Distinguishes Quorate's listeners from the application's, even across several copies of this
@@ -35,6 +36,8 @@ export function closeOn(
       return endProcess(signal);
     }
     isClosing = true;
+    const { clock } = q.commitment;
+    const drainsUntil = clock.monotonicMs() + CLOSE_MS;
     const handled = process.listeners(signal).some((each) => !(LISTENER_TAG in each));
     // A handler may use another connection, or have a longer `drainMs` than `close` allows.
     draining = Promise.allSettled([
@@ -44,7 +47,8 @@ export function closeOn(
     await draining;
     // The listeners of the other connections have added their workers by now.
     await draining;
-    await q.close({ because: `at ${signal}` }).catch(warn);
+    const drainMs = Math.max(0, Math.ceil(drainsUntil - clock.monotonicMs()));
+    await q.close({ because: `at ${signal}`, drainMs }).catch(warn);
     stop();
     if (!handled) endProcess(signal);
   };

@@ -6,6 +6,7 @@
  */
 import { fail } from "../base/errors.ts";
 import { connectAbortedError } from "../contract/connection-errors.ts";
+import { closingOfHolds } from "../mechanisms/kit/holds/enclosing.ts";
 import type { Tracer } from "../contract/diagnostics.ts";
 import { unmetRequirements, type Guarantee, type Requirement } from "../contract/guarantee.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
@@ -172,7 +173,7 @@ async function openChecked(
     requireGuarantee({ keyspace, accept: options.accept }, ofPrimitives, "connection");
     const risk = keyspace.status().failoverRisk;
     if (risk !== undefined)
-      logger?.warn(`${keyspace.label}: ${risk.reason}. To fix it, ${risk.fix}.`);
+      (logger ?? console).warn(`${keyspace.label}: ${risk.reason}. To fix it, ${risk.fix}.`);
     logOutages(keyspace, logger, hostChannels.outage);
     if (!backend.foreign) return keyspace;
     return await (await import("./background.ts")).withBackgroundWork(keyspace, logger);
@@ -194,7 +195,7 @@ function connectLazily(...args: ConnectArgs): LazyQuorate {
   const target = typeof url === "string" ? url : (backend.id ?? backend.label);
   const name = JSON.stringify([target, user, password, token, tls]);
   const [found, first] = connections.get(name) ?? [];
-  if (found !== undefined && !found.commitment.closing.aborted) {
+  if (found !== undefined && !closingOfHolds(found.commitment).aborted) {
     requireSameOptions(backend.label, first, options);
     return found;
   }

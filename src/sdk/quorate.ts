@@ -491,13 +491,14 @@ export class Quorate extends Primitives implements AsyncDisposable {
   }
 
   /**
-   * Closes the connection, in three steps:
-   * 1. Stops all workers, and aborts the signals of locks, leaders and groups with SHUTDOWN. Running
-   *    jobs, steps, events and the work of `once` get `drainMs` to finish, and can still make any call.
-   * 2. Aborts their signals too, and ends the calls that wait, such as `acquire` and `result`.
-   * 3. Waits for all callbacks, and for every earlier call that writes, such as `add` and `publish`.
-   *    That ends 25 s after the call, or 2 s after step 2 if that is later. Then releases all holds
-   *    and disconnects.
+   * Closes the connection. First it stops all workers, and aborts the signals of locks, leaders and
+   * groups with SHUTDOWN. Running jobs, steps, events and the work of `once` get `drainMs` to finish,
+   * and can still make any call.
+   *
+   * Then it aborts their signals too, and ends the calls that wait, such as `acquire` and `result`.
+   * It waits for all callbacks, and for every earlier call that writes, such as `add` and `publish`.
+   * That ends 25 s after the call, or 2 s after the aborts if that is later. Finally it releases all
+   * holds and disconnects.
    *
    * Do not await `close` inside a callback, because it would wait for itself.
    *

@@ -5,7 +5,7 @@ import { type Clock, sleep } from "../base/ports/clock.ts";
  * How long closing waits in all. Kubernetes and ECS kill a process 30 s after SIGTERM, which leaves
  * 5 s to release locks and permits.
  */
-const CLOSE_MS = 25_000;
+export const CLOSE_MS = 25_000;
 /** Handlers that have used up that time get this much after their abort. */
 const ABORT_MS = 2_000;
 /** How many running callbacks one log line names. */

@@ -32,7 +32,7 @@ describe("files and standard input", { concurrency: 2 }, () => {
   });
 
   test("[CLI-TEXT] queue add adds a job for each line of its input", async () => {
-    const file = fileWith(fromWindows('{"city":"München"}', "2", "three"));
+    const file = fileWith(fromWindows('{"city":"München"}', "2", '"three"'));
     for (const [name, operand] of [
       ["piped", ""],
       ["dash", "-"],
@@ -46,6 +46,12 @@ describe("files and standard input", { concurrency: 2 }, () => {
   test("[CLI-TEXT] without any input, queue add adds one job without a payload", async () => {
     assert.equal((await shell.run("quorate queue cron add < /dev/null")).code, 0);
     assert.deepEqual(await payloadsOf("cron"), [undefined]);
+  });
+
+  test("[CLI-TEXT] a line that is not JSON becomes no job", async () => {
+    const { stderr } = await shell.run("quorate queue cut add", '{"a":1}\n"b":2}\n');
+    assert.match(stderr, /line 2: is not JSON; 1 other line was done/);
+    assert.deepEqual(await payloadsOf("cut"), [{ a: 1 }]);
   });
 
   test("[CLI-TEXT] one id cannot name several lines", async () => {

@@ -66,6 +66,23 @@ test("[API-INPUT] a time without a zone and an invalid Date are named in the err
   const add = (at: unknown): Promise<unknown> => q.queue("jobs").add(1, { at: at as Date });
   await assert.rejects(add(new Date("x")), /at is an invalid Date/);
   await assert.rejects(add(Temporal.PlainDateTime.from("2026-01-01T09:00")), /time zone/);
+  for (const text of ["2026-01-01T09:00", "2026-02-30T09:00Z", "tomorrow"])
+    await assert.rejects(add(text), /with a time and an offset/);
+});
+
+test("[API-INPUT] an instant may be text with an offset", async () => {
+  await using q = await connect("memory:");
+  const reminder = q.schedule("reminder", { at: "2100-01-01T09:00+02:00" });
+  await reminder.addTo("jobs", 1);
+  assert.deepEqual((await reminder.explain()).next, [{ plannedAt: new Date("2100-01-01T07:00Z") }]);
+});
+
+test("[API-INPUT] a number is the same name or key of a limit as its digits", async () => {
+  await using q = await connect("memory:");
+  await using _held = await q.lock(42).acquire();
+  assert.equal((await q.lock("42").tryAcquire()).ok, false);
+  const limit = q.limit("api", { rate: "1/h", onOutage: "closed" });
+  assert.deepEqual([(await limit.allow(42)).ok, (await limit.allow("42")).ok], [true, false]);
 });
 
 test("[API-INPUT] a whole number is the same key or tenant as its digits", async () => {

@@ -23,7 +23,7 @@ test("[OUT-STDERR] a saga's step whose result is left out says so once", async (
   await using q = await connect("memory:");
   const Order = define.saga("order");
   const runs = q.saga(Order);
-  runs.work(steps(Order).step("send", { run: () => new Response("sent") }));
+  runs.work(steps(Order).step("send", { run: (): unknown => new Response("sent") }));
   for (const id of ["1", "2"]) {
     await runs.start(null, { id });
     assert.deepEqual(await runs.result(id), { ok: true, results: {} });

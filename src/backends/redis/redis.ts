@@ -93,6 +93,7 @@ export interface RedisOptions {
   /** Names this client in `status` while it is the executor. */
   readonly clientName: string;
   readonly logger?: CommitmentLayer["logger"];
+  readonly standardError?: CommitmentLayer["logger"];
   /** Set for the connection of a `Successor`, which gets none of its own. */
   readonly isSuccessor?: boolean;
 }
@@ -145,7 +146,7 @@ class Redis extends CommandClient {
     if (options.isSuccessor !== true)
       this.#successor = new Successor(options.clock, async (signal) => {
         const opened = await openRedis({ ...options, isSuccessor: true }, signal);
-        logger?.warn(`${label} ${LIMITS_RESTART}`);
+        (logger ?? options.standardError)?.warn(`${label} ${LIMITS_RESTART}`);
         return opened;
       });
     const connection = (this.#connection = new Connection({

@@ -20,7 +20,7 @@ import { callOptions, type CommandHandler, type Context, withPrimitives } from "
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { escapeText, formatValue } from "../explain-format.ts";
 import { DELAY_MAX_MS, type Flags } from "../flags.ts";
-import { type Input, invalid, parseInput, validate } from "../methods/arguments.ts";
+import { type Input, invalid, parseInput, tryParseJson, validate } from "../methods/arguments.ts";
 import {
   callsOf,
   EXPLAIN,
@@ -137,6 +137,13 @@ function callWithLines(context: Context, q: Primitives, call: Call<Method>): Pro
     // The later lines would be dropped as duplicates.
     if (++started > 1 && "id" in input)
       throw invalid("--id", "is given for more than one line", "Leave it out, or give one line.");
+    // A comment or half of a record must not become a job.
+    if (api.descriptor.name === "queue" && tryParseJson(text) === undefined)
+      throw invalid(
+        "standard input",
+        "is not JSON",
+        "Put one JSON value on each line, and text in double quotes.",
+      );
     return method.call(target, { ...input, [operand.name]: validate(operand, text) });
   };
   return callPerLine(context.interrupt, start, showProgress(context.terminal, "read"));

@@ -65,7 +65,7 @@ function valueOf(field: Field, text: string): unknown {
   return accepts(field, "array") && !accepts(field, "string") ? text.split(",") : text;
 }
 
-function tryParseJson(text: string): unknown {
+export function tryParseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {

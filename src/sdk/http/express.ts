@@ -49,6 +49,9 @@ export type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 export interface ExpressRequest extends NodeRequest {
   readonly method: string;
   readonly originalUrl: string;
+  /** For callbacks such as `key` and `skip`. */
+  readonly ip?: string | undefined;
+  readonly path?: string;
   get(field: string): string | undefined;
 }
 

@@ -5,6 +5,7 @@
 import { subscribe } from "node:diagnostics_channel";
 import { runOf } from "./idempotency.ts";
 import type { NodeResponse } from "./node-response.ts";
+import { RunningHandlers } from "./running-handlers.ts";
 
 /** How to read the events of one framework. */
 export interface Tracing<Event extends object> {
@@ -23,8 +24,11 @@ export function followHandlers<Event extends object>(tracing: Tracing<Event>): v
   followed.add(channel);
   const on = (name: string, listener: (event: Event) => void): void =>
     subscribe(`tracing:${channel}:${name}`, (event) => listener(event as Event));
-  const onEnd = (event: Event): void => runOf(exchangeOf(event).req)?.handlers.end(event);
-  on("start", (event) => runOf(exchangeOf(event).req)?.handlers.begin(event));
+  const onEnd = (event: Event): void => runOf(exchangeOf(event).req)?.handlers?.end(event);
+  on("start", (event) => {
+    const run = runOf(exchangeOf(event).req);
+    if (run !== undefined) (run.handlers ??= new RunningHandlers()).begin(event);
+  });
   on("end", (event) => {
     if (!isAsync(event)) onEnd(event);
   });

@@ -22,7 +22,7 @@ import { isTemporary } from "../../mechanisms/kit/object/retry-waiting.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import type { Resolvable } from "../../mechanisms/suppression/once/attempt.ts";
 import { fromBase64, toBase64 } from "../../base/base64.ts";
-import { RunningHandlers } from "./running-handlers.ts";
+import type { RunningHandlers } from "./running-handlers.ts";
 
 /** Responses with a larger body are sent, but not stored. */
 export const BODY_BYTES_MAX: number = 1 << 20;
@@ -119,8 +119,8 @@ export interface HandlerRun {
   isForgotten: boolean;
   /** Set if the framework makes the response from an error. */
   hasThrown: boolean;
-  /** Stays empty where the middleware itself awaits the handler. */
-  readonly handlers: RunningHandlers;
+  /** Absent where the middleware itself awaits the handler. */
+  handlers?: RunningHandlers;
   /** Lets an operator resolve the running key, because the response may never end. */
   readonly allowResolve: () => void;
 }
@@ -209,7 +209,6 @@ export async function handleIdempotent(
         once: { ...given, forget },
         isForgotten: false,
         hasThrown: false,
-        handlers: new RunningHandlers(),
         allowResolve: () => void (given.isResolvable = true),
       };
       runs.set(request.raw, run);
@@ -219,7 +218,7 @@ export async function handleIdempotent(
         if (isUnknown(run, status)) throw new Error(`the handler ended with ${status}`);
         return run.isForgotten ? null : toStoredResponse(response, request.presetHeaders, named);
       } catch (error) {
-        if (await run.handlers.outlastResponse()) {
+        if (run.handlers !== undefined && (await run.handlers.outlastResponse())) {
           early.reject(error);
           run.allowResolve();
           await run.handlers.ended(given.signal);

@@ -64,7 +64,7 @@ export async function checkLimit<R>(
   const key = await options.key(request);
   const cost = typeof options.cost === "function" ? await options.cost(request) : options.cost;
   const { timeoutMs } = options;
-  const result = await limit.allow(typeof key === "number" ? [key] : key, { cost, timeoutMs });
+  const result = await limit.allow(key, { cost, timeoutMs });
   const { status, headers: fields } = httpOf(result);
   const headers = Object.entries(fields);
   if (result.ok) return { headers: exposed(headers), refusal: undefined };

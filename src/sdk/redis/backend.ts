@@ -48,6 +48,7 @@ export function redisBackend(
         creates,
         label,
         logger,
+        standardError: console,
         policy,
         clientName,
       };

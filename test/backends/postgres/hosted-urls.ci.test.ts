@@ -45,6 +45,7 @@ test(
       assert.rejects(open("test", `${tls}&channel_binding=require`), /not use channel binding/),
       assert.rejects(open("scram:p", "channel_binding=require"), /not use channel binding/),
       assert.rejects(open("scram:p", "sslmode=verify-full"), /Set sslrootcert/),
+      assert.rejects(open("scram:p", "sslmode=verify-full&sslrootcert=system"), /Set sslrootcert/),
       assert.rejects(open("scram", tls), /Add the password/),
       assert.rejects(open("test", "a=1&channel_binding=yes"), /parameters a, channel_binding/),
     ]);

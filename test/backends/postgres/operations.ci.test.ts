@@ -120,10 +120,10 @@ onPostgres(
       count,
     }) => {
       const saga = (await client()).saga("orders");
-      await saga.start(500, { id: "a" });
       const tx = await pool.connect();
       await tx.query("begin");
       await saga.start(900, { id: "a", tx });
+      await saga.start(500, { id: "a" });
       await tx.query("commit").finally(() => tx.release());
       await saga.cancel("a");
       assert.ok((await saga.delete("a")).ok);

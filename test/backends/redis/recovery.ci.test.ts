@@ -180,13 +180,13 @@ onRedis("a Redis that has changed", (test) => {
     await refusal("DAMAGED", () => q.kv.put("a", "1"));
   });
 
-  test("[LIM-14] after FLUSHALL, the onOutage policy applies, and the log names the cause", async (scene) => {
+  test("[LIM-14] after the loss of a key, the onOutage policy applies, and the log names the cause", async (scene) => {
     const server = await scene.server();
     const q = await scene.client(server.url);
     const allow = (onOutage: "open" | "closed") =>
       q.limit("api", { rate: "9/h", onOutage }).allow("ann", { timeoutMs: 30_000 });
     assert.ok((await allow("closed")).ok);
-    await server.command("FLUSHALL");
+    await server.command("DEL", `${PREFIX}meta`);
     const [open, closed] = [await allow("open"), await allow("closed")];
     assert.ok(open.ok && open.outage);
     assert.ok(!closed.ok && closed.reason === "outage");

@@ -18,6 +18,14 @@ test("[QUE-36] any value that a handler throws is stored as readable text and lo
   const jobs = q.queue(define.queue<number>("j", { retry: { attempts: 1 }, keepResultMs: 60_000 }));
   const cases: readonly (readonly [unknown, string])[] = [
     [new Error("fetch", { cause: new Error("refused") }), "Error: fetch; caused by Error: refused"],
+    [
+      ["4", "3", "2", "1", "0"].reduce((cause, at) => new Error(at, { cause }), new Error("root")),
+      "Error: 0; caused by Error: 1; caused by Error: 2; caused by 2 more errors; caused by Error: root",
+    ],
+    [
+      new SuppressedError(new Error("close"), new Error("query"), "both"),
+      "SuppressedError: both; caused by Error: close; caused by Error: query",
+    ],
     [{ status: 500 }, '{"status":500}'],
     [Object.create(null), "an object that cannot be shown"],
   ];
@@ -28,7 +36,7 @@ test("[QUE-36] any value that a handler throws is stored as readable text and lo
     const { id } = await jobs.add(at);
     assert.deepEqual(await jobs.result(id), { ok: false, reason: "failed", why });
   }
-  assert.equal(warned.length, 3);
+  assert.equal(warned.length, cases.length);
   assert.match(
     warned[0] ?? "",
     /^queue j: job #1, attempt 1 of 1, failed for good: .*refused\n.*errors\.test/,

@@ -1,7 +1,8 @@
 /** Tests in virtual time what counts when a handler is told to stop, for every primitive with a handler. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { describe, test } from "node:test";
-import { define, steps } from "../../../src/sdk/index.ts";
+import { define, type Quorate, steps } from "../../../src/sdk/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import { upTo } from "../../support/shorthands.ts";
 import { SUBJECTS } from "../tables.ts";
@@ -21,6 +22,10 @@ const WAYS: Record<string, (signal: AbortSignal) => () => boolean> = {
   "combines its signal with another": (signal) => {
     const both = AbortSignal.any([signal, new AbortController().signal]);
     return () => both.aborted;
+  },
+  "combines its signal only after the abort": (signal) => {
+    let calls = 0;
+    return () => ++calls > 7 && AbortSignal.any([signal]).aborted;
   },
 };
 
@@ -157,4 +162,92 @@ test("[WRK-33] a step that outlasts the default timeout charges only before its 
   await q.saga(Order).start(null);
   await clock.advance(600_000);
   assert.deepEqual(log, [...upTo(5).map(() => "charge"), "refund"]);
+});
+
+const MAIL = { keepMs: 600_000, onUnknown: "rerun" } as const;
+
+/** Each runs `loop` in a job, with a signal that is not that of the innermost callback, or not that of the job. */
+const NESTED: Record<
+  string,
+  (q: Quorate, own: AbortSignal, loop: (signal: AbortSignal) => Promise<void>) => Promise<unknown>
+> = {
+  "a lock": (q, _own, loop) => q.lock("l").run(({ signal }) => loop(signal)),
+  "the job, inside once": (q, own, loop) => q.once("o", MAIL).run("k", () => loop(own)),
+  "a lock, inside once": (q, _own, loop) =>
+    q.lock("l").run(({ signal }) => q.once("o", MAIL).run("k", () => loop(signal))),
+};
+
+for (const [whose, nested] of Object.entries(NESTED))
+  test(`[WRK-32] a job runs again if it has stopped at the signal of ${whose}`, async () => {
+    await using world = await virtual();
+    const { clock } = world;
+    const sent: number[] = [];
+    const loop = async (signal: AbortSignal): Promise<void> => {
+      let count = 0;
+      for (; count < ITEMS && !signal.aborted; count++) await clock.sleep(50);
+      sent.push(count);
+    };
+    const { q } = await world.another("first");
+    q.queue("jobs").work(({ signal }) => nested(q, signal, loop));
+    await world.q.queue("jobs").add(0);
+    await clock.advance(275);
+    await clock.runUntil(q.close({ drainMs: 0 }));
+    world.q.queue("jobs").work(({ signal }) => nested(world.q, signal, loop));
+    await clock.advance(20_000);
+    assert.deepEqual(sent, [6, ITEMS]);
+  });
+
+test("[WRK-32] a batch that stops at a timeout finishes no job that it has not run", async () => {
+  await using world = await virtual();
+  const { clock, q } = world;
+  const jobs = q.queue<number>("jobs", { timeoutMs: 1_000, retry: { attempts: 1 } });
+  await jobs.addMany(upTo(6).map((payload) => ({ payload })));
+  const ran = new Set<number>();
+  jobs.workBatches(
+    async (batch) => {
+      for (const { payload, signal } of batch) {
+        await Promise.race([clock.sleep(400), once(signal, "abort")]);
+        if (signal.aborted) break;
+        ran.add(payload);
+      }
+    },
+    { size: 6, ...quiet },
+  );
+  await clock.advance(20_000);
+  for (const payload of upTo(6))
+    assert.ok(
+      ran.has(payload) || (await jobs.get(`#${payload + 1}`))?.state === "failed",
+      `${payload}`,
+    );
+});
+
+test("[WRK-7] a caller of claim gets no job while close waits for a handler", async () => {
+  await using world = await virtual();
+  const { clock } = world;
+  const { q } = await world.another("worker");
+  q.queue("slow").work(() => clock.sleep(5_000));
+  await world.q.queue("slow").add(0);
+  const refused = assert.rejects(q.queue("jobs").claim({ waitMs: 60_000 }), { code: "CLOSED" });
+  await clock.advance(100);
+  const closed = q.close();
+  await world.q.queue("jobs").add(0);
+  await clock.runUntil(Promise.all([closed, refused]));
+  assert.equal((await world.q.queue("jobs").explain()).ready, 1);
+});
+
+test("[SEL-16] a lead that a job has started ends without an error while another job drains", async () => {
+  await using world = await virtual();
+  const { clock } = world;
+  const { q } = await world.another("worker");
+  let leading: Promise<void> | undefined;
+  const { signal } = new AbortController();
+  const work = async (leader: { signal: AbortSignal }) => void (await once(leader.signal, "abort"));
+  q.queue("start").work(() => void (leading = q.election("e").lead(work, { signal })));
+  q.queue("slow").work(() => clock.sleep(5_000));
+  for (const name of ["start", "slow"]) await world.q.queue(name).add(0);
+  await clock.advance(100);
+  const closed = q.close();
+  const ended = leading?.then(() => "ended");
+  assert.equal(await clock.runUntil(Promise.race([ended, clock.sleep(1_000)])), "ended");
+  await clock.runUntil(closed);
 });

@@ -77,6 +77,23 @@ for (const [name, [end, build]] of Object.entries(SAGAS))
       assert.equal((await run.runs.explain()).trouble, undefined);
     });
 
+    test("[WRK-33] is not repeated if it succeeds after its timeout", async () => {
+      await using run = await stuck();
+      Object.assign(run.receiver, { isUp: true, slowMs: 40_000, calls: 0 });
+      assert.equal(await run.stateAfter(OUTAGE_MS), end);
+      assert.equal(run.receiver.calls, 1);
+    });
+
+    if (name === "the pivot")
+      test("[SAG-70] is not compensated during a retry that succeeds", async () => {
+        await using run = await stuck();
+        const { clock, runs, receiver } = run;
+        Object.assign(receiver, { isUp: true, slowMs: 10_000 });
+        while (receiver.running === 0) await clock.advance(100);
+        assert.equal((await clock.runUntil(runs.compensate("r"))).ok, false);
+        assert.equal(await run.stateAfter(10_000), "done");
+      });
+
     test("[SAG-70] ends after the attempts that the definition states", async () => {
       await using run = await stuck({ retry: { attempts: 5 } });
       run.receiver.isUp = true;

@@ -37,3 +37,15 @@ for (const [kind, run] of Object.entries(RUNS)) {
     await assert.doesNotReject(clock.runUntil(later ?? assert.fail()));
   });
 }
+
+test("[DLK-5] the handler of a worker waits for the lock under which the worker was started", async () => {
+  await using world = await virtual();
+  const { clock, q } = world;
+  const jobs = q.queue("jobs", { keepResultMs: 600_000 });
+  await jobs.add(0, { id: "it" });
+  void q.lock("a").run(async () => {
+    jobs.work(() => q.lock("a").run(() => "ran"));
+    await clock.sleep(60_000);
+  });
+  assert.deepEqual(await clock.runUntil(jobs.result("it")), { ok: true, value: "ran" });
+});

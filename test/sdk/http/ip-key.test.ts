@@ -11,6 +11,7 @@ import { listen } from "./servers.ts";
 test("[HTT-IP] each form of one client's address has one key", () => {
   for (const [key, ...addresses] of [
     ["203.0.113.7", "203.0.113.7", " 203.0.113.7:50001", "::ffff:203.0.113.7", "::FFFF:cb00:7107"],
+    ["203.0.113.7", "64:ff9b::203.0.113.7"],
     [
       "2001:db8:1:100::/56",
       "2001:db8:1:1ff::1",

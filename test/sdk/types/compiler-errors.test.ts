@@ -41,11 +41,27 @@ const WRONG: readonly (readonly [name: string, program: string, message: RegExp]
     /Argument of type '"GONE"' is not assignable to parameter of type 'ErrorCode \| undefined'/,
   ],
   [
+    "step-returns-response",
+    `import { define, steps } from "quorate"; steps(define.saga("s")).step("a", { run: () => fetch("") });`,
+    /No overload matches this call/,
+  ],
+  [
+    "step-returns-query",
+    `import { define, steps } from "quorate"; declare const pool: import("pg").Pool;
+     steps(define.saga("s")).pivot("a", { run: ({ id }) => pool.query("", [id]) });`,
+    /No overload matches this call/,
+  ],
+  [
     "handle-is-not-held",
     `await using held = q.lock("a"); void held;`,
     /The initializer of an 'await using' declaration must be/,
   ],
 ];
+
+/** Programs that resemble a mistake. */
+const RIGHT = `import { define, steps } from "quorate";
+export const generic = <T>(run: () => Promise<T>) => steps(define.saga("s")).step("a", { run });
+steps(define.saga("s")).step("a", { run: () => JSON.parse("") }).step("b", { run: () => ({ oid: 1 }) });`;
 
 const TSCONFIG = {
   compilerOptions: {
@@ -67,6 +83,7 @@ test("[API-10] each common mistake causes one compiler error whose first line ex
     symlinkSync(root, join(folder, "node_modules", "quorate"));
     writeFileSync(join(folder, "package.json"), JSON.stringify({ type: "module" }));
     writeFileSync(join(folder, "tsconfig.json"), JSON.stringify(TSCONFIG));
+    writeFileSync(join(folder, "right.ts"), RIGHT);
     for (const [name, program] of WRONG) {
       const lines = [
         `import type { Quorate } from "quorate";`,

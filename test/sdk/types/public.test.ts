@@ -91,7 +91,7 @@ test("[API-10] connect returns a promise, and handles are created synchronously"
     proof<Equal<ReturnType<Quorate["locks"]>, LocksHandle>>(),
     proof<Equal<ReturnType<Quorate["guard"]>, GuardHandle>>(),
     proof<Extends<readonly ["orders", 42], Name>>(),
-    proof<Equal<Extends<42, Name>, false>>(),
+    proof<Equal<Extends<42, Name>, true>>(),
     proof<Equal<Parameters<typeof connect>[0], string | Backend | undefined>>(),
   );
   assert.equal(count, 11);

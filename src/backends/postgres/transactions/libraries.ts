@@ -196,7 +196,7 @@ const LIBRARIES: readonly Library[] = [
     name: "your function",
     mark: "call",
     remedy: "Let it send each statement through the one transaction that you have begun.",
-    send: (handle, sql, values) => handle(sql, [...values]),
+    send: async (handle, sql, values) => requireRows(await handle(sql, [...values])),
     mayOutlive: () => true,
   },
 ];
@@ -215,6 +215,18 @@ export function executeOn(object: string, given: unknown): Execute {
       throw withoutParameters(error);
     }
   };
+}
+
+/** Checks the result of a user's function. That of Sequelize's `query`, for example, is `[rows, metadata]`. */
+function requireRows<Result>(result: Result): Result {
+  const rows: unknown = (result as { rows?: unknown } | undefined)?.rows ?? result;
+  if (Array.isArray(rows) && !rows.some(Array.isArray)) return result;
+  throw fail("INVALID", {
+    object: "tx",
+    what: "is a function that has not returned the rows of its statement",
+    remedy: "Return an array with an object for each row, and roll this transaction back.",
+    outcome: "indefinite",
+  });
 }
 
 /** Some libraries put the parameters into their errors, and so the payloads would reach the user's log. */

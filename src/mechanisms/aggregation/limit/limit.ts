@@ -242,7 +242,8 @@ class Limit implements LimitHandle {
         "Raise rate or burst.",
       );
     // A string is always a single key part, even if it contains "/", because it may be user input.
-    const parts = typeof key === "string" ? [keyPart(key)] : key.map((part) => keyPart(`${part}`));
+    const parts =
+      typeof key === "object" ? key.map((part) => keyPart(`${part}`)) : [keyPart(`${key}`)];
     const keys = this.#keyPrefixes.map((start, i) => {
       // The second policy is that of the group.
       const path = (i === 0 ? parts : parts.slice(0, -1)).join("/");
@@ -272,7 +273,7 @@ class Limit implements LimitHandle {
 
 /** Throws INVALID unless `key` is a valid name. */
 function requireKey(on: PrimitiveObject, key: Name): void {
-  if (typeof key === "string" && isPart(key)) return;
+  if (isPart(key)) return;
   const parts: readonly unknown[] = Array.isArray(key) ? key : [];
   const at = parts.findIndex((part) => !isPart(part));
   if (parts.length > 0 && at < 0) return;

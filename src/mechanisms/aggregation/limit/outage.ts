@@ -81,6 +81,8 @@ export class OutageDetector {
   #cancelTick: (() => void) | undefined;
   /** The length of the silence when the last health check began. */
   #checkedAtMs = 0;
+  /** When a health check last passed. */
+  #healthyAt = -Infinity;
   #isChecking = false;
   #isProbing = false;
   #wantsProbe = false;
@@ -139,8 +141,8 @@ export class OutageDetector {
       if (!QuorateError.is(error)) throw error;
       if (error.code === "ABORTED" && !isAborted()) return this.#onSilence(on, step, timeoutMs);
       if (wasShed(error)) return { is: "overload" };
-      if (error.code === "TIMEOUT" && this.#clock.monotonicMs() - beganAt > timeoutMs)
-        return { is: "overload" };
+      const isLate = error.code === "TIMEOUT" && this.#clock.monotonicMs() - beganAt > timeoutMs;
+      if (isLate && !this.#hasStalledSince(beganAt)) return { is: "overload" };
       if (isTurnedAway(error)) {
         const backoff = resent?.backoff ?? new Backoff(on.layer, RESEND_BACKOFF);
         await backoff.pause(giveUp);
@@ -194,8 +196,17 @@ export class OutageDetector {
     if (this.#isChecking || this.#silentMs - this.#checkedAtMs < pauseMs) return;
     this.#checkedAtMs = this.#silentMs;
     this.#isChecking = true;
-    if ((await this.#keyspace.checkHealth?.()) === true) this.#endSilence();
+    if ((await this.#keyspace.checkHealth?.()) === true) {
+      this.#endSilence();
+      this.#healthyAt = this.#countedAt;
+    }
     this.#isChecking = false;
+  }
+
+  /** A flood gets replies, and a blocked process makes no checks. In a stall, only the checks are answered. */
+  #hasStalledSince(at: number): boolean {
+    const hasJustChecked = this.#clock.monotonicMs() - this.#healthyAt < DELAY_MS_MAX / 10;
+    return hasJustChecked && this.#lastReply.at < at;
   }
 
   #endSilence(): void {

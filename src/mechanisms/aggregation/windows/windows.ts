@@ -20,7 +20,12 @@ import {
   waitForStaged,
 } from "../../kit/object/object.ts";
 import { deleteObject, deletePages, rangeOfPrefix } from "../../kit/object/delete-pages.ts";
-import { type Deleted, deleteResult, notFound } from "../../kit/object/results.ts";
+import {
+  type Deleted,
+  deletedMeanwhile,
+  deleteResult,
+  notFound,
+} from "../../kit/object/results.ts";
 import { asIndefinite } from "../../kit/object/retry-waiting.ts";
 import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
 import type { Work } from "../../kit/worker/worker.ts";
@@ -167,7 +172,13 @@ async function flush(
   const isDone = await waitForKey(on, flushKey(prefix), options, isGone, revision).catch(
     (error: unknown) => Promise.reject(asIndefinite(error)),
   );
-  if (isDone === true) return { ok: true };
+  if (isDone === true) {
+    // A deletion removes the request too.
+    const { kv } = await on.read(jobKey(prefix), call);
+    return (kv?.createRevision ?? Infinity) <= revision
+      ? { ok: true }
+      : deletedMeanwhile(on.object);
+  }
   const why = "the windows are still open; a worker closes them when it has caught up";
   return { ok: false, reason: "timeout", why };
 }

@@ -76,7 +76,8 @@ export interface ConfigHandle<In = unknown, Out = In> {
   history(options?: CallOptions): AsyncGenerator<ConfigVersion, void>;
   /**
    * Returns the current value, and keeps it current until disposal, until `signal` aborts, or until
-   * the connection closes. Throws like `get`. Cost: 1 round trip and 1 watch.
+   * the connection closes. If the schema refuses the stored value, it has the last valid one, and
+   * `problem`. Cost: 1 round trip and 1 watch.
    */
   follow(options?: CallOptions): Promise<LiveConfig<Out>>;
   /** Deletes the value and its history, so the default applies. Cost: 3 round trips and 1 flush. */

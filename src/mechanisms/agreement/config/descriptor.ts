@@ -20,7 +20,7 @@ export const configDescriptor: Descriptor = {
     "of several writes with the same ifRevision at most one succeeds; revisions never repeat",
   failureModes: [
     "processes see a change at slightly different times, and keep the old value during an outage",
-    "the CLI has no schema, and checks only that the fields keep their types: followers keep their last value if their schema refuses a new one, and new followers fail to start",
+    "the CLI has no schema, and checks only that the fields keep their types: followers use the last valid value if their schema refuses a new one",
     "only the last 50 versions are kept, and delete removes them all",
   ],
   layout: [

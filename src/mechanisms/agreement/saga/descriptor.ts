@@ -26,7 +26,7 @@ export const sagaDescriptor: Descriptor = {
     "a step or compensation can run twice, with the same key: the receiver must deduplicate",
     "a step that timed out can reach its receiver after its compensation: the receiver needs a guard",
     "other runs see the effects of a run that has not finished, unless they take the same semantic lock",
-    "a run that needs attention keeps its locks, and stays until an operator resolves it",
+    "a run that needs attention keeps its locks, until a retry succeeds or an operator resolves it",
     "a step that no worker has waits for an hour, and then fails",
     "the input, results and signals of a run are limited to 256 KiB together",
     "a child that is done is compensated if its parent compensates",

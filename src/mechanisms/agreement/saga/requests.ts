@@ -307,11 +307,11 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
         fanOut?.record.sweep !== undefined ||
         isInCheck(runs, [...run.steps, openItem(fanOut, index)]),
     };
-  if (request.do === "skip" && isItemInAttempt(runs, machine, request))
+  if (isInAttempt(runs, machine, request))
     return {
       is: "refused",
       reason: "not-stuck",
-      why: "is retrying this item at the moment: try again",
+      why: "is in the middle of a retry, which may succeed: try again",
       isInCheck: true,
     };
   // Fail the refused steps now, instead of after an hour. `skip` fails only the named step, because
@@ -332,12 +332,14 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
 
 type Skip = RunRequest & { readonly do: "skip" };
 
-/** Reports whether the request names an item that needs attention, and a worker is retrying it. */
-function isItemInAttempt(
-  runs: Runs,
-  machine: Machine,
-  { step: name, item: index, result }: Skip,
-): boolean {
+/** Reports whether a worker is retrying an item that the request skips, or a pivot that it gives up. */
+function isInAttempt(runs: Runs, machine: Machine, request: RunRequest): boolean {
+  if (request.do === "compensate")
+    return machine.run.steps.some(
+      (step) => isPivot(step) && isRetrying(step) && runs.isRunning(step.job),
+    );
+  if (request.do !== "skip") return false;
+  const { step: name, item: index, result } = request;
   const step = machine.run.steps.find((each) => each.name === name);
   if (step === undefined || (index === undefined && result === undefined)) return false;
   const item = machine.fanOutOf(step)?.items.get(index ?? 0);

@@ -38,7 +38,12 @@ import {
 } from "../../kit/object/list.ts";
 import type { Name } from "../../kit/values/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object/object.ts";
-import { type Accepted, notFound, withoutUndefined } from "../../kit/object/results.ts";
+import {
+  type Accepted,
+  deletedMeanwhile,
+  notFound,
+  withoutUndefined,
+} from "../../kit/object/results.ts";
 import { inCallOrder, type OrderedCall } from "../../kit/object/call-order.ts";
 import { type TxOptions, withRefusals } from "../../kit/object/sql-transaction.ts";
 import {
@@ -377,8 +382,10 @@ class Saga extends PolicyCalls implements SagaHandle {
     started?: Pick<Run, "input">,
     on: PrimitiveObject = this.#on,
   ): Promise<SagaRunResult> {
+    let wasFound = false;
     const ended = await waitForKey(on, this.#keyOf(id), options, (kv) => {
-      if (kv === undefined) return notFound(`run ${id}`);
+      if (kv === undefined) return (wasFound ? deletedMeanwhile : notFound)(`run ${id}`);
+      wasFound = true;
       const run = runRecord.decode(kv);
       if (started !== undefined) requireSameInput(this.#on.object, id, run, started);
       return run.state === "done" ? { run } : refusalOf(run);

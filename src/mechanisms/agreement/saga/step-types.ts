@@ -203,6 +203,17 @@ type Declared<I, R, Results> = {
     readonly run: Given<I, R, InputOf<Results[N]>>;
   };
 };
+/** A `Response`, or the result of a query of pg. */
+type NotJson = { arrayBuffer(): unknown } | { rowCount: unknown; oid: unknown; fields: unknown };
+type Marked<Mark> = { readonly arrayBuffer?: Mark; readonly oid?: Mark };
+/** Refuses the usual results that are not JSON. `Mark` stays unknown for a generic result, which therefore compiles. */
+type Storable<Context, T, Mark> = {
+  readonly run: Computed<Context, Marked<Mark>> | ((context: Context) => void);
+} & (unknown extends Mark
+  ? object
+  : [Extract<T, NotJson>] extends [never]
+    ? object
+    : { readonly "A step's result is stored as JSON. Return the data, or nothing": never });
 type Stage<I, R, T, More = unknown> = { readonly [N in keyof T]: StepOptions<I, R, T[N]> & More };
 
 /** The results that a list of steps must have, so that it fits the definition. */
@@ -224,26 +235,26 @@ export interface Steps<
   /** @internal Never set. It lets the compiler find a declared result that no step gives. */
   readonly "~results"?: R;
   /** Adds a step. If it fails for good before the pivot, the run is compensated. */
-  step<N extends string, T extends Returns<Results, N>>(
+  step<N extends string, T extends Returns<Results, N>, Mark = unknown>(
     name: N,
-    options: StepOptions<I, R, T> & Always,
+    options: StepOptions<I, R, T> & Storable<StepContext<I, R>, T, Mark> & Always,
   ): Steps<I, With<R, N, JsonOf<T>>, S, Results>;
-  step<N extends string, T extends Returns<Results, N>>(
+  step<N extends string, T extends Returns<Results, N>, Mark = unknown>(
     name: N,
-    options: StepOptions<I, R, T>,
+    options: StepOptions<I, R, T> & Storable<StepContext<I, R>, T, Mark>,
   ): Steps<I, With<R, N, JsonOf<T> | undefined>, S, Results>;
   /**
    * Adds the step that cannot be undone. If its first attempt throws a `JobError` with
    * `retry: false`, the run is compensated. After any other failure the step may have had an
    * effect, so the run needs attention. It also needs attention if a later step fails for good.
    */
-  pivot<N extends string, T extends Returns<Results, N>>(
+  pivot<N extends string, T extends Returns<Results, N>, Mark = unknown>(
     name: N,
-    options: PivotOptions<I, R, T> & Always,
+    options: PivotOptions<I, R, T> & Storable<StepContext<I, R>, T, Mark> & Always,
   ): Steps<I, With<R, N, JsonOf<T>>, S, Results>;
-  pivot<N extends string, T extends Returns<Results, N>>(
+  pivot<N extends string, T extends Returns<Results, N>, Mark = unknown>(
     name: N,
-    options: PivotOptions<I, R, T>,
+    options: PivotOptions<I, R, T> & Storable<StepContext<I, R>, T, Mark>,
   ): Steps<I, With<R, N, JsonOf<T> | undefined>, S, Results>;
   /** Adds up to 8 steps that run side by side. If one makes the run compensate, the others abort. */
   parallel<T>(

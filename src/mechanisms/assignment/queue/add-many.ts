@@ -2,7 +2,7 @@
  * Adds a list of jobs in pages. Each job is checked and added by the code of `add`.
  *
  * Invariants:
- * - I1 All jobs are checked before the first one is added, also against `maxWaiting`.
+ * - I1 All jobs are checked before the first one is added, those without an id also against `maxWaiting`.
  * - I2 A page is atomic, and is sent after the reply to the page before it. So the added jobs are
  *   always the first of the list.
  * - I3 With `tx`, each job is a staged call of its own. A staged page could not be split if it
@@ -131,8 +131,8 @@ async function sendPages(
 
 /** Describes a list for the checks of its first page, so that a later page is not the first to be refused. */
 function summaryOf(all: readonly Addition[]) {
-  // A job with `replace` may take the place of another.
-  const added = all.filter(({ replace }) => replace !== true);
+  // A job with an id may exist already, as when a caller repeats the list. Its page checks it.
+  const added = all.filter(({ job }) => job.id === undefined);
   const tenants = [...Map.groupBy(added, ({ job }) => job.tenant)]
     .flatMap(([tenant, { length }]) => (tenant === undefined ? [] : { tenant, count: length }))
     .sort((a, b) => b.count - a.count);

@@ -99,11 +99,6 @@ export class Backlog {
     if (most && count > most) throw this.#noRoom("INVALID", most, partText(tenant));
   }
 
-  /** Throws OVERLOADED unless all children of a flow fit. Its root must have been added. */
-  admitChildren({ children, tenant }: FlowSize): void {
-    this.requireRoomFor(children, tenant);
-  }
-
   /** Throws OVERLOADED unless `count` more jobs fit now, or INVALID if they never can. */
   requireRoomFor(count: number, tenant: string | undefined): void {
     const most = this.#limitOf(tenant);

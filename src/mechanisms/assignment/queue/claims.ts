@@ -21,6 +21,7 @@ import { dateOf } from "../../kit/values/date-of.ts";
 import { errorText, shortStack } from "../../kit/values/error-text.ts";
 import { waitForKey } from "../../kit/object/follow.ts";
 import { type PrimitiveObject, type Refused, waitForStaged } from "../../kit/object/object.ts";
+import { closingOfHolds } from "../../kit/holds/enclosing.ts";
 import { waitBounded } from "../../kit/holds/retry-release.ts";
 import {
   asIndefinite,
@@ -93,7 +94,8 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
 
   async claim(options: ClaimOptions = {}): Promise<Claimed<T>> {
     const on = this.#on;
-    const { clock, closing } = on.layer;
+    const { clock } = on.layer;
+    const closing = closingOfHolds(on.layer);
     const step = this.#claimStep(options);
     const { signal } = options;
     const time = new CallTime(clock, options, Infinity);
@@ -137,7 +139,7 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
         if (taken.pauseMs !== undefined)
           await this.#sleep(step.waiter, Math.min(taken.pauseMs, time.waitMs), signal);
       }
-      throw interruptionError(on, signal);
+      throw closing.aborted ? closing.reason : interruptionError(on, signal);
     } finally {
       if (mayBeIdle) await waitBounded(clock, this.#send({ ...step, want: 0 }));
     }

@@ -581,7 +581,8 @@ function extend(jobs: Jobs, open: JobRef[], page: Pick<AddStep, "parts" | "sizes
     const what = "the flow was cancelled, or timed out, while it was being added";
     throw fail("CANCELLED", { object: "queue", what, remedy: "Add the flow again." });
   }
-  for (const size of page.sizes ?? []) jobs.other(size.prefix).backlog.admitChildren(size);
+  for (const { prefix, children, tenant } of page.sizes ?? [])
+    jobs.other(prefix).backlog.requireRoomFor(children, tenant);
   addParts(jobs, open, page.parts ?? []);
   return open.length === 0 ? { is: "added", name } : { is: "open", open };
 }

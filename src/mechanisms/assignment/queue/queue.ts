@@ -40,7 +40,13 @@ import {
   type ListOptions,
   requireListOptions,
 } from "../../kit/object/list.ts";
-import { type Accepted, type Deleted, notFound, stillOpen } from "../../kit/object/results.ts";
+import {
+  type Accepted,
+  type Deleted,
+  deletedMeanwhile,
+  notFound,
+  stillOpen,
+} from "../../kit/object/results.ts";
 import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
 import { addMany } from "./add-many.ts";
 import {
@@ -442,7 +448,9 @@ export class Queue<K extends string> extends Claims<unknown> {
     }
     const last = onlyOf(found.job.addedAt, await this.#look(formatJobNumber(found.name), call));
     const failure = { is: "failed", why: last.found?.tries.error } as const;
-    return this.#refusalOf(id, last.ending ?? (end === "gone" ? undefined : failure));
+    if (end === "gone" && last.ending === undefined)
+      return deletedMeanwhile(`${this.#on.itemName} ${id}`);
+    return this.#refusalOf(id, last.ending ?? failure);
   }
 
   async #awaitEnd(

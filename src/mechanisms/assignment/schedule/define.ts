@@ -134,7 +134,8 @@ function renew(
     all.unshift({ id });
   }
   const own = definitions.arrive({ id });
-  const wasSilent = (own.aliveUntil ?? 0) - ALIVE_MS + 2 * REPEAT_MS < now;
+  const renewedAt = (own.aliveUntil ?? 0) - ALIVE_MS;
+  const wasSilent = now - renewedAt > 2 * REPEAT_MS;
   own.aliveUntil = now + ALIVE_MS;
   for (const later of wasSilent ? all.slice(all.indexOf(own) + 1) : [])
     if (later.aliveUntil !== undefined) later.aliveUntil = now + ALIVE_MS;

@@ -36,7 +36,7 @@ export type ScheduleTimes<Time = Instant, Span = Delay> =
   | {
       /**
        * Runs once at this time. A time in the past counts as missed (see `misfire`). It does not run
-       * if the schedule has already begun that time or a later one.
+       * if it is more than 7 days ago, or if the schedule has already begun that time or a later one.
        */
       readonly at: Time;
     }
@@ -45,7 +45,7 @@ export type ScheduleTimes<Time = Instant, Span = Delay> =
        * Runs once after this delay, measured by the backend's clock. The delay begins when the
        * schedule is first stored. Storing the same delay again does not restart it, so any number of
        * processes can declare the schedule. Storing a different delay plans a new run. Once the delay
-       * is over, so does `addTo` with `replace` and another queue or payload.
+       * is over, so does `addTo` with another queue or payload.
        */
       readonly delayMs: Span;
     };

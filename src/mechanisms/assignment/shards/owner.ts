@@ -7,6 +7,7 @@
  * - I2 A shard is released only after its callback and all its `tryRun` calls have ended.
  */
 import { must } from "../../../base/assert.ts";
+import { QuorateError } from "../../../base/errors.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import {
   formatValue,
@@ -19,6 +20,7 @@ import type { FencingToken } from "../../kit/holds/token.ts";
 import type { Work } from "../../kit/worker/worker.ts";
 import { MEMBER_OPTIONS, type GroupMemberOptions, startMember } from "../group/member.ts";
 import type { Ownership, UnitSource } from "../group/unit-source.ts";
+import { lostDuringWork } from "../../kit/holds/lost-work.ts";
 import { Announcer } from "./announcer.ts";
 import { type ShardsLayout, MAP, mapRecord } from "./map.ts";
 import { planShards } from "./planner.ts";
@@ -81,7 +83,10 @@ export interface ShardOwner extends Work {
    * until the next `await`. For longer work, use `tryRun`.
    */
   check(request: ShardRequest): { readonly ok: true; readonly owned: OwnedShard } | NotServed;
-  /** Calls `work` if `check` passes. The shard is not released before `work` has ended. */
+  /**
+   * Calls `work` if `check` passes. The shard is not released before `work` has ended. If it is lost
+   * before that, throws an indefinite LOST, with the result in `error.value`.
+   */
   tryRun<T>(
     request: ShardRequest,
     work: (owned: OwnedShard) => T | Promise<T>,
@@ -153,11 +158,24 @@ export function startOwner(
       requireCallback(on.object, work);
       const found = tenures.find(request);
       if (!("owned" in found)) return found;
-      const running = (async () => await work(found.owned))();
+      const running = runOwned(found.owned, work);
       found.requests.add(running);
       return { ok: true, value: await running.finally(() => found.requests.delete(running)) };
     },
   };
+}
+
+async function runOwned<T>(
+  owned: OwnedShard,
+  work: (owned: OwnedShard) => T | Promise<T>,
+): Promise<T> {
+  const value = await work(owned);
+  try {
+    owned.assertHeld();
+  } catch (loss) {
+    throw QuorateError.is(loss) ? lostDuringWork(loss, value) : loss;
+  }
+  return value;
 }
 
 function claimOf(unit: string, { claims }: SteppedShards): SteppedShards["claims"][number] {

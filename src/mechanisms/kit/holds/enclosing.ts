@@ -15,9 +15,19 @@ export function runInside<R>(layer: CommitmentLayer, frame: Frame, work: () => R
   return layer.frames === undefined ? work() : layer.frames.run([...enclosing(layer), frame], work);
 }
 
+/** Like `runInside`, for a worker's handler. The code that has started the worker does not wait for it. */
+export function runAlone<R>(layer: CommitmentLayer, frame: Frame, work: () => R): R {
+  return layer.frames === undefined ? work() : layer.frames.run([frame], work);
+}
+
 /** Returns the frames around the calling code that still run, outermost first. */
 export function enclosing(layer: CommitmentLayer): readonly Frame[] {
   return layer.frames?.getStore()?.filter(({ hasEnded }) => !hasEnded) ?? [];
+}
+
+/** Tells the enclosing handlers that their code has seen an abort. It may then leave their work unfinished. */
+export function reportAbortSeen(layer: CommitmentLayer, reason: unknown): void {
+  for (const frame of enclosing(layer)) frame.onAbortSeen?.(reason);
 }
 
 /**

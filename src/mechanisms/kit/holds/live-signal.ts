@@ -14,14 +14,14 @@
 export function liveSignal(
   signal: AbortSignal,
   check: () => void,
-  onSeen?: () => void,
+  onSeen?: (reason: unknown) => void,
 ): AbortSignal {
   const prototype: unknown = Object.getPrototypeOf(signal);
   const read = (name: "aborted" | "reason"): unknown =>
     Reflect.get(prototype as object, name, signal);
   const checked = (name: "aborted" | "reason"): unknown => {
     if (read("aborted") !== true) check();
-    if (read("aborted") === true) onSeen?.();
+    if (read("aborted") === true) onSeen?.(read("reason"));
     return read(name);
   };
   return Object.defineProperties(signal, {

@@ -11,7 +11,7 @@ import { fail, QuorateError } from "../../../base/errors.ts";
 import type { CommitmentLayer, Session } from "../../../contract/layer.ts";
 import type { Compare } from "../../../contract/requests.ts";
 import { subjectOf } from "../object/diagnostics.ts";
-import { closingOfHolds } from "./enclosing.ts";
+import { closingOfHolds, reportAbortSeen } from "./enclosing.ts";
 import { liveSignal } from "./live-signal.ts";
 import { retryRelease } from "./retry-release.ts";
 import type { FencingToken } from "./token.ts";
@@ -210,12 +210,13 @@ export class Held implements AsyncDisposable {
     const abort = (reason: unknown): void => own.abort(reason);
     // Reading `session.aborted` checks the clock, so a process that was paused sees the loss at
     // once.
-    const signal = liveSignal(own.signal, () => void session.aborted);
+    const { layer } = this.#init;
+    const onSeen = (reason: unknown): void => reportAbortSeen(layer, reason);
+    const signal = liveSignal(own.signal, () => void session.aborted, onSeen);
     if (this.#endReason !== undefined) {
       abort(this.#endedError(this.#endReason));
       return { signal, stop: () => {}, abort };
     }
-    const { layer } = this.#init;
     const { signal: end, stop } = layer.anySignal([session, this.#closing]);
     const onEnd = (): void => {
       if (session.aborted) return abort(this.#lostError(session.reason));

@@ -15,6 +15,11 @@ export function notFound(what: string): Refused<"not-found"> {
   return { ok: false, reason: "not-found", why: `there is no ${what}` };
 }
 
+/** Returns the result of a call that has waited for `what`. */
+export function deletedMeanwhile(what: string): Refused<"not-found"> {
+  return { ok: false, reason: "not-found", why: `${what} was deleted while this call waited` };
+}
+
 /** Returns the result of deleting an item that has not ended. */
 export function stillOpen(what: string): Refused<"open"> {
   return {

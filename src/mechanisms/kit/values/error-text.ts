@@ -1,7 +1,9 @@
 /** Formats values thrown by user code, for stored records and logs. */
 
 const LINE_LENGTH_MAX = 1_000;
-const CAUSES_MAX = 4;
+/** Of a longer chain, the text keeps the outer errors and the root. */
+const LINKS_MAX = 5;
+const DEPTH_MAX = 100;
 const FRAMES_MAX = 5;
 const CAUSED_BY = "; caused by ";
 
@@ -10,7 +12,9 @@ const CAUSED_BY = "; caused by ";
  * become JSON. Never throws.
  */
 export function errorText(value: unknown): string {
-  const links = chainOf(value, CAUSES_MAX);
+  const links = chainOf(value, new Set());
+  const extra = links.length - LINKS_MAX;
+  if (extra > 0) links.splice(LINKS_MAX - 2, extra + 1, `${extra + 1} more errors`);
   // A library may put a whole query into its message, and the database's reason into the cause. So
   // the links share the room, and the short ones leave theirs to the long ones.
   let room = LINE_LENGTH_MAX - CAUSED_BY.length * (links.length - 1);
@@ -24,17 +28,25 @@ export function errorText(value: unknown): string {
 }
 
 /** Returns the text of `value`, and then that of each cause. */
-function chainOf(value: unknown, causesLeft: number): string[] {
+function chainOf(value: unknown, seen: Set<unknown>): string[] {
+  if (seen.has(value) || seen.size >= DEPTH_MAX) return [];
+  seen.add(value);
   try {
-    // A refused connection to a host with several addresses is an AggregateError without a message.
-    const { errors, cause = errors?.[0] as unknown } = (value ?? {}) as Partial<AggregateError>;
     const line = String(value);
     if (line === "[object Object]") return [JSON.stringify(value) ?? line];
-    if (cause === undefined || causesLeft === 0) return [line];
-    return [line, ...chainOf(cause, causesLeft - 1)];
+    return [line, ...causesOf(value).flatMap((cause) => chainOf(cause, seen))];
   } catch {
     return ["an object that cannot be shown"];
   }
+}
+
+function causesOf(value: unknown): unknown[] {
+  const { name, cause, errors, error, suppressed } = (value ?? {}) as Record<string, unknown>;
+  // `using` throws this if a disposal fails after the work has failed.
+  if (name === "SuppressedError") return [error, suppressed];
+  // A refused connection to a host with several addresses is an AggregateError without a message.
+  const first = cause === undefined && Array.isArray(errors) ? (errors[0] as unknown) : cause;
+  return first === undefined ? [] : [first];
 }
 
 /** Shortens the text of an error by leaving out its middle, because the reason often comes last. */

@@ -4,10 +4,10 @@ import { fail } from "../../../base/errors.ts";
 import { formatValue } from "../../../contract/call-options.ts";
 
 /**
- * An object's name: a string such as `"orders/42"`, or parts such as `["orders", 42]`. Parts are
+ * An object's name: a string such as `"orders/42"`, a number, or parts such as `["orders", 42]`. Parts are
  * percent-encoded and joined with `/`.
  */
-export type Name = string | readonly (string | number)[];
+export type Name = string | number | readonly (string | number)[];
 
 /** The longest name of an object, by every way in. */
 export const NAME_LENGTH_MAX = 4_096;
@@ -22,7 +22,7 @@ export const NAMESPACES = "ns";
 export function nameText(name: Name, kind: string): string {
   if (typeof name === "string" && isPart(name)) return name;
   const parts: readonly unknown[] = Array.isArray(name) ? name : [name];
-  const invalidIndex = Array.isArray(name) ? parts.findIndex((part) => !isPart(part)) : 0;
+  const invalidIndex = parts.findIndex((part) => !isPart(part));
   if (invalidIndex < 0 && parts.length > 0)
     return parts.map((part) => encodeURIComponent(String(part))).join("/");
   const part = parts[invalidIndex];

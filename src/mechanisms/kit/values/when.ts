@@ -5,11 +5,14 @@ import { classOf } from "../../../contract/json-data.ts";
 import { isDuration } from "../../../contract/retry-options.ts";
 import { dateOf } from "./date-of.ts";
 
+/** The library of ES2026 does not declare it yet. */
+declare const Temporal: { Instant: { from(text: string): { epochMilliseconds: number } } };
+
 /** The limit for `at`. A queue's keys cannot encode a time after the year 5188. */
 const YEAR_5000_MS = 95_617_584_000_000;
 
-/** A `Date`, a `Temporal.Instant` or a `Temporal.ZonedDateTime`. */
-export type Instant = Date | { readonly epochMilliseconds: number };
+/** A `Date`, a `Temporal.Instant`, a `Temporal.ZonedDateTime`, or ISO 8601 text with an offset or `Z`. */
+export type Instant = Date | string | { readonly epochMilliseconds: number };
 
 /** Milliseconds, or a `Temporal.Duration` without weeks, months and years. A day has 24 hours. */
 export type Delay = number | { total(unit: "milliseconds"): number };
@@ -67,9 +70,19 @@ export function instantMs(object: string, name: string, given: unknown): number 
   const type = classOf(given);
   if (type === "Date" && !Number.isNaN(Number(given))) return Number(given);
   if (type === "Temporal.Instant" || type === "Temporal.ZonedDateTime")
-    return (given as Exclude<Instant, Date>).epochMilliseconds;
+    return (given as Exclude<Instant, Date | string>).epochMilliseconds;
+  if (typeof given === "string") return parseInstant(object, name, given);
   const remedy = type.startsWith("Temporal.Plain")
     ? "It has no time zone. Give it one with toZonedDateTime."
     : "Give a valid Date or a Temporal.Instant.";
   throw invalidValue(object, name, given, remedy);
+}
+
+function parseInstant(object: string, name: string, text: string): number {
+  try {
+    return Temporal.Instant.from(text).epochMilliseconds;
+  } catch {
+    const remedy = "Give a Date, or text with a time and an offset, such as 2026-03-01T09:00Z.";
+    throw invalidValue(object, name, text, remedy);
+  }
 }

@@ -110,15 +110,15 @@ export class AttemptBatches<T extends Task, J, D> {
 }
 
 /**
- * A shutdown or a lost claim aborts all signals of a batch, but the handler may look
- * at only one. Without a result for each item, nothing shows which of them it has finished.
+ * Without a result for each item, nothing shows which of them a handler has finished before it stopped.
+ * A cancellation stops only its own item.
  */
 function throwIfStopped<T extends Task, J, D>(
   batch: readonly Attempt<T, J, D>[],
   own: Attempt<T, J, D>,
 ): void {
-  if (own.reason === undefined) return;
-  if (batch.some(({ seenReason }) => seenReason === own.reason)) throw own.reason;
+  for (const { seenReason } of batch)
+    if (seenReason !== undefined && seenReason.code !== "CANCELLED") throw own.reason ?? seenReason;
 }
 
 function cannotWait({ task }: { readonly task: Task }): boolean {

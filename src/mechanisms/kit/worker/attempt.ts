@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - I1 The handler runs at most once, and begins only while the claim is certain to be held.
- * - I2 An attempt has one outcome. After a timeout it is a failure, whatever the handler does.
+ * - I2 An attempt has one outcome. After a timeout it is a failure, unless work that must finish returns.
  * - I3 That failure waits for the handler, up to `overrunMs`. So the handler keeps its claim, and
  *   overlaps with no retry, no compensation and no later work of its key.
  * - I4 A handler that has seen its signal abort has not succeeded, even if it returns.
@@ -16,7 +16,7 @@ import type { DiagnosticEvents } from "../../../contract/diagnostics.ts";
 import type { CommitmentLayer, Frame } from "../../../contract/layer.ts";
 import { type Failure, LOST_ERROR } from "./attempt-history.ts";
 import type { Claim } from "../holds/claim.ts";
-import { runInside } from "../holds/enclosing.ts";
+import { runAlone } from "../holds/enclosing.ts";
 import { HandlerSignal } from "../holds/handler-signal.ts";
 import { subjectOf, traceProcess } from "../object/diagnostics.ts";
 import { errorText } from "../values/error-text.ts";
@@ -74,7 +74,7 @@ export class Attempt<T extends Task, J, D> {
   /** When the worker received the task, by the monotonic clock. */
   readonly claimedAt: number;
   readonly #context: AttemptContext<T, J, D>;
-  readonly #signal = new HandlerSignal(() => this.#claim?.isHeld());
+  readonly #signal: HandlerSignal;
   #claim: Pick<Claim, "isHeld"> | undefined;
   #prepared: Prepared<J, D> | undefined;
   /** The error of a last attempt, until the backend has answered its report. */
@@ -95,6 +95,7 @@ export class Attempt<T extends Task, J, D> {
 
   constructor(context: AttemptContext<T, J, D>, task: T, claimedAt = 0) {
     [this.#context, this.task, this.claimedAt] = [context, task, claimedAt];
+    this.#signal = new HandlerSignal(context.on.layer, () => this.#claim?.isHeld());
   }
 
   get hasStarted(): boolean {
@@ -150,6 +151,9 @@ export class Attempt<T extends Task, J, D> {
     const prepared = this.#prepared as Prepared<J, D>;
     try {
       const result = await this.#callHandler(handler, prepared.argument);
+      // Work that is retried without end would repeat its effect for ever, if it is always late.
+      if (this.task.mustFinish === true && this.seenReason === undefined)
+        this.#timeoutError = undefined;
       const seen = this.#timeoutError ?? this.seenReason;
       const isKept = seen?.code === "CANCELLED" && prepared.keepsResultIfCancelled === true;
       if (seen !== undefined && !isKept) throw seen;
@@ -170,7 +174,7 @@ export class Attempt<T extends Task, J, D> {
   abort(reason: QuorateError): void {
     if (this.outcome !== undefined) return;
     this.#signal.abort(reason);
-    // The process is about to exit, which ends the handler too.
+    // A worker that has ended renews no claim.
     if (reason.code === "SHUTDOWN" && this.#timeoutError !== undefined)
       this.fail(this.#timeoutError);
   }
@@ -296,8 +300,10 @@ export class Attempt<T extends Task, J, D> {
     const { on } = this.#context;
     const { channels, clock } = on.layer;
     if (channels?.attempt.hasSubscribers === true) this.#beganAt = clock.monotonicMs();
-    this.#frame = { isHandler: true, hasEnded: false };
-    return runInside(on.layer, this.#frame, () =>
+    // A lock of the handler aborts with it, and the handler may watch only that.
+    const onAbortSeen = (): void => this.#signal.markSeen();
+    this.#frame = { isHandler: true, onAbortSeen, hasEnded: false };
+    return runAlone(on.layer, this.#frame, () =>
       traceProcess(on, this.task, () => handler(argument)),
     );
   }

@@ -38,7 +38,7 @@ export const topicDescriptor: Descriptor = {
     "after an indefinite error the event may be stored, so publishing it again can store it twice",
     "retention does not wait for readers: a reader that is too slow gets the next event that exists, with the number that it missed",
     "a worker that crashes repeats up to 1,000 events per partition; only transact makes an effect happen once",
-    "an event that keeps failing stops its partition until you retry or skip it, unless onFailure is dead-letter",
+    "an event that keeps failing stops its partition until it succeeds or you skip it, unless onFailure is dead-letter",
     "the number of partitions cannot change",
     "a Quorate server keeps all events in memory: bytes × rate × retention must fit its quota",
   ],

@@ -29,6 +29,7 @@ import { CallTime } from "../../kit/object/call-time.ts";
 import { subjectOf } from "../../kit/object/diagnostics.ts";
 import { attachObjectName } from "../../kit/object/object.ts";
 import { closingOfHolds, enclosing, runInside, SELF_WAIT_MS } from "../../kit/holds/enclosing.ts";
+import { lostDuringWork } from "../../kit/holds/lost-work.ts";
 import { retryRelease, undoLateJoin } from "../../kit/holds/retry-release.ts";
 import { asIndefinite, retryWhileWaiting } from "../../kit/object/retry-waiting.ts";
 import { Held } from "../../kit/holds/session-hold.ts";
@@ -164,16 +165,7 @@ function errorOfWork(held: Held, error: unknown): unknown {
 function resultIfHeld<T>(held: Held, value: T): T {
   const loss = Held.lossOf(held);
   if (loss === undefined) return value;
-  const { object, what } = loss.failure;
-  const remedy =
-    "Another holder may have run at the same time. Check what both have written. The result of the work is in error.value.";
-  const error = fail(
-    "LOST",
-    { object, what: `was lost before the work returned: ${what}`, remedy, outcome: "indefinite" },
-    loss,
-  );
-  // The value may be private or large, so logs leave it out.
-  throw Object.defineProperty(error, "value", { value });
+  throw lostDuringWork(loss, value);
 }
 
 export async function acquire<H extends Held, C>(

@@ -22,7 +22,6 @@ import { followRange, keepingAlive } from "../../kit/object/follow.ts";
 import type { Name } from "../../kit/values/name.ts";
 import { finishBeforeClose, type Kind, runProcedure } from "../../kit/object/object.ts";
 import { asIndefinite, isTemporary } from "../../kit/object/retry-waiting.ts";
-import { closingOfHolds } from "../../kit/holds/enclosing.ts";
 import { Held, isCausedByAbort } from "../../kit/holds/session-hold.ts";
 import type { QueueingOptions } from "../../kit/holds/sessions.ts";
 import type { FencingToken } from "../../kit/holds/token.ts";
@@ -202,7 +201,7 @@ async function lead(
   given: LeadOptions,
 ): Promise<void> {
   requireLead(on.object, work, given);
-  const closing = closingOfHolds(on.layer);
+  const closing = on.layer.stopping;
   if (closing.aborted) throw closing.reason;
   // Aborting and closing the connection both end the loop without an error.
   const { signal: stopping, stop } = on.layer.anySignal([given.signal, closing]);

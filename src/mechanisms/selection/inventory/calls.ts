@@ -15,6 +15,7 @@ import { CallTime } from "../../kit/object/call-time.ts";
 import { waitForKey, type WaitOptions } from "../../kit/object/follow.ts";
 import { joinTransaction, type TxOptions } from "../../kit/object/sql-transaction.ts";
 import { waitForStaged, withObjectName, type PrimitiveObject } from "../../kit/object/object.ts";
+import { deletedMeanwhile } from "../../kit/object/results.ts";
 import { retryWhileWaiting } from "../../kit/object/retry-waiting.ts";
 import { freeOf, holdRecord, totalsRecord, unitRecord, type Portion } from "./layout.ts";
 import {
@@ -142,6 +143,8 @@ export async function holdOrWait(
   try {
     for (;;) {
       const reply = await retryWhileWaiting(on, time, signal, attempt);
+      if (hasWaited && reply.is === "short" && reply.reason === "not-found")
+        return { ...reply, ...deletedMeanwhile("the stock") };
       if (reply.is !== "short" || !reply.canSucceedLater || time.waitMs <= 0) return reply;
       hasWaited = true;
       await retryWhileWaiting(on, time, signal, () => waitForStock(on, step, reply, time, signal));

@@ -94,6 +94,11 @@ function parseNames(names: readonly Name[]): readonly string[] {
     const remedy = "Give a list of names; q.lock is for one.";
     throw invalid("locks", `has a ${typeof names} as its names`, remedy);
   }
+  const number = names.find((each) => typeof each === "number");
+  if (number !== undefined && names.some((each) => typeof each === "string")) {
+    const remedy = 'Give each name in its own list, such as [["order", 42]] or [["order"], [42]].';
+    throw invalid("locks", `has ${number}, which may be a name or a part of one`, remedy);
+  }
   const parsed = names.map((each: Name) => nameText(each, "locks"));
   if (parsed.length === 0 || parsed.length > NAMES_MAX)
     throw invalid("locks", `has ${parsed.length} names`, `Give 1 to ${NAMES_MAX} names.`);

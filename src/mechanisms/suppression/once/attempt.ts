@@ -80,7 +80,7 @@ export class WorkSignal extends HandlerSignal {
   #stopListening: (() => void) | undefined;
 
   constructor(on: PrimitiveObject, check: () => void) {
-    super(check);
+    super(on.layer, check);
     this.#on = on;
   }
 
@@ -120,18 +120,22 @@ export class KeyHold {
   }
 }
 
-/** Calls the work of `key`. Throws the reason of `signal` if the work returns after it has seen that. */
+/** Calls the work of `key`. If the work returns after it has seen an abort, throws its reason. */
 export async function callWork(
   on: PrimitiveObject,
   key: Bytes,
   signal: WorkSignal,
   work: () => unknown,
 ): Promise<unknown> {
-  const frame = { isHandler: true, hold: new KeyHold(on, key), hasEnded: false };
+  // The work may watch the signal of an enclosing job or lock instead of its own.
+  let otherReason: unknown;
+  const onAbortSeen = (reason: unknown): void => void (otherReason ??= reason);
+  const frame = { isHandler: true, hold: new KeyHold(on, key), onAbortSeen, hasEnded: false };
   const untrack = on.layer.trackHandler();
   try {
     const value = await runInside(on.layer, frame, work);
-    if (signal.seenReason !== undefined) throw signal.seenReason;
+    const seen = signal.seenReason ?? otherReason;
+    if (seen !== undefined) throw seen;
     return value;
   } finally {
     frame.hasEnded = true;

@@ -28,6 +28,16 @@ describe("duplicates with tx", { skip: postgresMissing, timeout: 300_000 }, () =
     );
   });
 
+  test("[UTX-2] a function that does not return rows is refused by name", async () => {
+    await using client = await fixture.begin();
+    for (const shapeOf of [(rows: unknown[]) => [rows, {}], () => undefined]) {
+      const tx = async (sql: string, values: unknown[]) =>
+        shapeOf((await client.query(sql, values)).rows);
+      const adding = fixture.q.queue("jobs").add(1, { id: "shape", tx: tx as never });
+      await assert.rejects(adding, { code: "INVALID", message: /not returned the rows/ });
+    }
+  });
+
   test("[UTX-27] so is the id of an undelivered message", async () => {
     const outbox = fixture.q.outbox("mail");
     await outbox.publish(1, { id: "m" });

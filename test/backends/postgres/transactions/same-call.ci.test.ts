@@ -128,7 +128,10 @@ describe(
       await orders.start("first", { id: "1" });
       await committed((tx) => orders.start("first", { id: "1", tx }));
       assert.doesNotMatch((await orders.explain()).trouble ?? "", /refused/);
-      await committed((tx) => orders.start("second", { id: "1", tx }));
+      await committed(async (tx) => {
+        await orders.start("second", { id: "2", tx });
+        await orders.start("first", { id: "2" });
+      });
       assert.match(
         (await orders.explain()).trouble ?? "",
         /1 call with tx was refused.*another input/,

@@ -31,7 +31,7 @@ if (!call.ok) console.log("try again in", call.retryAfterMs);`,
       item: "a key",
       bytes: 190,
       keptUntil:
-        "its full allowance is back and 10 s have passed since its last call, at most the period of the rate",
+        "its full allowance is back, and for a token bucket one period after its last call",
     },
     add: async (q, id) => {
       const result = await q.limit("api", { rate: "3/min", onOutage: "closed" }).allow(id);

@@ -110,14 +110,14 @@ for (const timeoutMs of [50, 1_000])
     assert.deepEqual(lines, []);
   });
 
-test("[LIM-19] a call that a healthy backend never decides is refused 10 s after its timeout", async (t) => {
+test("[LIM-19] a call that a healthy backend never decides follows onOutage 10 s after its timeout", async (t) => {
   const { clock, layer, backend, ask, lines } = await setUp(t);
   addHealthCheck(layer);
   backend.isHung = true;
   const from = clock.elapsedMs;
-  assert.equal(await ask("ann"), "outage");
+  assert.equal(await ask("ann"), "open");
   assert.equal(Math.round(clock.elapsedMs - from), 11_000);
-  assert.deepEqual(lines, [REFUSED]);
+  assert.match(lines.join(), /onOutage "open" applies/);
 });
 
 test("[LIM-19] a failed health check does not delay an outage, and a passed one ends it", async (t) => {

@@ -104,6 +104,31 @@ test("[SAG-9] ifMatch tells refused steps apart, and lets a signal or a repeated
   assert.equal(other.ok || other.reason, "changed");
 });
 
+test("[SAG-9] ifMatch notices an item that fails beside a refused one", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const Order = define.saga("order");
+  const runs = q.saga(Order);
+  const head = () => steps(Order).pivot("p", { run: () => {} });
+  const stop = new AbortController();
+  const run = async (): Promise<never> => {
+    await clock.sleep(20_000);
+    throw new JobError("down", { retry: false });
+  };
+  const options = { onError: () => {}, concurrency: 1 };
+  runs.work(head().each("all", { items: () => [1, 2], run }), { ...options, signal: stop.signal });
+  await runs.start(null, { id: "r" });
+  await clock.advance(1_000);
+  stop.abort();
+  // This worker has no code for the second item.
+  runs.work(head(), options);
+  await clock.advance(10_000);
+  const ifMatch = (await runs.get("r"))?.etag;
+  await clock.advance(15_000);
+  const late = await clock.runUntil(runs.skip("r", "all", { ifMatch }));
+  assert.equal(late.ok || late.reason, "changed");
+});
+
 test("[SAG-9] ifMatch keeps a correction of an item from overwriting another one", async () => {
   await using world = await virtual();
   const [{ q, clock }, stop] = [world, new AbortController()];

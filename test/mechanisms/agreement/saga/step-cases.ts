@@ -242,7 +242,7 @@ export function stepCases(test: SagaTest): void {
     const saga = make();
     const cycle: Record<string, unknown> = {};
     cycle["self"] = cycle;
-    const results = [new Response("sent"), cycle, { rows: new Map([[1, 2]]) }, [1n]];
+    const results: unknown[] = [new Response("sent"), cycle, { rows: new Map([[1, 2]]) }, [1n]];
     const seen: unknown[] = [];
     const send = saga.logged(({ input }) => results[input as number]);
     const next = {

@@ -108,8 +108,7 @@ class Operator {
     const [world, workers] = [this.#world, this.#workers];
     for (const { id, state, input, why } of await this.#observe()) {
       const run = workers.runs[input as number] as Run;
-      if (state !== "needs-attention" || !healsItself(workers, run) || !/\d+\.\d+/.test(why))
-        continue;
+      if (state !== "needs-attention" || !healsItself(workers, run)) continue;
       const { length } = run.calls;
       const goesOn = await world.until(
         () => run.calls.length > length,

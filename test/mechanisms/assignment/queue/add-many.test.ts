@@ -118,3 +118,11 @@ for (const [limit, options] of [
     assert.equal((await jobs.explain()).ready, 600);
     assert.equal((await jobs.addMany(listOf(450))).length, 450);
   });
+
+test("[QUE-75] a list with ids can be repeated, although it would not fit twice", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("j", { maxWaiting: 1_000 });
+  const list = upTo(600).map((payload) => ({ payload, id: `job ${payload}` }));
+  await jobs.addMany(list);
+  assert.ok((await jobs.addMany(list)).every(({ duplicate }) => duplicate));
+});

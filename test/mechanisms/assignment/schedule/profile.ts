@@ -30,7 +30,7 @@ nightly.work(({ plannedAt }) => console.log("the report for", plannedAt));`,
     await q.schedule(name).pause();
   },
   filler: {
-    size: { item: "a schedule", bytes: 800, keptUntil: "you delete it" },
+    size: { item: "a schedule", bytes: 800, keptUntil: "you delete it, or 7 days after its `at`" },
     add: (q, id) => q.schedule(id, HOURLY).addTo("reports", 0),
     finish: async (q) => assert.ok((await q.schedule(idOf(0)).pause()).ok),
     remove: async (q, id) => (await q.schedule(id).delete()).ok,

@@ -117,6 +117,22 @@ test("[SHA-5] a hand-over waits for a running request, and new requests are refu
   assert.equal(service.tenures[1]?.beganMs, beganMs + 800);
 });
 
+test("[SHA-5] a request that outlasts its shard is no success", async () => {
+  await using service = await Service.open({ by: "key" });
+  const { clock } = service.world;
+  const a = await service.start("a");
+  const running = a.owner.tryRun(await requestFor(service, "k"), async () => {
+    a.pause(3 * TTL_MS);
+    await clock.sleep(3 * TTL_MS + 1);
+    return "late";
+  });
+  await assert.rejects(clock.runUntil(running), {
+    code: "LOST",
+    outcome: "indefinite",
+    value: "late",
+  });
+});
+
 test("[SHA-5] a callback that throws stops serving, and is called again after its requests", async () => {
   await using service = await Service.open({ by: "key" });
   const { clock } = service.world;

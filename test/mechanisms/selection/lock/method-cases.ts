@@ -209,7 +209,14 @@ export function lockMethodConformance(variant: Variant): void {
           `${ms}`,
         );
       const parts = [undefined, null, "", {}, true, Number.NaN, "half \ud800"];
-      for (const name of ["", [], "half \ud800", undefined, 7, ...parts.map((each) => ["a", each])])
+      for (const name of [
+        "",
+        [],
+        "half \ud800",
+        undefined,
+        NaN,
+        ...parts.map((each) => ["a", each]),
+      ])
         assert.throws(
           () => a.lock(name as string),
           definite("INVALID", "lock"),

@@ -240,7 +240,7 @@ for (const variant of variants) {
       b,
     }) => {
       assert.throws(() => a.locks("one" as never), definite("INVALID", "locks"));
-      assert.throws(() => a.locks([7 as never]), definite("INVALID", "locks"));
+      assert.throws(() => a.locks(["order", 7]), definite("INVALID", "locks"));
       const two = a.locks(["odd/1", ["odd", 2]]);
       assert.deepEqual(two.names, ["odd/1", "odd/2"]);
       await assert.rejects(

@@ -60,7 +60,7 @@ export class Cursor {
   isFenced = false;
   lost = 0;
   suspect: Standing["suspect"];
-  /** The times are by the monotonic clock. `retryAt` is infinite if the partition has stopped. */
+  /** The times are by the monotonic clock. `retryAt` is infinite if the event is not retried. */
   failing: (Failing & { readonly retryAt: number; readonly refusedAt: number }) | undefined;
   refusalFailedAt: number | undefined;
   redriven: number | undefined;

@@ -144,7 +144,7 @@ export interface Standing {
 export interface Failing {
   readonly position: number;
   readonly failures: number;
-  /** Absent if the partition has stopped. */
+  /** Absent if the event is not retried. */
   readonly retryInMs?: number | undefined;
   /** For how long the schemas of workers have refused the payload, if they have. */
   readonly refusedForMs?: number | undefined;
