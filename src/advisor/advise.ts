@@ -170,7 +170,7 @@ function setupOf(code: string, { url, driver }: Backend): readonly string[] {
   const packages = new Set([...imports, driver].filter((name) => name && name !== "quorate"));
   const install = packages.size === 0 ? [] : [`npm install ${[...packages].join(" ")}`];
   const database = code.includes("DATABASE_URL") ? `DATABASE_URL=${BACKENDS.sql.url} ` : "";
-  const start = `${database}npx tsx advice.mts`;
+  const start = `${database}node advice.mts`;
   if (!code.includes("QUORATE_URL")) return [...install, start];
   const urls = new Set(["memory:", url]);
   return [...install, ...Array.from(urls, (each) => `QUORATE_URL='${each}' ${start}`)];

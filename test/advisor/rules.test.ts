@@ -148,13 +148,13 @@ test("[ADV-6] the setup installs what the program needs, and gives each variable
     advise({ how: "exclusive", work: "both", runs: "postgres", speed: "high" }).setup,
     [
       "npm install pg",
-      "QUORATE_URL='memory:' DATABASE_URL=postgres://user@host/db npx tsx advice.mts",
-      "QUORATE_URL='quorate://host:2379' DATABASE_URL=postgres://user@host/db npx tsx advice.mts",
+      "QUORATE_URL='memory:' DATABASE_URL=postgres://user@host/db node advice.mts",
+      "QUORATE_URL='quorate://host:2379' DATABASE_URL=postgres://user@host/db node advice.mts",
     ],
   );
   assert.equal(
     advise({ how: "editor", undo: "yes", runs: "redis" }).setup[0],
     "npm install @hocuspocus/server@4 yjs y-protocols ioredis",
   );
-  assert.deepEqual(advise({ how: "ids" }).setup, ["npx tsx advice.mts"]);
+  assert.deepEqual(advise({ how: "ids" }).setup, ["node advice.mts"]);
 });

@@ -48,12 +48,13 @@ export class Recipe implements Disposable {
     for (const [name, program] of Object.entries(stubs)) this.write(name, program);
   }
 
-  /** Writes a file. Node 20 cannot run TypeScript, so `name.ts` also gets a compiled `name.js`. */
+  /** Writes a file. `name.ts` also gets a compiled `name.js`, whose imports find the stubs in JavaScript. */
   write(name: string, text: string): void {
     mkdirSync(dirname(join(this.folder, name)), { recursive: true });
     writeFileSync(join(this.folder, name), text);
     if (!name.endsWith(".ts") || !this.#compiles) return;
-    this.write(compiledName(name), transformSync(text, { loader: "ts", target: "node26" }).code);
+    const { code } = transformSync(text, { loader: "ts", target: "node26" });
+    this.write(compiledName(name), code.replaceAll(/(?<="\.\/[\w-]+)\.ts"/g, '.js"'));
   }
 
   run(program: string, env: Readonly<Record<string, string>>): RunningProgram {

@@ -25,13 +25,12 @@ class Reader implements AsyncDisposable {
 
   constructor() {
     for (const file of ["lock.ts", "add.ts", "worker.ts"])
-      assert.ok(this.commands.join().includes(`tsx ${file}`), `no command runs ${file}`);
+      assert.ok(this.commands.join().includes(`node ${file}`), `no command runs ${file}`);
     assert.match(page, /^npm pkg set type=module$/m);
     using recipe = new Recipe("tutorial", { "package.json": '{ "type": "module" }' }, tmpdir());
     cpSync(recipe.folder, this.shell.directory, { recursive: true });
     mkdirSync(join(this.shell.directory, "node_modules"));
     symlinkSync(root, join(this.shell.directory, "node_modules", "quorate"));
-    symlinkSync(join(root, "node_modules", ".bin", "tsx"), join(this.shell.directory, "tsx"));
   }
 
   next(): string {

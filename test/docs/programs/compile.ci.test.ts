@@ -19,6 +19,8 @@ const compilerOptions = {
   ...{ target: "ES2025", module: "NodeNext", moduleDetection: "legacy", jsx: "react-jsx" },
   ...{ lib: ["ES2025", "ESNext.Disposable", "DOM"], types: ["node"] },
   ...{ strict: true, noUncheckedIndexedAccess: true, exactOptionalPropertyTypes: true },
+  // With these, Node runs the files as they are.
+  ...{ erasableSyntaxOnly: true, allowImportingTsExtensions: true },
   ...{ verbatimModuleSyntax: true, noEmit: true, skipLibCheck: true },
 };
 

@@ -36,32 +36,32 @@ interface Cancellable {
 type Drizzle = import("drizzle-orm/node-postgres").NodePgDatabase;
 type Table = import("drizzle-orm/pg-core").PgTable;
 
-declare module "*/build.js" {
+declare module "*/build.ts" {
   function build(body: string): Promise<string>;
 }
-declare module "*/cards.js" {
+declare module "*/cards.ts" {
   function charge(cents: number, options: { key: string }): Promise<object>;
 }
-declare module "*/database.js" {
+declare module "*/database.ts" {
   function fetchState(name: string): Promise<Uint8Array | undefined>;
   function storeState(name: string, state: Uint8Array): Promise<void>;
 }
-declare module "*/login.js" {
+declare module "*/login.ts" {
   function userOf(cookie: string | null): Promise<User | undefined>;
   const requireLogin: import("express").RequestHandler;
 }
-declare module "*/mailbox.js" {
+declare module "*/mailbox.ts" {
   function poll(options: Cancellable & { token: number }): Promise<void>;
 }
-declare module "*/payments.js" {
+declare module "*/payments.ts" {
   function charge(orderId: string, options: Cancellable): Promise<object>;
   function sendReceipt(job: Cancellable): Promise<void>;
   const authorize: import("quorate/console").Authorize;
 }
-declare module "*/send.js" {
+declare module "*/send.ts" {
   function send(email: unknown): Promise<void>;
 }
-declare module "*/services.js" {
+declare module "*/services.ts" {
   function serviceOf(authorization: string | null): Promise<string | undefined>;
 }
 declare module "cloudflare:workers" {
