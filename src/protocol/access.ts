@@ -26,7 +26,7 @@ export interface Permission {
    * The caller sees only this namespace, as with `q.namespace(name)`. Leave the field out to give
    * access to the whole store. The value `undefined` is an error.
    */
-  readonly namespace?: Name;
+  readonly namespace?: Exclude<Name, number>;
   /**
    * Makes the caller a service, as `connect("https://…")` requires. A service can write any record
    * of its namespace, has no quota, and can slow the store. Give it only to code that you trust.

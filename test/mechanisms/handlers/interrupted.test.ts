@@ -251,3 +251,35 @@ test("[SEL-16] a lead that a job has started ends without an error while another
   assert.equal(await clock.runUntil(Promise.race([ended, clock.sleep(1_000)])), "ended");
   await clock.runUntil(closed);
 });
+
+test("[ONC-14] the release of a lock inside the work is no abort", async () => {
+  await using world = await virtual();
+  const { q } = world;
+  const seen: unknown[] = [];
+  const work = () =>
+    q.lock("l").run(({ signal }) => {
+      signal.addEventListener("abort", () => seen.push(signal.reason));
+      return "sent";
+    });
+  assert.deepEqual(await q.once("o", MAIL).run("k", work), {
+    ok: true,
+    value: "sent",
+    duplicate: false,
+  });
+  assert.equal(seen.length, 1);
+});
+
+test("[ONC-14] work that stops at the signal of its group stores no result", async () => {
+  await using world = await virtual();
+  const { clock } = world;
+  const { q } = await world.another("member");
+  const loop = async (signal: AbortSignal): Promise<void> => {
+    while (!signal.aborted) await clock.sleep(50);
+  };
+  q.group("g", { partitions: 1 }).work(async ({ signal }) => {
+    await q.once("o", MAIL).run("k", () => loop(signal));
+  });
+  await clock.advance(2_000);
+  await clock.runUntil(q.close());
+  assert.equal((await world.q.once("o", MAIL).get("k"))?.state, "unknown");
+});

@@ -86,6 +86,13 @@ function without(seen: Seen, names: readonly string[]): Seen {
   return { ...seen, headers: Object.fromEntries(kept) };
 }
 
+/** "`Access-Control-Expose-Headers` names the headers of Quorate's middleware". The other names must stay. */
+function withoutOwnExposed(all: Seen["headers"]): Seen["headers"] {
+  const { "access-control-expose-headers": exposed = "", ...headers } = all;
+  const names = exposed.split(", ").filter((name) => !name.startsWith("idempotent-"));
+  return { ...headers, "access-control-expose-headers": names.join(", ") };
+}
+
 async function send(url: string, init: RequestInit): Promise<Seen> {
   try {
     const sent = { ...(init.headers as object), "idempotency-key": "k" };
@@ -96,7 +103,7 @@ async function send(url: string, init: RequestInit): Promise<Seen> {
       redirect: "manual",
     });
     const body = Buffer.from(await response.arrayBuffer()).toString("latin1");
-    const headers = Object.fromEntries(response.headers);
+    const headers = withoutOwnExposed(Object.fromEntries(response.headers));
     return without({ status: response.status, headers, body }, OF_TRANSPORT);
   } catch {
     return { status: 0, headers: {}, body: "" };

@@ -94,7 +94,7 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
 
   test("[SCH-23] a schedule adds jobs only if its user has write permission on the queue", async () => {
     const q = await connectAs(ann);
-    const mine = q.schedule("mine", { at: new Date(0) });
+    const mine = q.schedule("mine", { at: new Date() });
     assert.equal(await code(mine.addTo("bobs", null)), "PERMISSION_DENIED definite");
     await mine.addTo("anns", null);
     while ((await q.queue("anns").explain()).ready === 0);
@@ -132,7 +132,7 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
 
   test("[SCH-20] after a change to addTo, a worker ends its run without permission on the queue", async () => {
     const [root, q] = [await connectAs({ user: "root", password: "rp" }), await connectAs(ann)];
-    const [times, stop] = [{ at: new Date(0) }, new AbortController()];
+    const [times, stop] = [{ at: new Date() }, new AbortController()];
     const work = async (): Promise<void> => {
       await root.schedule("moved", times).addTo("moved", null);
       stop.abort();

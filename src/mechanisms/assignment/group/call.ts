@@ -11,6 +11,7 @@ import type { Session } from "../../../contract/layer.ts";
 import type { ErrorListener } from "../../kit/worker/attempt.ts";
 import { errorText } from "../../kit/values/error-text.ts";
 import { warn } from "../../kit/object/warn.ts";
+import { reportAbortSeen } from "../../kit/holds/enclosing.ts";
 import { liveSignal } from "../../kit/holds/live-signal.ts";
 import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { isAbortBy } from "../../kit/worker/outcome.ts";
@@ -59,10 +60,13 @@ export class Call<J> {
     this.settled = new Promise((resolve) => (this.#settle = resolve));
     // Reading `aborted` checks the clock, so a process that was paused sees the loss at once.
     const check = (): void => void session.signal.aborted;
+    const onSeen = (reason: unknown): void => {
+      if (!this.hasEnded) reportAbortSeen(context.on.layer, reason);
+    };
     this.ownership = {
       unit,
       token: token as FencingToken,
-      signal: liveSignal(this.#stop.signal, check),
+      signal: liveSignal(this.#stop.signal, check, onSeen),
       overdue: liveSignal(this.#overdue.signal, check),
       assertHeld: () => {
         check();

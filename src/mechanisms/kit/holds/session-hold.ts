@@ -211,7 +211,9 @@ export class Held implements AsyncDisposable {
     // Reading `session.aborted` checks the clock, so a process that was paused sees the loss at
     // once.
     const { layer } = this.#init;
-    const onSeen = (reason: unknown): void => reportAbortSeen(layer, reason);
+    const onSeen = (reason: unknown): void => {
+      if (!RELEASES.has(reason as Error)) reportAbortSeen(layer, reason);
+    };
     const signal = liveSignal(own.signal, () => void session.aborted, onSeen);
     if (this.#endReason !== undefined) {
       abort(this.#endedError(this.#endReason));

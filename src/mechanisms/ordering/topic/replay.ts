@@ -11,7 +11,7 @@ import { requirePartition } from "./log.ts";
 import { partitionsOf } from "./policy.ts";
 
 /** The oldest event that is kept, the next new event, the first event since a time, or a position. */
-export type From = "beginning" | "end" | Instant | number;
+export type From = "beginning" | "end" | Exclude<Instant, string> | number;
 
 export interface ReplayOptions extends CallOptions {
   /** Default: all partitions. There is no order between the events of different partitions. */

@@ -37,7 +37,8 @@ orders.work(({ payload }) => console.log("billing", payload.customer), { group: 
       keptUntil: "the retention of its topic removes it. `setPolicy` works on a full store",
     },
     // Events stay for days, unless the retention can be shortened while the store is full.
-    add: (q) => q.topic("orders").publish("x".repeat(198)),
+    // Without a size limit, the topic would leave the last room to others.
+    add: (q) => q.topic("orders", { retention: { sizeBytes: 2 ** 40 } }).publish("x".repeat(198)),
     finish: async (q) =>
       assert.ok((await q.topic("orders").setPolicy({ retention: { ageMs: KEEP_MS } })).ok),
   },

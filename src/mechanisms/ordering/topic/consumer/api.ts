@@ -13,7 +13,7 @@ import type { TopicDefinition } from "../definition.ts";
 import type { EventRouting, TopicEvent } from "../events.ts";
 
 /** The oldest event that is kept, the next new event, or the first event since a time. */
-export type GroupStart = "beginning" | "end" | Instant;
+export type GroupStart = "beginning" | "end" | Exclude<Instant, string>;
 
 /**
  * - `stale-token`: a later owner has opened the partition.

@@ -11,6 +11,7 @@ import { QuorateError } from "../../../../../src/base/errors.ts";
 import { upTo } from "../../../../support/shorthands.ts";
 import type { OnCommitment } from "../../../../../src/contract/layer.ts";
 import { group } from "../../../../../src/mechanisms/assignment/group/group.ts";
+import { overrunMs } from "../../../../../src/mechanisms/kit/worker/attempt.ts";
 import type { GroupEvent } from "../../../../../src/mechanisms/ordering/topic/consumer/api.ts";
 import type { TopicEvent } from "../../../../../src/mechanisms/ordering/topic/events.ts";
 import { topic } from "../../../../../src/mechanisms/ordering/topic/topic.ts";
@@ -83,7 +84,7 @@ export async function simulateConsumers(seed: number, bug?: Wrap): Promise<numbe
         const isStable = (await q.topic(Orders).explain()).published === orders.length;
         return isStable ? { orders, receipts, applied } : undefined;
       };
-      for (let left = 40; audit === undefined && left > 0; left--) {
+      for (let left = 120; audit === undefined && left > 0; left--) {
         await world.sleep(1_000);
         audit = await read().catch(ignore);
       }
@@ -137,8 +138,11 @@ function join(
 /** Appends each event to the list of its key, and publishes a receipt. It fails now and then. */
 async function apply(world: World, events: readonly GroupEvent<number>[]): Promise<void> {
   if (chance(0.3)) await world.sleep(Math.random() * 50);
-  // A handler that has timed out goes on beside the next attempt.
-  if (chance(0.05 * events.length)) await world.sleep(TIMEOUT_MS + Math.random() * 100);
+  // A handler that outlasts the wait after its timeout goes on beside the next attempt.
+  if (chance(0.05 * events.length)) {
+    const lateMs = events.length > 1 || chance(0.2) ? overrunMs(TIMEOUT_MS) : 0;
+    await world.sleep(TIMEOUT_MS + lateMs + Math.random() * 100);
+  }
   if (chance(0.03)) throw new Error("before the commit");
   await events.at(-1)?.transact(
     async (tx) => {
