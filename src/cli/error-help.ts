@@ -69,7 +69,7 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   LOST: {
     cause:
-      "The session was not renewed in time, because the network failed, the process was paused, or its event loop was blocked.",
+      "The session or the claim was not renewed in time, because the network failed, the process was paused, or its event loop was blocked.",
     effect:
       "You no longer hold the lock, permit or leadership, and another client may hold it. Guarded writes with the old token are refused.",
     remedy:

@@ -19,6 +19,14 @@ async function assertExampleOutput(
   environment: Readonly<Record<string, string>>,
 ): Promise<void> {
   const [, program = "", output] = /```ts\n(.*?)```\s*```text\n(.*?)```/s.exec(page) ?? [];
+  await assertOutput(program, output, environment);
+}
+
+async function assertOutput(
+  program: string,
+  output: string | undefined,
+  environment: Readonly<Record<string, string>>,
+): Promise<void> {
   const options = { cwd: root, env: { ...process.env, ...environment }, timeout: 60_000 };
   const args = ["--input-type=module", "--eval", program];
   assert.equal((await promisify(execFile)(process.execPath, args, options)).stdout, output);
@@ -61,6 +69,10 @@ onPostgres("backend documentation", 3, (test) => {
   test("[PG-8] the guide's example prints its documented output", ({ server }) =>
     assertExampleOutput(read("docs/guide/postgres.md"), { DATABASE_URL: server.url }));
 
-  test("[PG-8] a program that holds no lock exits without calling close()", ({ url }) =>
-    assertExampleOutput(readme.replace("await q.close();", ""), { QUORATE_URL: url }));
+  test("[PG-8] a program that holds no lock exits without calling close()", async ({ url }) => {
+    const program = `import { connect } from "quorate";
+      const q = await connect();
+      console.log(await q.lock("report").run(() => "done"));`;
+    await assertOutput(program, "done\n", { QUORATE_URL: url });
+  });
 });

@@ -29,7 +29,7 @@ export const queueDescriptor: Descriptor = {
     "a payload that the worker's schema refuses waits up to an hour for another worker, and then fails",
     "a permanently failed job needs a manual retry, and is deleted after keepFailedMs",
     "if a process dies while adding a large flow, the parent fails after 30 s, and some children may have run",
-    "all jobs are kept in memory: about 320 bytes per job, plus the payload",
+    "a Quorate server keeps all jobs in memory: about 320 bytes per job, plus the payload",
   ],
   layout: [
     "q/<name>/j<job>: JSON record, J<job>: a payload over 1 KiB, plus one of these state entries:",

@@ -37,8 +37,8 @@ export interface WorkOptions<J = unknown> {
 export interface Work {
   /**
    * Resolves when the worker has stopped and its outcomes are stored, or 2 s after `drainMs` at the
-   * latest. Rejects only if the backend refuses the worker from the start, for example with
-   * PERMISSION_DENIED. The worker waits out every later fault.
+   * latest. Rejects if the backend refuses the worker from the start, for example with
+   * PERMISSION_DENIED, or with DAMAGED if another store replaces its own. It waits out every other fault.
    */
   readonly done: Promise<void>;
 }

@@ -23,7 +23,7 @@ export const inventoryDescriptor: Descriptor = {
   failureModes: [
     "a payment arrives after its hold has expired: confirm refuses, and you refund",
     "confirm throws an indefinite error: the sale may exist, so repeat the call and do not refund",
-    "units and sales stay in memory until delete(): keep a catalogue of millions in a database, and stock only what is on sale",
+    "units and sales stay until delete(), on a Quorate server in memory: keep a catalogue of millions in a database, and stock only what is on sale",
     "on etcd, PostgreSQL and Redis all processes compete for the totals: give each section of a large venue its own inventory",
   ],
   layout: [

@@ -23,7 +23,7 @@ export const onceDescriptor: Descriptor = {
     "a process that dies during the work leaves an unknown outcome: rerun it with the same effectKey, or let a person decide",
     "if the backend is away when the work ends, the call waits until its result is stored: timeoutMs limits that wait",
     "after keepMs, a duplicate counts as a new call",
-    "all records are kept in memory: about 300 bytes per key, plus the result",
+    "a Quorate server keeps all records in memory: about 330 bytes per key, plus the result",
   ],
   layout: [
     "o/<name>/<key>",
