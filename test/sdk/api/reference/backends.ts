@@ -5,14 +5,7 @@ import {
   type Guarantee,
   type Requirement,
 } from "../../../../src/contract/guarantee.ts";
-import { blocks, code, series, table } from "./markdown.ts";
-
-const SURVIVES: Readonly<Record<Guarantee["durability"], string>> = {
-  process: "nothing: it ends with the process",
-  "replica-async": "what has reached a replica",
-  disk: "a crash or power cut",
-  majority: "the loss of a minority of the servers",
-};
+import { blocks, code, series } from "./markdown.ts";
 
 export interface Needs {
   readonly requires: Requirement;
@@ -28,31 +21,17 @@ export function backendSection(results: string, { requires, afterLoss, withTx }:
     return "It needs `postgres://`, in the database of your transaction. On any other backend, it throws `TX_ELSEWHERE`.";
   const rows = [...results.matchAll(/^\| `(\S+)` \| (.*) \| \d+ passed, (\d+) failed/gm)];
   assert.ok(rows.length > 0, "backends.md has no conformance results");
-  const holds = rows.flatMap(([, url = "", levels = "", failed]): string[][] => {
+  for (const [, url, levels = "", failed] of rows) {
     const [consistency, durability, time, fencing, watch] = levels.split(" | ");
     const given = { consistency, durability, time, fencing, watch } as Guarantee;
     assert.deepEqual([failed, unmetRequirements(given, requires)], ["0", []], url);
-    const verdict = time === "backend" ? "holds" : "holds; the clients' clocks measure deadlines";
-    const survives = SURVIVES[given.durability];
-    if (url === "http://") return [["`https://`", "as on the backend behind it", "the same"]];
-    if (url === "quorate://")
-      return [[code(url), verdict, `${survives}; in a cluster, ${SURVIVES.majority}`]];
-    if (url !== "redis://") return [[code(url), verdict, survives]];
-    const consent =
-      requires.consistency === undefined
-        ? ""
-        : " You must [accept that](../../guide/redis.md#why-accept).";
-    return [
-      ["`redis://`, one server with `appendfsync always`", verdict, survives],
-      [
-        "any other `redis://`",
-        `holds until Redis loses writes. Then **${afterLoss}**.${consent}`,
-        "not every crash or failover",
-      ],
-    ];
-  });
+  }
+  const consent =
+    requires.consistency === undefined
+      ? ""
+      : " You must [accept that](../../guide/redis.md#why-accept).";
   return blocks(
-    table(["[backend](../backends.md)", "the guarantee", "an acknowledged write survives"], holds),
+    `The guarantee holds on [every backend](../backends.md#guarantees). If Redis loses writes, **${afterLoss}**.${consent}`,
     withTx.length > 0 &&
       `Only \`postgres://\` has the option \`tx\` of ${series(withTx.map(code))}. On any other backend, it throws \`TX_ELSEWHERE\`.`,
   );

@@ -90,6 +90,8 @@ function simplify(text: string): string {
     .replaceAll(/StepResults<SchemasOf<Signals>, SchemasOf<Results>>/g, "JsonOf<Results>")
     .replaceAll("InputOf<SchemasOf<Signals>[N]>", "Signals[N]")
     .replaceAll(/SchemasOf<(\w+)>| & Declared<[^>]*>/g, "$1")
+    .replaceAll(/CheckedBatchHandler<(.*?), Returned, Reason>/g, "(batch: $1[]) => unknown")
+    .replace(/ & \(Computed<StepContext<Out, R>, Marked<Mark>>.*/, "")
     .replaceAll("HasPeers", "Mesh")
     .replaceAll("OnCommitment", "Quorate")
     .replaceAll("; }", " }");

@@ -5,8 +5,7 @@
  * - An optional number, or a choice of strings, needs a sentence `Default: …`.
  * - An asynchronous method needs a paragraph that ends with `Cost: …`, or a cost in its `Api`.
  */
-import { ERROR_CODES, type ErrorCode } from "../../../../src/base/errors.ts";
-import { ERROR_HELP } from "../../../../src/cli/error-help.ts";
+import type { ErrorCode } from "../../../../src/base/errors.ts";
 import type { Api } from "../../../../src/mechanisms/kit/methods/method.ts";
 import { backendSection } from "./backends.ts";
 import type { Field, Member, NamedType } from "./declarations.ts";
@@ -40,7 +39,11 @@ export interface Subject extends Introduction {
 const COMMON_ERRORS = ["INVALID", "CLOSED", "TIMEOUT", "UNAVAILABLE", "ABORTED", "QUOTA"];
 /** The types that primitives.md describes, or that a user only passes on. */
 const SHARED_TYPES =
-  /^(Name|Listed|JsonOf|StandardSchema|SqlTransaction|Compare|Quorate|FencingToken|CallOptions|Optional|InputOf|Result|Logger|Policy|Mesh|MeshTransport|MeshRegistry|Refused|Accepted|Steps|Promise|AsyncGenerator|AbortSignal|Date|Readonly|Record|\w+(Definition|Handle))$/;
+  /^(Name|Listed|JsonOf|StandardSchema|SqlTransaction|Compare|Quorate|FencingToken|CallOptions|Optional|InputOf|Result|Logger|Policy|Mesh|MeshTransport|MeshRegistry|Refused|Accepted|Instant|Delay|Work|ErrorListener|RetryOptions|Wait|Activity|Steps|Promise|AsyncGenerator|AbortSignal|Date|Readonly|Record|\w+(Definition|Handle))$/;
+/** The fields of every explanation, which primitives.md describes. */
+const EXPLAINED = /^(kind|name|summary|since|trouble|wait|activity|holders|waiters)$/;
+/** Matches a type that computes another one. Only the compiler needs its text. */
+const COMPUTED = /\bextends\b|\[\w+ in /;
 const DEFAULT = /\s*\bDefault:?\s((?:[^.]|\.(?=\S))+)\.(?=\s|$)/;
 const COST = /\s*\bCost( (?:per|for|of) [^:.]+)?:\s([^]*?)(?=\n\n|\s+(?:Errors:|Throws )|$)/;
 /** The signatures that need a cost. Loops on a mesh do no I/O of their own. */
@@ -88,7 +91,7 @@ export class Page {
       sentence(facts.summary) +
         (guide === undefined ? "" : ` Start with [the guide](../../guide/${guide}.md).`) +
         (see === undefined ? "" : ` ${see}`) +
-        " The [notation](../primitives.md#how-to-read-a-page) is the same on all pages.",
+        " See also [how to read this page](../primitives.md#how-to-read-a-page).",
       `\`\`\`ts\n${this.#example()}\n\`\`\``,
       `**Guarantee.** ${sentence(facts.guarantee)}`,
       api && `**How it works.** ${sentence(api.descriptor.answers.how)}`,
@@ -274,8 +277,13 @@ export class Page {
       for (const [name] of text.matchAll(/(?<!["\w-])[A-Z]\w+/g)) {
         const found = seen.has(name) || SHARED_TYPES.test(name) ? undefined : scope.typeNamed(name);
         seen.add(name);
-        if (found?.text !== undefined) this.#mentions.push([found.text, scope]);
-        if (found !== undefined) entries.push(this.#type(found));
+        if (found === undefined) continue;
+        if (COMPUTED.test(found.text ?? "")) {
+          if (found.doc !== "") entries.push(`**${name}**. ${oneLine(found.doc)}`);
+          continue;
+        }
+        if (found.text !== undefined) this.#mentions.push([found.text, scope]);
+        entries.push(this.#type(found));
       }
     return entries.length === 0 ? "" : blocks("## Types", ...entries);
   }
@@ -283,12 +291,12 @@ export class Page {
   #type({ name, doc, text, members }: NamedType): string {
     if (text !== undefined)
       return `**${name}**${text === name ? "" : ` is ${code(text)}`}. ${oneLine(doc)}`.trim();
-    if (name.endsWith("Explanation"))
-      return `**${name}** has ${series(members.map((each) => code(each.name)))}.`;
+    const isExplanation = name.endsWith("Explanation");
     const plain: string[] = [];
     const lines: string[] = [];
     const repeated = new Map<string, string[]>();
     for (const member of members) {
+      if (isExplanation && EXPLAINED.test(member.name)) continue;
       const { signatures, isOptional, type } = member;
       const form = signatures.join(", ") || `${member.name}${isOptional ? "?" : ""}: ${type}`;
       const earlier = member.doc === "" ? undefined : this.#describe(form + member.doc, name);
@@ -300,7 +308,9 @@ export class Page {
     }
     const inherited = [...repeated].map(([other, names]) => `${series(names)}, as in ${other}`);
     return blocks(
-      `**${name}**. ${oneLine(doc)}`.trim(),
+      isExplanation
+        ? `**${name}** has the [common fields](../primitives.md#explanations)${members.every((each) => EXPLAINED.test(each.name)) ? "." : ", and:"}`
+        : `**${name}**. ${oneLine(doc)}`.trim(),
       bullets([plain.join(", "), ...lines, ...inherited].filter(Boolean)),
     );
   }
@@ -308,20 +318,11 @@ export class Page {
   #errors(body: string): string {
     const hasBackend = this.#subject.entry === undefined;
     const named = new Set(body.match(CODE) as ErrorCode[] | null);
-    const rows = [...named]
+    const links = [...named]
       .filter((each) => !hasBackend || !COMMON_ERRORS.includes(each))
-      .map((each) => [
-        `[\`${each}\`](../errors.md#${each.toLowerCase()})`,
-        ERROR_CODES[each].outcome,
-        // The causes speak of a backend. Without one, the methods say more.
-        ...(hasBackend ? [oneLine(ERROR_HELP[each].cause)] : []),
-      ]);
-    if (!hasBackend && rows.length === 0) return "";
-    return blocks(
-      "## Errors",
-      `After a *definite* error, the operation certainly did not happen. After an *indefinite* one, it may have happened.${hasBackend ? ` Any call to the backend can throw the [common errors](../primitives.md#common-errors).` : ""}`,
-      table(["code", "usually", ...(hasBackend ? ["cause"] : [])], rows),
-    );
+      .map((each) => `[\`${each}\`](../errors.md#${each.toLowerCase()})`);
+    if (hasBackend) links.push("the [common errors](../primitives.md#common-errors)");
+    return links.length === 0 ? "" : `## Errors\n\nSee ${series(links)}.`;
   }
 
   #gap(what: string, problem: string): void {

@@ -214,7 +214,9 @@ export async function checkList(world: World, specs: readonly JobSpec[]): Promis
     const added = await world.wait("add", staging ?? add({}));
     const listed = await world.wait("list", take(queue.list()));
     return JSON.stringify([
-      added.map(({ duplicate, id }) => [duplicate, listed.findIndex((job) => job.id === id)]),
+      // Guide: a transaction "does not see one that has yet to appear". A list sees its own repeats.
+      added.map(({ duplicate }) => staging === undefined && duplicate),
+      added.map(({ id }) => listed.findIndex((job) => job.id === id)),
       listed.map(({ number, payload, state }) => [number, payload, state]),
     ]);
   };
