@@ -16,9 +16,8 @@ import {
 import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import type { KeyValue } from "../../../contract/requests.ts";
 import type { CheckedBatchHandler } from "../../kit/worker/batch-results.ts";
-import { pollChanges, waitForKey, type WaitOptions } from "../../kit/object/follow.ts";
+import { pollChanges, type WaitOptions } from "../../kit/object/follow.ts";
 import { changed, type IfMatchOptions, splitIfMatch } from "../../kit/records/if-match.ts";
 import { withRefusals, type TxOptions } from "../../kit/object/sql-transaction.ts";
 import type { Name } from "../../kit/values/name.ts";
@@ -74,7 +73,6 @@ import {
   formatJobNumber,
   jobAt,
   jobName,
-  jobRecord,
   type JobState,
   keys,
   ranges,
@@ -86,6 +84,7 @@ import { Claims } from "./claims.ts";
 import { deleteQueue } from "./delete-queue.ts";
 import { type Ending, ENDING_MS } from "./endings.ts";
 import { explainQueue, type QueueExplanation } from "./explain.ts";
+import { awaitEnd, refusalOf } from "./job-end.ts";
 import type { FoundJob, JobToAdd } from "./jobs.ts";
 import { type NamedJob, type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
 import {
@@ -438,8 +437,8 @@ export class Queue<K extends string> extends Claims<unknown> {
     const keepMs = (found ? found.job.keep[0] : policy.keepResultMs) ?? 0;
     if (keepMs === 0 && ending === undefined)
       throw this.#on.invalid("keeps no results", "Define the queue with keepResultMs.");
-    if (found === undefined) return this.#refusalOf(id, ending);
-    const end = await this.#awaitEnd(found, options);
+    if (found === undefined) return refusalOf(this.#on, id, ending);
+    const end = await awaitEnd(this.#on, found, options);
     if (end === undefined) return { ok: false, reason: "timeout", why: `${id} has not ended` };
     if (end !== "gone" && end.is === "done") {
       const what = { item: `${this.#on.itemName} ${id}`, name: "its result" };
@@ -450,32 +449,7 @@ export class Queue<K extends string> extends Claims<unknown> {
     const failure = { is: "failed", why: last.found?.tries.error } as const;
     if (end === "gone" && last.ending === undefined)
       return deletedMeanwhile(`${this.#on.itemName} ${id}`);
-    return this.#refusalOf(id, last.ending ?? failure);
-  }
-
-  async #awaitEnd(
-    { name, job }: FoundJob,
-    options: WaitOptions,
-  ): Promise<FoundJob["job"]["end"] | "gone"> {
-    const key = this.#on.key(keys.job(name));
-    const check = (kv: KeyValue | undefined) => {
-      const stored = kv && jobRecord.decode(kv);
-      return stored?.addedAt === job.addedAt ? stored.end : "gone";
-    };
-    // Reading the record throws the error that explains what is wrong with it.
-    if (job.isUnreadable === true) return await waitForKey(this.#on, key, options, check);
-    return job.end ?? (await waitForKey(this.#on, key, options, check));
-  }
-
-  #refusalOf(id: string, ending: Pick<Ending, "is" | "why"> | undefined): JobResult {
-    const item = `${this.#on.itemName} ${id}`;
-    if (ending === undefined) return notFound(item);
-    const why = {
-      failed: ending.why ?? "the job failed",
-      cancelled: `${item} was cancelled: ${ending.why ?? ""}`,
-      replaced: `${item} was replaced by a later one with its id`,
-    }[ending.is];
-    return { ok: false, reason: ending.is, why };
+    return refusalOf(this.#on, id, last.ending ?? failure);
   }
 
   async cancel(id: string, options: CancelOptions = {}): Promise<Cancelled> {
