@@ -124,7 +124,8 @@ export interface RunInfo<T = unknown> {
   /** The names of the signals that have arrived, and that no step has taken. */
   readonly signals?: readonly string[] | undefined;
   /**
-   * The attempts that have ended. The run keeps the first 16 and the latest 16. Those of the
+   * The attempts that have ended. The run keeps the first 16 and the latest 16. Of one step's
+   * attempts in a row, it has the first and the latest nine. Those of the
    * steps in progress follow them.
    */
   readonly history: readonly StepAttemptInfo[];

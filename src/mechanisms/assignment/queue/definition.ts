@@ -79,8 +79,8 @@ export interface QueueOptions<T> {
    */
   readonly retry?: RetryOptions | undefined;
   /**
-   * The timeout of one attempt. On timeout, the attempt fails and its signal aborts. Later jobs do
-   * not wait for its handler to return. Default: no limit.
+   * The timeout of one attempt. On timeout, its signal aborts, and the attempt fails. Its retry and
+   * later jobs of its key wait for the handler, up to 5 minutes. Default: no limit.
    */
   readonly timeoutMs?: number | undefined;
   /**

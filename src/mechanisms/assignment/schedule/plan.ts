@@ -79,8 +79,8 @@ export type SchedulePolicy<Time = Instant, Span = Delay> = ScheduleTimes<Time, S
 /** Give exactly one of `cron`, `everyMs`, `at` and `delayMs`. */
 export type ScheduleOptions = SchedulePolicy & {
   /**
-   * The timeout of one attempt. On timeout, the attempt fails and its signal aborts. Later runs do
-   * not wait for the work to return. Default: no limit. Only for `work`.
+   * The timeout of one attempt. On timeout, its signal aborts, and the attempt fails. Its retry and
+   * later runs wait for the work, up to 5 minutes. Default: no limit. Only for `work`.
    */
   readonly timeoutMs?: number | undefined;
   /** How long an unresponsive process keeps its claim. Default: 30,000. Only for `work`. */

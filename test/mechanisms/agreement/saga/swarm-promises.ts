@@ -148,7 +148,9 @@ function checkCalls(view: View, step: StepInfo): void {
   const thrown = [...forward, ...back].filter(
     (call) => call.end === "threw" && isSound(view, call) && !mayBeLeftOut(call),
   );
-  check(view, "attempts-are-recorded", recorded >= thrown.length, step);
+  // "Of one step's attempts in a row, it has the first and the latest nine."
+  const wanted = mayBeRetried(view, back) ? Math.min(9, thrown.length) : thrown.length;
+  check(view, "attempts-are-recorded", recorded >= wanted, step);
 }
 
 /** "Its step or compensation is still retried", unless "you have set `retry.attempts`". */

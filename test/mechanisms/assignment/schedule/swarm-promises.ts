@@ -69,8 +69,8 @@ export class History {
       world.check(promise, holds, () => `the run of ${at - this.first} has begun`);
     check("never-early", now >= at - world.slackMs);
     check("tokens-increase", token > (before?.token ?? 0));
-    // "`allow` adds the job anyway". After a timeout, "Later runs do not wait for the work to return"
-    // (reference). A frozen process "loses its run to another pod".
+    // "`allow` adds the job anyway". After a timeout, later runs wait only up to a bound.
+    // A frozen process "loses its run to another pod".
     const running = this.attempts.filter((each) => each.to === Infinity && this.#isHealthy(each));
     check("one-at-a-time", this.#overlap === "allow" || running.every((a) => a.signal.aborted));
     const isPaused = this.pauses.some((pause) => within(now, pause, -this.#edgeMs));

@@ -175,7 +175,8 @@ class Deployment {
     try {
       if (ms > 0) await worker.process.sleep(ms, ignoresSignal ? undefined : signal);
       if (throws) throw new Error("no report");
-      this.#end(run, "done");
+      // "Work that has seen the abort has not succeeded, even if it returns."
+      this.#end(run, signal.aborted ? "interrupted" : "done");
     } catch (error) {
       this.#end(run, "interrupted");
       throw error;

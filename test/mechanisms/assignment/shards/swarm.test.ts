@@ -188,13 +188,25 @@ class Run {
       tenure.requests++;
       await process.sleep(ms).finally(() => tenure.requests--);
     };
-    const onError = (error: unknown): void => world.check("no-error", false, () => String(error));
-    // The world keeps a broken promise.
-    for (const [member, owner] of this.#receivers(route))
+    for (const [member, owner] of this.#receivers(route)) {
+      let isLost = false;
+      const request = async (owned: OwnedShard): Promise<void> => {
+        await work(member, owned);
+        isLost = !isHeld(owned);
+      };
+      // "If it is lost before that, throws an indefinite LOST". The world keeps a broken promise.
+      const isLoss = (error: unknown): boolean => (error as { code?: string }).code === "LOST";
       owner
-        .tryRun({ key, epoch }, (owned) => work(member, owned))
-        .catch(onError)
+        .tryRun({ key, epoch }, request)
+        .then(
+          () => world.check("success-means-held", !isLost, () => key),
+          (error: unknown) =>
+            world.check("no-error", isLoss(error) && (isLost || !world.isExact), () =>
+              String(error),
+            ),
+        )
         .catch(() => {});
+    }
   }
 
   async #list(): Promise<readonly ShardInfo[]> {
@@ -320,3 +332,12 @@ swarmTest("[SHA-15] a shard map keeps its promises whichever features and faults
   generate,
   run: (world, program) => new Run(world, program).run(),
 });
+
+function isHeld(owned: OwnedShard): boolean {
+  try {
+    owned.assertHeld();
+    return true;
+  } catch {
+    return false;
+  }
+}
