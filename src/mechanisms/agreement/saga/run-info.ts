@@ -253,7 +253,7 @@ function whyOf(found: FoundRun): string {
   if (state === "done")
     return `all steps are done${isProvisional(found) ? ", but its parent can still compensate" : ""}`;
   if (state === "compensated") return compensatedText(run);
-  if (state === "needs-attention") return failuresOf(run);
+  if (state === "needs-attention") return [failuresOf(run), ...describeRetries(found)].join("; ");
   const doing = steps.flatMap((step) => {
     const round = step.kind === "repeat" ? (step.rounds ?? 0) + 1 : undefined;
     if (step.job !== undefined)
@@ -263,6 +263,15 @@ function whyOf(found: FoundRun): string {
   });
   if (run.isOverdue) doing.push("its time limit has passed");
   return doing.join("; ") || "waits for a worker to begin it";
+}
+
+function describeRetries({ run, jobs }: FoundRun): readonly string[] {
+  return run.steps.flatMap((step) => {
+    const job = jobOf(step, jobs);
+    if (job === undefined) return [];
+    const what = actionText(actionOf(step), step.name);
+    return job.state === "delayed" ? `${what} will be retried` : describeJob(what, job);
+  });
 }
 
 function describeItems(step: Step, { jobs, items = [] }: FoundRun): readonly string[] {

@@ -635,7 +635,8 @@ export class Jobs {
     const place = this.lastNumber + 1;
     if (place === jobNumber(name) + 1) return undefined;
     this.put(keys.lastNumber, String(place));
-    this.putJob(name, { ...job, place });
+    // After an edit, `job` has a payload that is stored apart.
+    this.putJob(name, { ...(this.job(name) ?? job), place });
     return place;
   }
 

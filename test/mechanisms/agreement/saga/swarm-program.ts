@@ -154,6 +154,42 @@ export function generateRollback(draw: Draw<Feature>): SagaProgram {
   };
 }
 
+/** Returns a program whose runs meet an outage after their pivot or in a compensation, before its other steps. */
+export function generateOutage(draw: Draw<Feature>): SagaProgram {
+  const { options, steps } = generate(draw);
+  const plan: Plan = [
+    { name: "a", kind: "step", hasCompensation: true },
+    { name: "b", kind: "step", hasCompensation: true },
+    { name: "c", kind: "pivot" },
+    { name: "d", kind: "step", hasCompensation: true },
+    { name: "e", kind: "step", isParallel: true },
+  ];
+  const scripts: Script[] = [
+    { b: "throw", "undo a": "throw" },
+    { c: "throw" },
+    { d: "throw" },
+    { d: "throw", e: "throw" },
+  ];
+  const start = (id: string): Start => ({
+    do: "start",
+    id,
+    locks: [],
+    slowMs: 0,
+    options: draw.pick(scripts),
+  });
+  const others = steps.filter((step) => step.do !== "start" && step.do !== "work");
+  return {
+    options: { ...options, attempts: undefined },
+    plans: [plan, plan, plan],
+    steps: [
+      { do: "work", version: 0 },
+      ...["A", "B", "C"].map(start),
+      { do: "wait", ms: 4_000 },
+      ...others.slice(0, draw.below(6)),
+    ],
+  };
+}
+
 function drawPlan(draw: Draw<Feature>): Plan {
   const plan: StepPlan[] = [];
   for (const name of ["a", "b", "c", "d", "e", "f"].slice(0, 2 + draw.below(5))) {

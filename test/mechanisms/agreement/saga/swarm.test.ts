@@ -18,6 +18,7 @@ import {
   type Action,
   FEATURES,
   generate,
+  generateOutage,
   generateRollback,
   type SagaProgram,
   type Start,
@@ -519,15 +520,19 @@ swarmTest("[SAG-28] a saga keeps its promises, whichever features a program uses
   },
 });
 
-swarmTest("[SAG-67] a saga keeps its promises after a rollback", {
-  features: FEATURES,
-  generate: generateRollback,
-  run: async (world, program) => {
-    const operator = new Operator(world, withSlack(program, world));
-    for (const action of program.steps) await operator.act(action);
-    await operator.drain();
-  },
-});
+for (const [title, generator] of [
+  ["[SAG-67] a saga keeps its promises after a rollback", generateRollback],
+  ["[SAG-70] a saga keeps its promises while it retries what must finish", generateOutage],
+] as const)
+  swarmTest(title, {
+    features: FEATURES,
+    generate: generator,
+    run: async (world, program) => {
+      const operator = new Operator(world, withSlack(program, world));
+      for (const action of program.steps) await operator.act(action);
+      await operator.drain();
+    },
+  });
 
 deploymentSwarm("a saga", (q, options) => {
   const Deployed = define.saga<Item>("deployed", options);

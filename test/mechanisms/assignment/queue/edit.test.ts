@@ -5,6 +5,7 @@ import { MASK, unmask } from "../../../../src/mechanisms/kit/values/mask.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { fill, withSmallStore } from "../../../store/capacity/small-store.ts";
 import { HOUR_MS } from "./fixture.ts";
+import { checkQueue } from "./invariants.ts";
 
 test("[HIS-62] only the handler gets the new payload, and not the listener", async () => {
   await using world = await virtual({ strict: true });
@@ -111,4 +112,15 @@ test("[HIS-64] a mask gets its stored value back, unless its place may have chan
     assert.throws(() => edit(...names), { code: "INVALID" });
   assert.throws(() => unmask({ constructor: MASK }, {}), { code: "INVALID" });
   assert.deepEqual(unmask({ card: MASK, to: [3] }, { card: 1, to: [1, 2] }), { card: 1, to: [3] });
+});
+
+test("[QUE-8] a large edit of a delayed job that then waits for its key is stored once", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue<string>("j", { key: () => "k" });
+  await jobs.add("first");
+  const { id } = await jobs.add("delayed", { delayMs: 60_000 });
+  await jobs.add("later");
+  const payload = "x".repeat(2_000);
+  assert.ok((await jobs.retry(id, { payload })).ok);
+  await checkQueue(world.q, "j");
 });

@@ -81,6 +81,7 @@ export class Ledger {
   kills = 0;
   /** The longest `waitMs` of a worker. Guide: "While a batch fills, its jobs count as running". */
   fillMs = 0;
+  hasBatches = false;
   readonly #runs: Run[] = [];
 
   constructor(world: World, options: Options) {

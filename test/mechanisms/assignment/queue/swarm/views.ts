@@ -1,4 +1,5 @@
 /** The promises about what `list` and `explain` show, and about the shares of tenants. */
+import { overrunMs } from "../../../../../src/mechanisms/kit/worker/attempt.ts";
 import type { QueueHandle } from "../../../../../src/sdk/index.ts";
 import { take, upTo } from "../../../../support/shorthands.ts";
 import { slowSchema } from "../slow-schema.ts";
@@ -75,7 +76,11 @@ export async function checkViews(
     job.wasSeenFailed ||= info?.state === "failed";
     // Guide: if a worker dies, "its jobs start elsewhere after at most 30 s (`claimMs`)".
     // "A job's timeout starts with its batch." On a real backend, the view is already old.
-    const longestMs = ledger.fillMs + (options.timeoutMs ?? Infinity);
+    const { timeoutMs = Infinity } = options;
+    const isStubborn = job.spec.ignoresSignal === true || job.spec.hangs === true;
+    // A job of a batch ends only with the whole batch.
+    const waitMs = isStubborn || ledger.hasBatches ? overrunMs(timeoutMs) : 0;
+    const longestMs = ledger.fillMs + timeoutMs + waitMs;
     if (info?.state === "running" && !ledger.hadFault && ledger.isExact)
       check("timeout", world.now() <= Number(info.startedAt) + longestMs + 2);
     if (info?.state === "failed") check("failure-has-cause", ledger.mayHaveFailed(job));

@@ -71,6 +71,7 @@ export class Workers {
     const state = { hanging: 0, hadFault: false, drainsUntil: Infinity };
     const worker: Worker = { process, stop, runs: [], spec, ...state };
     ledger.fillMs = Math.max(ledger.fillMs, waitMs ?? 0);
+    ledger.hasBatches ||= size !== undefined;
     this.#workers.push(worker);
     const onError = (_: unknown, job: RunningJob<Payload>, { isFinal }: { isFinal: boolean }) =>
       void (ledger.of(job.payload).wasReported ||= isFinal);
@@ -183,6 +184,8 @@ export class Workers {
         worker.drainsUntil,
         world.now() + (kind === "kill" ? 0 : drainMs),
       );
+    // Guide: the wait for a handler that has timed out "also ends when the worker has stopped".
+    for (const run of runs) run.heldUntil = Math.min(run.heldUntil, worker.drainsUntil);
     if (kind === "stop") return stop.abort();
     if (kind === "kill") this.#ledger.kills++;
     for (const run of runs) {
