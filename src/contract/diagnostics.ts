@@ -18,8 +18,9 @@ export interface DiagnosticEvents {
      * - `retry`: the handler failed, and another attempt follows. `failed`: none follows.
      * - `lost`: the handler stopped because its claim was lost.
      * - `released`: it stopped for a shutdown or a cancellation.
+     * - `snoozed`: it threw a `Snooze`.
      */
-    readonly outcome: "done" | "retry" | "failed" | "lost" | "released";
+    readonly outcome: "done" | "retry" | "failed" | "lost" | "released" | "snoozed";
     readonly durationMs: number;
     /**
      * For a first attempt: the time from `add`, or from a schedule's planned time, to the start. It

@@ -2,7 +2,7 @@
 import { invalidValue, requireKnownOptions } from "./call-options.ts";
 
 export interface RetryOptions {
-  /** The maximum number of attempts, including the first. */
+  /** The maximum number of attempts, including the first. `Infinity` means no limit. */
   readonly attempts?: number | undefined;
   /** The backoff after the first attempt, in ms. It doubles each time. Jitter may shorten it. */
   readonly minMs?: number | undefined;
@@ -25,13 +25,19 @@ export function parseRetry(
   given: RetryOptions = {},
 ): RetryPolicy {
   requireKnownOptions(`${object}, retry`, given, defaults);
-  const { attempts = defaults.attempts, minMs = defaults.minMs, maxMs = defaults.maxMs } = given;
+  const { minMs = defaults.minMs, maxMs = defaults.maxMs } = given;
+  const { attempts = defaults.attempts } = storableRetry(given);
   if (!(Number.isSafeInteger(attempts) && attempts >= 1))
-    throw invalidValue(object, "attempts", attempts, "Give a positive whole number.");
+    throw invalidValue(object, "attempts", attempts, "Give a positive whole number, or Infinity.");
   for (const [name, ms] of Object.entries({ minMs, maxMs }))
     if (!isDuration(ms))
       throw invalidValue(object, name, ms, "Give milliseconds, up to 100 years.");
   return { attempts, minMs, maxMs: given.maxMs ?? Math.max(maxMs, minMs) };
+}
+
+/** Returns a copy that JSON can hold. The largest safe integer stands for `Infinity`. */
+export function storableRetry(given: RetryOptions): RetryOptions {
+  return { ...given, ...(given.attempts === Infinity && { attempts: Number.MAX_SAFE_INTEGER }) };
 }
 
 /** Throws INVALID unless `timeoutMs` is undefined, or a time limit that a timer can measure. */

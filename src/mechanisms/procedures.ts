@@ -111,6 +111,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   queue.ripen,
   queue.expire,
   queue.settle,
+  queue.timer,
   group.step,
   group.leaseStep,
   group.expire,

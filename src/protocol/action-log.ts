@@ -14,7 +14,7 @@ import type { Exchange } from "./exchange.ts";
 import { maskKey } from "./redact.ts";
 
 const LEASES = ["lease", "extendLease", "releaseLease"];
-const CLAIMS = ["claim", "complete", "extend", "fail", "release"];
+const CLAIMS = ["claim", "complete", "extend", "fail", "release", "snooze"];
 
 /** The methods that producers and workers call all the time. */
 export const TRAFFIC: Readonly<Record<string, readonly string[]>> = {
@@ -29,7 +29,7 @@ export const TRAFFIC: Readonly<Record<string, readonly string[]>> = {
   queue: ["add", "addMany", ...CLAIMS],
   topic: ["publish", "publishMany", "consume", "ack"],
   group: LEASES,
-  limit: ["allow", "wait"],
+  limit: ["allow", "wait", "reserve", "settle"],
   counter: ["add"],
   registry: ["lease", "releaseLease"],
   sequence: ["next"],

@@ -10,6 +10,7 @@ export type { ErrorCode, Failure, Outcome, Retry } from "../base/errors.ts";
 export type { Guarantee, Requirement } from "../contract/guarantee.ts";
 export type { SqlTransaction } from "../contract/sql.ts";
 export { JobError } from "../mechanisms/kit/worker/outcome.ts";
+export { Snooze, type SnoozeOptions } from "../mechanisms/kit/worker/snooze.ts";
 export type { JsonOf } from "../contract/json-data.ts";
 export { define, type Define } from "./define.ts";
 export { steps } from "../mechanisms/agreement/saga/steps.ts";

@@ -19,6 +19,7 @@ import {
 import { QuorateError } from "../base/errors.ts";
 import { type DiagnosticSubject, TRACEPARENT, type Tracer } from "../contract/diagnostics.ts";
 import { errorText } from "../mechanisms/kit/values/error-text.ts";
+import { snoozeOf } from "../mechanisms/kit/worker/snooze.ts";
 
 export type { Tracer } from "../contract/diagnostics.ts";
 
@@ -97,6 +98,10 @@ async function endAfter<R>(span: Span, work: () => R): Promise<Awaited<R>> {
   try {
     return await work();
   } catch (error) {
+    if (snoozeOf(error) !== undefined) {
+      span.addEvent("snoozed");
+      throw error;
+    }
     const message = errorText(error);
     const exception: Exception = error instanceof Error ? error : message;
     const name = error instanceof Error ? error.name : "_OTHER";

@@ -40,7 +40,7 @@ export interface CheckSagaOptions<
 > {
   /** The input of the run. Only the steps that this input reaches are checked. */
   readonly input: In;
-  /** Called once for each scenario. `q` is a connection to that scenario's empty backend. */
+  /** Called once for each scenario. `q` is a connection to that scenario's empty backend. Start the workers of `job` steps on it. */
   readonly setup: (
     q: Quorate,
   ) => SagaSetup<Out, R, S, Results> | PromiseLike<SagaSetup<Out, R, S, Results>>;

@@ -63,15 +63,19 @@ export class SagaTrial {
   constructor(virtual: Virtual, family: Family, faults: readonly Fault[]) {
     [this.#virtual, this.#family, this.#faults] = [virtual, family, new Set(faults)];
     this.#runs = virtual.q.saga(withoutTimeLimit(family.steps.definition));
-    this.#sagas = [family.steps, ...(family.children ?? [])].map(({ definition, list }) => {
-      const pivotAt = list.findIndex(
-        ({ planned }) => planned.kind === "pivot" && !planned.isRetired,
-      );
-      const wrapped = list.map((code, at) =>
-        this.#wrap(definition, code, pivotAt < 0 || at < pivotAt),
-      );
-      return new StepList(withoutTimeLimit(definition), wrapped);
-    });
+    this.#sagas = [family.steps, ...(family.children ?? [])].map(
+      ({ definition, list, endHook }) => {
+        const pivotAt = list.findIndex(
+          ({ planned }) => planned.kind === "pivot" && !planned.isRetired,
+        );
+        const wrapped = list.map((code, at) =>
+          this.#wrap(definition, code, pivotAt < 0 || at < pivotAt),
+        );
+        const hook: StepList["endHook"] =
+          endHook && ((context) => this.#stopTime(async () => await endHook(context)));
+        return new StepList(withoutTimeLimit(definition), wrapped, hook);
+      },
+    );
   }
 
   /** Returns how the run has ended, or why it has not. */
@@ -100,9 +104,15 @@ export class SagaTrial {
       } else break;
       result = await this.#waitForResult();
     }
+    if (this.#sagas.some(({ endHook }) => endHook)) await this.#runEndHooks();
     // A receiver may refuse the late step by throwing.
     await this.#deliverLateStep?.().catch(() => {});
     return this.#endlessLoop ? { ok: false, reason: "timeout", why: this.#endlessLoop } : result;
+  }
+
+  async #runEndHooks(): Promise<void> {
+    await this.#virtual.clock.advance(WAIT_MS_MAX);
+    while (this.#busy.size > 0) await Promise.allSettled(this.#busy);
   }
 
   async #waitForResult(): Promise<SagaRunResult> {

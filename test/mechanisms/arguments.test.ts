@@ -36,7 +36,9 @@ test("[INPUT-2] the procedures of deadlines are marked, and no others", () => {
   for (const { name, isDeadline = false } of allProcedures)
     assert.equal(
       isDeadline,
-      /\/(advance|expire|fire|move-on|purge|wake|ripen|settle|review|upkeep|sweep)@/.test(name),
+      /\/(advance|expire|fire|move-on|purge|wake|ripen|settle|review|upkeep|sweep|timer)@/.test(
+        name,
+      ),
       name,
     );
 });

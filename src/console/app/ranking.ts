@@ -36,14 +36,15 @@ export function slownessOf({ wait }: Pick<AnyObject, "wait">): number {
   return wait && wait.longestMs > wait.slowMs ? wait.longestMs / wait.slowMs : 0;
 }
 
+export type Pace = Pick<AnyObject, "activity" | "wait"> & { readonly pauses?: unknown };
+
 /**
  * Returns when a backlog will have drained. Without `etaMs`, that is the time without new work. It
- * is 0 if nothing waits, or only as much as in any busy object.
+ * is 0 if nothing waits, or only as much as in any busy object. During a snooze's pause, the recent pace says
+ * nothing, so it is 0 too.
  */
-export function drainMsOf(
-  { activity, wait }: Pick<AnyObject, "activity" | "wait">,
-  backlog: number,
-): number {
+export function drainMsOf({ activity, wait, pauses }: Pace, backlog: number): number {
+  if (pauses !== undefined) return 0;
   const leastMs = (backlog / (activity?.endedPerMin ?? 0)) * 60_000;
   return wait && leastMs >= DRAIN_MS_MIN ? (activity?.etaMs ?? leastMs) : 0;
 }

@@ -57,6 +57,16 @@ function drawSteps(random: Prng, prefix: string): () => TakeStep {
   };
 }
 
+/** Gives fixed windows uneven edges, and some steps a debt. */
+function withDebts(step: TakeStep, random: Prng): TakeStep {
+  const policies = step.policies.map((policy) => {
+    const edges = [-1, 0.1, 1.2, 2.1, 3.2].map((by) => 1_800_000_000_000 + by * policy.periodMs);
+    return policy.algorithm === "fixed-window" ? { ...policy, edges } : policy;
+  });
+  const debt = random.chance(1, 8) ? random.pick([1, 2, 7, 30]) : undefined;
+  return { ...step, policies, debt };
+}
+
 interface Pair {
   readonly keyspace: Keyspace;
   readonly model: ProcedureStore;
@@ -82,7 +92,11 @@ async function openPair(scene: Scene, [correct, wrong] = ["", ""]): Promise<Pair
 }
 
 /** Returns the number of calls. */
-async function compare({ keyspace, model, setTime }: Pair, seed: number): Promise<number> {
+async function compare(
+  { keyspace, model, setTime }: Pair,
+  seed: number,
+  vary = (step: TakeStep, _random: Prng): TakeStep => step,
+): Promise<number> {
   const [random, prefix] = [prng(seed), `l/${seed}/`];
   const [drawStep, refunds] = [drawSteps(random, prefix), [] as TakeStep[]];
   const [paceMs, refundShare] = [random.pick([3, 300, 5_000]), random.pick([0, 1, 4])];
@@ -96,7 +110,7 @@ async function compare({ keyspace, model, setTime }: Pair, seed: number): Promis
     const forward = random.pick([0, paceMs, random.below(paceMs)]);
     model.now += random.chance(1, 30) ? -random.pick([5, 70_000]) : forward;
     const steps = Array.from({ length: random.pick([1, 4, 30]) }, () => {
-      if (refunds.length === 0 || !random.chance(refundShare, 10)) return drawStep();
+      if (refunds.length === 0 || !random.chance(refundShare, 10)) return vary(drawStep(), random);
       return refunds.splice(random.below(refunds.length), 1)[0] as TakeStep;
     });
     const args = take.fold?.(steps as never) as typeof steps;
@@ -134,6 +148,11 @@ onRedis("the script of rate limits", (test) => {
     let calls = 0;
     for (const seed of seeds({ count: Infinity, ms: 3_000 })) calls += await compare(pair, seed);
     t.diagnostic(`${calls} calls`);
+  });
+
+  test("[RED-30] [LIM-24] [LIM-25] it has the same debts and calendar windows", async (scene) => {
+    const pair = await openPair(scene);
+    for (const seed of seeds({ count: Infinity, ms: 2_000 })) await compare(pair, seed, withDebts);
   });
 
   test("[RED-30] [LIM-21] it refuses the same waiters when a key or a group is full", async (scene) => {

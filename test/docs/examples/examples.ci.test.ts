@@ -19,18 +19,11 @@ test("[EXA-3] the runner lists the examples and exits with 2 on invalid argument
   );
 });
 
-const title =
-  "[EXA-1] payments keeps its invariant while PostgreSQL crashes and commits are interrupted";
-test(title, { skip: postgresMissing }, () => {
-  const found = run(
-    "payments",
-    "--backend",
-    "postgres",
-    "--seconds",
-    "4",
-    "--kill-every-ms",
-    "1000",
-  );
-  assert.equal(found.status, 0, found.output);
-  assert.ok(resultOf(found).operations > 0, found.output);
-});
+for (const name of ["payments", "summaries"]) {
+  const title = `[EXA-1] ${name} keeps its invariant while PostgreSQL crashes and commits are interrupted`;
+  test(title, { skip: postgresMissing }, () => {
+    const found = run(name, "--backend", "postgres", "--seconds", "4", "--kill-every-ms", "1000");
+    assert.equal(found.status, 0, found.output);
+    assert.ok(resultOf(found).operations > 0, found.output);
+  });
+}

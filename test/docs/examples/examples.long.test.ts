@@ -38,7 +38,10 @@ function testKills(name: string, backend: string, skip: string | false): void {
   );
 }
 
-for (const [at, name] of examples.entries()) {
+/** With `summaries` last, it runs on PostgreSQL, and `ALWAYS_LONG` covers each backend. */
+const inTurns = [...examples.filter((name) => name !== "summaries"), "summaries"];
+
+for (const [at, name] of inTurns.entries()) {
   const mesh = await meshOf(name);
   const backend = mesh === "alone" ? undefined : BACKENDS[at % BACKENDS.length];
   const skip = (backend === "postgres" && postgresMissing) || (backend === "redis" && redisMissing);

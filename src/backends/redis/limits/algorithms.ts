@@ -20,13 +20,20 @@ local function addUsage(state, now, cost, ends)
   return result
 end
 
+local function edgeBefore(ends, edges)
+  if not edges or ends > (edges[#edges] or 0) then return end
+  for i = #edges, 1, -1 do
+    if edges[i] < ends then return edges[i] end
+  end
+end
+
 local function windowRules(endOf, periods)
   local function search(state, from, policy, most)
     local at, used, peak, ended = from, 0, 0, 3
     while ended <= #state and state[ended] <= from do ended = ended + 2 end
     for i = ended, #state, 2 do
-      local start = state[i] - periods * policy.periodMs
-      if start >= endOf(at, policy.periodMs) then break end
+      local start = edgeBefore(state[i], policy.edges) or state[i] - periods * policy.periodMs
+      if start >= endOf(at, policy) then break end
       used = used + (state[i + 1] or 0)
       while ended <= i and not (state[ended] > start and used <= most) do
         if state[ended] > start then at = state[ended] end
@@ -38,10 +45,10 @@ local function windowRules(endOf, periods)
   end
   return {
     availableAt = function(state, from, policy, cost) return (search(state, from, policy, policy.count - cost)) end,
-    take = function(state, now, policy, cost, at) return addUsage(state, now, cost, endOf(at, policy.periodMs)) end,
+    take = function(state, now, policy, cost, at) return addUsage(state, now, cost, endOf(at, policy)) end,
     free = function(state, now, policy) return policy.count - select(2, search(state, now, policy, huge)) end,
     size = function(state) return #state end,
-    mark = function(_, policy, at) return {endOf(at, policy.periodMs)} end,
+    mark = function(_, policy, at) return {endOf(at, policy)} end,
     refund = function(state, now, _, refunds)
       local costs, rest = {}, {now, now}
       for _, refund in ipairs(refunds) do costs[refund[2]] = (costs[refund[2]] or 0) + refund[1] end
@@ -52,6 +59,15 @@ local function windowRules(endOf, periods)
 end
 
 local function sliceEnd(at, sliceMs) return (floor(at / sliceMs) + 1) * sliceMs end
+
+local function windowEnd(at, policy)
+  local edges = policy.edges or NONE
+  for i = 1, #edges do
+    if edges[i] > at then return edges[i] end
+  end
+  local last = edges[#edges] or 0
+  return last + sliceEnd(at - last, policy.periodMs)
+end
 `;
 
 const BOOKINGS_LUA = `
@@ -265,8 +281,8 @@ local min, max, floor, ceil, huge, NONE = math.min, math.max, math.floor, math.c
 ${WINDOWS_LUA}${BOOKINGS_LUA}${BUCKET_LUA}
 local function rulesOf(algorithm)
   if algorithm == 'token-bucket' then return bucket end
-  if algorithm == 'fixed-window' then return windowRules(sliceEnd, 1) end
-  if algorithm == 'sliding-log' then return windowRules(function(at, periodMs) return at + periodMs end, 1) end
-  return windowRules(function(at, periodMs) return sliceEnd(at + periodMs, periodMs / 16) end, 17 / 16)
+  if algorithm == 'fixed-window' then return windowRules(windowEnd, 1) end
+  if algorithm == 'sliding-log' then return windowRules(function(at, policy) return at + policy.periodMs end, 1) end
+  return windowRules(function(at, policy) return sliceEnd(at + policy.periodMs, policy.periodMs / 16) end, 17 / 16)
 end
 `;

@@ -51,6 +51,20 @@ local function overflows(states, step, now, at)
   end
 end
 
+local function withDebt(state, now, policy, debt)
+  local rules = policy.rules
+  local free = min(debt, floor(rules.free(state, now, policy) + 1e-6))
+  if free > 0 then state = rules.take(state, now, policy, free, now) end
+  local left = debt - max(0, free)
+  while left > 0 do
+    if rules.size(state) >= ${STATE_MAX} then return rules.take(state, now, policy, left, now) end
+    local part = min(left, policy.burst)
+    state = rules.take(state, now, policy, part, rules.availableAt(state, now, policy, part))
+    left = left - policy.burst
+  end
+  return state
+end
+
 -- Returns the reply, the new states if anything changes, and whether the first policy alone refuses.
 local function decide(found, step, blockedUntil)
   local policies, cost, ahead, back = step.policies, step.cost, step.ahead or 0, step.back
@@ -64,6 +78,7 @@ local function decide(found, step, blockedUntil)
       if mark and #mark > 1 and mark[1] == found[i].since then append(refunds, {back[j].taken, unpack(mark, 2)}) end
     end
     if #refunds > 0 and #state > 0 then state = policy.rules.refund(state, now, policy, refunds) end
+    if step.debt then state = withDebt(state, now, policy, step.debt) end
     if ahead > 0 then free = min(free, policy.rules.free(state, now, policy)) end
     states[i] = state
   end
@@ -83,7 +98,7 @@ local function decide(found, step, blockedUntil)
       ceil(rules.availableAt(states[i], now, policy, policy.burst) - now),
       unpack(step.mayRefund and rules.mark(states[i], policy, at) or NONE)}
   end
-  return reply, (taken > 0 or back) and states, ownAt - now > waitMs
+  return reply, (taken > 0 or back or step.debt) and states, ownAt - now > waitMs
 end
 `;
 
@@ -139,6 +154,7 @@ end
 local function takeOne(step, first)
   local found = {entryOf(step.keys[first]), step.policies[2] and entryOf(step.keys[first + 1])}
   visited = visited + ${VISIT_BYTES} * #(step.back or NONE)
+  if step.debt then visited = visited + ceil(step.debt / step.policies[1].burst) * (${VISIT_BYTES} + #(found[1].row or '')) end
   local blockedUntil = found[1].blockedUntil
   local reply, states, exceedsOwn = decide(found, step, blockedUntil)
   if step.blockMs and blockedUntil <= now and exceedsOwn and step.cost > 0 then
@@ -195,7 +211,7 @@ local function takeAll(steps)
   for _, step in ipairs(steps) do
     for _, policy in ipairs(step.policies) do policy.rules = rulesOf(policy.algorithm) end
     local isUsual = #step.policies == 1 and step.policies[1].rules == bucket and step.cost > 0
-      and not (step.mayRefund or step.back) and (step.ahead or 0) == 0 and reserve == ${RESERVES.data}
+      and not (step.mayRefund or step.back or step.debt) and (step.ahead or 0) == 0 and reserve == ${RESERVES.data}
     -- A flood repeats one refusal. It holds until a call changes one of its entries.
     local known = {}
     for first = 1, #step.keys, #step.policies do

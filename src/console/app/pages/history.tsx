@@ -4,7 +4,7 @@ import type { Counts, PeriodStats } from "../../../mechanisms/kit/records/stats.
 import { formatCount, formatMs } from "../format.ts";
 import { useLive } from "../live.ts";
 import type { AnyObject, Wire } from "../messages.ts";
-import { drainMsOf, slownessOf } from "../ranking.ts";
+import { drainMsOf, type Pace, slownessOf } from "../ranking.ts";
 import { type Subject, useMethods } from "../session.ts";
 import { Chart, type Series } from "../ui/chart.tsx";
 import { Card, Notice, Quiet } from "../ui/layout.tsx";
@@ -78,14 +78,10 @@ export function History(props: {
   );
 }
 
-function describePace(
-  { activity, wait }: Pick<AnyObject, "activity" | "wait">,
-  backlog: number,
-  periods: Periods,
-): string {
+function describePace({ activity, wait, pauses }: Pace, backlog: number, periods: Periods): string {
   const { addedPerMin = 0, endedPerMin = 0, etaMs } = activity ?? {};
   const handlerMs = valueOf(periods.slice(-2), "workedMs", "attempts");
-  const drainMs = drainMsOf({ activity, wait }, backlog);
+  const drainMs = drainMsOf({ activity, wait, pauses }, backlog);
   const drains = `drains in ${formatMs(drainMs)}${etaMs ? "" : ", if nothing more is added"}`;
   const sentences = [
     activity &&

@@ -102,23 +102,23 @@ function NotStored({ subject, id }: { readonly subject: Subject; readonly id: st
   );
 }
 
-function Details({ subject, job }: { readonly subject: Subject; readonly job: Job }) {
-  const {
-    state,
-    error,
-    history = [],
-    logs = [],
-    parent,
-    waitsFor,
-    payload,
-    progress,
-    result,
-  } = job;
-  const { number, key, attempts, lostClaims, plannedAt, addedAt, runAt, endedAt, startedAt } = job;
+function Snoozed({ job: { snoozed, state } }: { readonly job: Job }) {
+  if (snoozed === undefined || state === "running") return null;
+  return (
+    <Notice tone="idle">
+      It first snoozed <Time at={snoozed.startedAt} />
+      {snoozed.reason && `: ${snoozed.reason}`}
+    </Notice>
+  );
+}
+
+function factsOf(subject: Subject, job: Job) {
+  const { number, key, attempts, lostClaims, parent, waitsFor } = job;
+  const { plannedAt, addedAt, runAt, endedAt } = job;
   const link = (name: string, id: string) => (
     <a href={linkTo({ page: subject.primitive.kind, name, id })}>{`${id} in ${name}`}</a>
   );
-  const facts = {
+  return {
     ...{
       number,
       tenant: job.tenant,
@@ -126,11 +126,18 @@ function Details({ subject, job }: { readonly subject: Subject; readonly job: Jo
       key,
       attempts,
       lostClaims: lostClaims || undefined,
+      snoozes: job.snoozes,
     },
-    ...{ plannedAt, addedAt, dueAt: runAt, endedAt },
+    ...{ plannedAt, addedAt, dueAt: runAt, expiresAt: job.expiresAt, endedAt },
+    saga: job.saga && <a href={linkTo({ page: "saga", name: job.saga })}>{job.saga}</a>,
     waitsFor: waitsFor && link(subject.name, waitsFor),
     parent: parent && link(parent.queue, parent.number),
   };
+}
+
+function Details({ subject, job }: { readonly subject: Subject; readonly job: Job }) {
+  const { state, error, history = [], logs = [], payload, progress, result } = job;
+  const { number, attempts, startedAt } = job;
   return (
     <>
       {error !== undefined && (
@@ -138,13 +145,18 @@ function Details({ subject, job }: { readonly subject: Subject; readonly job: Jo
           <b>{state === "failed" ? "Failed:" : "Last error:"}</b> {error}
         </Notice>
       )}
+      <Snoozed job={job} />
       <div className="split">
         <div className="stack">
           <Card
             title="Attempts"
             aside={attempts > history.length + 1 && "The first and the latest"}
           >
-            {attempts === 0 && history.length === 0 && <Quiet>No worker has started it.</Quiet>}
+            {attempts === 0 && history.length === 0 && (
+              <Quiet>
+                {job.snoozes ? "A snooze uses no attempt." : "No worker has started it."}
+              </Quiet>
+            )}
             <ol className="timeline">
               {state === "running" && (
                 <Entry
@@ -173,7 +185,7 @@ function Details({ subject, job }: { readonly subject: Subject; readonly job: Jo
           <DataCards values={{ payload, progress, result }} />
           <Card title="Details">
             <div className="padded">
-              <Facts facts={facts} />
+              <Facts facts={factsOf(subject, job)} />
             </div>
           </Card>
         </div>

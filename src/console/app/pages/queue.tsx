@@ -10,6 +10,7 @@ import { Badge, type Stat, Stats } from "../ui/layout.tsx";
 import type { Column } from "../ui/table.tsx";
 import { nowMs, Time } from "../ui/time.tsx";
 import { Failures, patternOf } from "./failures.tsx";
+import { Exceptions } from "./exceptions.tsx";
 import { ObjectFrame } from "./frame.tsx";
 import { History } from "./history.tsx";
 import { ItemBrowser } from "./item-browser.tsx";
@@ -42,6 +43,7 @@ export function QueuePage({ subject }: { readonly subject: Subject }) {
         <>
           <Stats stats={statsOf(queue)} />
           {queue.failed > 0 && !tenant && <Failures subject={subject} count={queue.failed} />}
+          <Exceptions subject={subject} of={queue} />
           <History
             subject={subject}
             of={queue}
@@ -119,9 +121,7 @@ function columnsOf(subject: Subject, state: string): readonly Column<Job>[] {
     },
     {
       label: state === "failed" ? "Error" : "Status",
-      cell: ({ error, by, waitsFor }) => (
-        <span className="clamp">{by ? `on ${by}` : waitsFor ? `behind ${waitsFor}` : error}</span>
-      ),
+      cell: (job) => <span className="clamp">{statusOf(job)}</span>,
     },
     { label: "Attempts", fits: true, cell: ({ attempts }) => attempts },
     {
@@ -138,6 +138,12 @@ function columnsOf(subject: Subject, state: string): readonly Column<Job>[] {
     },
     ...(state === "failed" ? [{ label: "Actions", isPlain: true, fits: true, cell: retry }] : []),
   ];
+}
+
+function statusOf({ error, by, waitsFor, snoozed }: Job): string | undefined {
+  if (by) return `on ${by}`;
+  if (snoozed) return snoozed.reason ? `snoozed: ${snoozed.reason}` : "snoozed";
+  return waitsFor ? `behind ${waitsFor}` : error;
 }
 
 function BulkButtons(props: {

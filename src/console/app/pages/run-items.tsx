@@ -103,7 +103,9 @@ function columnsOf(props: Props, items: readonly Item[]) {
     );
   const has = (field: string) => items.some((item) => field in item);
   return [
-    ...["index", "state", "item", "result", "by"].filter(has).map((field) => columnOf(field)),
+    ...["index", "state", "item", "progress", "result", "by"]
+      .filter(has)
+      .map((field) => columnOf(field)),
     { label: "Child run", cell: ({ child }: Item) => child && <LinkToRun {...child} /> },
     { label: "Error", cell: failure },
     { label: "Actions", isPlain: true, fits: true, cell: skip },

@@ -4,6 +4,7 @@ import type { RunInfo } from "../../../mechanisms/agreement/saga/run-info.ts";
 import { ActionButton } from "../actions/buttons.tsx";
 import { countOf, formatCount, formatMs, msBetween } from "../format.ts";
 import type { Wire } from "../messages.ts";
+import { linkTo } from "../route.ts";
 import { type Subject, useItem } from "../session.ts";
 import { Badge, Card, Heading, Notice, Quiet, toneOf } from "../ui/layout.tsx";
 import { Loaded } from "../ui/loaded.tsx";
@@ -164,7 +165,9 @@ function Details({ subject, run }: { readonly subject: Subject; readonly run: Ru
           <DataCards values={{ input }} />
           <Card title="Details">
             <div className="padded">
-              <Facts facts={{ ...times, turnedBack, unusedSignals: signals }} />
+              <Facts
+                facts={{ priority: run.priority, ...times, turnedBack, unusedSignals: signals }}
+              />
             </div>
           </Card>
         </div>
@@ -232,6 +235,24 @@ function spansOf({
     : [...ended, { row, tone: "busy", startedAt, endedAt: now, note: "running" }];
 }
 
+function WorkStatus({ step: { progress, snoozed } }: { readonly step: Step }) {
+  return (
+    <>
+      {progress !== undefined && (
+        <p className="muted">
+          Progress: <code>{JSON.stringify(progress)}</code>
+        </p>
+      )}
+      {snoozed && (
+        <p className="muted">
+          It first snoozed <Time at={snoozed.startedAt} />
+          {snoozed.reason && `: ${snoozed.reason}`}
+        </p>
+      )}
+    </>
+  );
+}
+
 function PhaseEntry({
   step,
   isUndo,
@@ -275,6 +296,15 @@ function PhaseEntry({
           Child run: <LinkToRun {...child} />
         </p>
       )}
+      {!isUndo && step.job && (
+        <p>
+          Job:{" "}
+          <a
+            href={linkTo({ page: "queue", name: step.job.queue, id: step.job.number })}
+          >{`${step.job.number} in ${step.job.queue}`}</a>
+        </p>
+      )}
+      {isCurrent && <WorkStatus step={step} />}
       {isCurrent && step.dueAt !== undefined && (
         <p className="muted">
           {state === "waiting" ? "The wait ends" : "Next attempt"} <Time at={step.dueAt} isDue />

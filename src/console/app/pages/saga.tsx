@@ -8,6 +8,7 @@ import { type Subject, useObject } from "../session.ts";
 import { Badge, Card, Stats } from "../ui/layout.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 import { Sentence, Time } from "../ui/time.tsx";
+import { Exceptions } from "./exceptions.tsx";
 import { ObjectFrame } from "./frame.tsx";
 import { History } from "./history.tsx";
 import { ItemBrowser } from "./item-browser.tsx";
@@ -42,6 +43,7 @@ export function SagaPage({ subject }: { readonly subject: Subject }) {
         return (
           <>
             <Stats stats={stats} />
+            <Exceptions subject={subject} of={saga} />
             <History
               subject={subject}
               of={saga}

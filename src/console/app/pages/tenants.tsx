@@ -17,6 +17,10 @@ export function backlogRemedy(
     return "Find out why the lock's holder has not ended.";
   if (of.trouble?.includes(" for the rate of key "))
     return "Raise slowMs, or perKey.rate for new jobs.";
+  if (/ after \d+ snooze| has paused /.test(of.trouble ?? ""))
+    return "Its handlers keep snoozing. Check the service that they wait for, or raise slowMs.";
+  if (of.trouble?.includes(" for the limits of step "))
+    return "Raise the rate or the concurrency of that step, or raise slowMs.";
   const [largest] = of.tenants ?? [];
   const remedy = "Add workers, or raise their concurrency. If the policy limits them, override it.";
   return largest

@@ -55,7 +55,7 @@ export function GroupHistory(props: {
 
 function remedyOf({ group, members, partitions }: Group): string {
   if (members === 0) return `Start the workers of group ${group}, or delete it if it is not used.`;
-  if (partitions.some(({ failing }) => failing))
+  if (partitions.some(({ failing }) => failing && failing.state !== "snoozed"))
     return `An event of group ${group} keeps failing. Remove the cause and retry it, or skip it.`;
   const behind = partitions.filter(({ lag }) => lag > 0);
   const faster = "the handler faster, or use workBatches.";

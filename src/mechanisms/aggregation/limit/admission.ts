@@ -20,6 +20,8 @@ export interface TakeRequest {
   readonly mayRefund?: boolean | undefined;
   /** Unused capacity to refund, from earlier replies. */
   readonly back?: readonly Pick<Reply, "taken" | "left">[] | undefined;
+  /** Capacity that an earlier call has used beyond its reservation. It is never refused. */
+  readonly debt?: number | undefined;
 }
 
 export interface Reply {
@@ -99,6 +101,22 @@ function overflows(
   });
 }
 
+/** A debt may be this many times the burst. That bounds the work of `withDebt`. */
+export const DEBT_BURSTS_MAX = 100;
+
+/** Takes what is free now, and books the rest like calls that wait. So it delays no call that has its turn. */
+function withDebt(before: State, now: number, policy: Policy, debt: number): State {
+  const rules = RULES[policy.algorithm];
+  const free = Math.min(debt, Math.floor(rules.free(before, now, policy) + 1e-6));
+  let state = free > 0 ? rules.take(before, now, policy, free, now) : before;
+  for (let left = debt - Math.max(0, free); left > 0; left -= policy.burst) {
+    if (rules.size(state) >= STATE_MAX) return rules.take(state, now, policy, left, now);
+    const part = Math.min(left, policy.burst);
+    state = rules.take(state, now, policy, part, rules.availableAt(state, now, policy, part));
+  }
+  return state;
+}
+
 export interface Decided {
   readonly reply: Reply;
   /** Undefined if nothing changes. */
@@ -109,7 +127,7 @@ export interface Decided {
 
 /** Admits or refuses a request, given the states of its keys. */
 export function decide(found: readonly State[], request: TakeRequest, backendNow: number): Decided {
-  const { policies, cost, waitMs, afterMs = 0, ahead = 0, mayRefund = false, back } = request;
+  const { policies, cost, waitMs, afterMs = 0, ahead = 0, mayRefund = false, back, debt } = request;
   let now = backendNow;
   for (const state of found) now = Math.max(now, state[1] ?? 0);
   let free = Infinity;
@@ -121,6 +139,7 @@ export function decide(found: readonly State[], request: TakeRequest, backendNow
     let state = found[i] ?? UNUSED;
     if (refunds !== undefined && refunds.length > 0 && state.length > 0)
       state = rules.refund(state, now, policy, refunds);
+    if (debt !== undefined) state = withDebt(state, now, policy, debt);
     if (ahead > 0) free = Math.min(free, rules.free(state, now, policy));
     return state;
   });
@@ -146,7 +165,7 @@ export function decide(found: readonly State[], request: TakeRequest, backendNow
     };
   });
   const reply = { ok, delayMs: Math.ceil(at - now), refusedBy, taken, blockedMs: 0, left };
-  const hasChanged = taken > 0 || back !== undefined;
+  const hasChanged = taken > 0 || back !== undefined || debt !== undefined;
   return { reply, states: hasChanged ? states : undefined, exceedsOwn: ownAt - now > waitMs };
 }
 

@@ -26,19 +26,19 @@ function add(state: State, now: number, changes: readonly Usage[]): State {
 
 /**
  * Builds a window algorithm. `until` returns the time at which a call stops counting. A call counts
- * for at most `periods` before that time.
+ * for at most `periods` before that time, or from the start of its calendar window.
  */
-function windowRules(until: (at: number, periodMs: number) => number, periods = 1): Rules {
+function windowRules(until: (at: number, policy: Policy) => number, periods = 1): Rules {
   /**
    * Finds the earliest time from `from` at which a new call can run. Other calls must use no more
    * than `most` for as long as the new call counts.
    */
-  const search = (state: State, from: number, { periodMs }: Policy, most: number) => {
+  const search = (state: State, from: number, policy: Policy, most: number) => {
     const all = usageFrom(state, from);
     let [at, used, peak, ended] = [from, 0, 0, 0];
     for (const [i, [end, cost]] of all.entries()) {
-      const start = end - periods * periodMs;
-      if (start >= until(at, periodMs)) break;
+      const start = edgeBefore(end, policy) ?? end - periods * policy.periodMs;
+      if (start >= until(at, policy)) break;
       used += cost;
       for (; ended <= i; ended++) {
         const [oldEnd, oldCost] = all[ended] as Usage;
@@ -52,10 +52,10 @@ function windowRules(until: (at: number, periodMs: number) => number, periods = 
   };
   return {
     availableAt: (state, from, policy, cost) => search(state, from, policy, policy.count - cost).at,
-    take: (state, now, { periodMs }, cost, at) => add(state, now, [[until(at, periodMs), cost]]),
+    take: (state, now, policy, cost, at) => add(state, now, [[until(at, policy), cost]]),
     free: (state, now, policy) => policy.count - search(state, now, policy, Infinity).peak,
     size: (state) => state.length,
-    mark: (_state, { periodMs }, at) => [until(at, periodMs)],
+    mark: (_state, policy, at) => [until(at, policy)],
     refund: (state, now, _policy, refunds) =>
       add(
         state,
@@ -68,10 +68,24 @@ function windowRules(until: (at: number, periodMs: number) => number, periods = 
 /** Returns the end of the time slice that contains `at`. */
 const sliceEnd = (at: number, sliceMs: number): number => (Math.floor(at / sliceMs) + 1) * sliceMs;
 
+/** Returns undefined unless `end` is within the known calendar windows. */
+function edgeBefore(end: number, { edges }: Policy): number | undefined {
+  if (edges === undefined || end > (edges.at(-1) ?? 0)) return undefined;
+  return edges.findLast((edge) => edge < end);
+}
+
+function windowEnd(at: number, { periodMs, edges = [] }: Policy): number {
+  const last = edges.at(-1) ?? 0;
+  return edges.find((edge) => edge > at) ?? last + sliceEnd(at - last, periodMs);
+}
+
 export const RULES: Readonly<Record<Algorithm, Rules>> = {
   "token-bucket": tokenBucket,
-  "sliding-log": windowRules((at, periodMs) => at + periodMs),
+  "sliding-log": windowRules((at, { periodMs }) => at + periodMs),
   // Groups calls into time slices, so a call may count for an extra 1/16 of the period.
-  "sliding-counter": windowRules((at, periodMs) => sliceEnd(at + periodMs, periodMs / 16), 17 / 16),
-  "fixed-window": windowRules(sliceEnd),
+  "sliding-counter": windowRules(
+    (at, { periodMs }) => sliceEnd(at + periodMs, periodMs / 16),
+    17 / 16,
+  ),
+  "fixed-window": windowRules(windowEnd),
 };

@@ -117,12 +117,11 @@ export class Decider {
     step: TakeStep,
     [back, isOutage]: Decision,
     signal?: AbortSignal,
-    onDefiniteError?: () => void,
+    onDefiniteError?: (error: QuorateError) => void,
   ): Promise<Accepted | Refused<"outage">> {
-    const { layer, object } = this.#on;
+    const { layer } = this.#on;
     const refund = { ...step, cost: 0, back: [back] };
-    const untrack = layer.trackCallback(object);
-    try {
+    return await this.#correct(onDefiniteError, async () => {
       if (isOutage) decideLocally(layer, this.#onOutage, refund);
       else if (back.ok) {
         // Any other refund leaves at once, so that it comes before the caller's next request.
@@ -131,10 +130,34 @@ export class Decider {
         else await this.#on.step(take, refund);
         this.#limits.refusals.forget(layer, step.keys, "refund");
       }
+    });
+  }
+
+  /** Books `debt` beyond what `step` has taken, in the backend or in the local count. Never throws. */
+  charge(
+    step: TakeStep,
+    debt: number,
+    isOutage: boolean,
+    onDefiniteError?: (error: QuorateError) => void,
+  ): Promise<Accepted | Refused<"outage">> {
+    const charge = { ...step, cost: 0, debt };
+    return this.#correct(onDefiniteError, async () => {
+      if (isOutage) decideLocally(this.#on.layer, this.#onOutage, charge);
+      else await this.#on.step(take, charge);
+    });
+  }
+
+  async #correct(
+    onDefiniteError: ((error: QuorateError) => void) | undefined,
+    send: () => Promise<void>,
+  ): Promise<Accepted | Refused<"outage">> {
+    const untrack = this.#on.layer.trackCallback(this.#on.object);
+    try {
+      await send();
       return { ok: true, duplicate: false };
     } catch (error) {
-      if (QuorateError.is(error) && error.outcome === "definite") onDefiniteError?.();
-      // If the refund is lost, the capacity still refills over time.
+      if (QuorateError.is(error) && error.outcome === "definite") onDefiniteError?.(error);
+      // If a refund is lost, the capacity still refills over time.
       return { ok: false, reason: "outage", why: String(error) };
     } finally {
       untrack();

@@ -8,17 +8,18 @@ import { type Explanation, explanationOf, joinFacts } from "../../kit/methods/ex
 import { type Listed, listItems, type ListOptions } from "../../kit/object/list.ts";
 import { decodeKeyPart } from "../../kit/values/name.ts";
 import type { PrimitiveObject } from "../../kit/object/object.ts";
-import { formatRate, type Rate } from "../../kit/values/rate.ts";
+import { formatRate } from "../../kit/values/rate.ts";
 import * as is from "../../kit/records/schema.ts";
 import { backendTime } from "../../suppression/once/inspect.ts";
 import { RULES } from "./algorithms.ts";
+import { DAY_MS, edgesOfEnds, type LimitedRate, MONTH_MS } from "./calendar.ts";
 import { parseEntry } from "./entry.ts";
 import { CLOCK_SKEW_MS_MAX } from "./procedures.ts";
 import type { Algorithm } from "./rules.ts";
 
 /** The options with which a key was last counted. */
 export interface LimitRate {
-  readonly rate: Rate;
+  readonly rate: LimitedRate;
   /** Absent if it is the default. */
   readonly burst?: number | undefined;
   readonly algorithm: Algorithm;
@@ -140,10 +141,12 @@ function keyOf(on: PrimitiveObject, kv: KeyValue, time: number): LimitKey | unde
     now > time + CLOCK_SKEW_MS_MAX
   )
     return undefined;
-  const [rules, policy] = [
-    RULES[algorithm],
-    { algorithm, count, burst, periodMs: Number(seconds) * 1_000 },
-  ];
+  const [rules, periodMs] = [RULES[algorithm], Number(seconds) * 1_000];
+  const mayBeCalendar =
+    algorithm === "fixed-window" && (periodMs === DAY_MS || periodMs === MONTH_MS);
+  const ends = state.filter((_, i) => i >= 2 && i % 2 === 0);
+  const edges = mayBeCalendar ? edgesOfEnds(ends, now, periodMs) : undefined;
+  const policy = { algorithm, count, burst, periodMs, edges };
   const at = is.instantMs.read(rules.availableAt(state, Math.max(now, blockedUntil), policy, 1));
   if (at === undefined) return undefined;
   return {
@@ -154,7 +157,7 @@ function keyOf(on: PrimitiveObject, kv: KeyValue, time: number): LimitKey | unde
           state: "free",
           remaining: Math.max(1, Math.floor(rules.free(state, now, policy) + 1e-6)),
         }),
-    rate: formatRate(count, policy.periodMs),
+    rate: periodMs === MONTH_MS ? `${count}/month` : formatRate(count, periodMs),
     ...(burst !== count && { burst }),
     algorithm,
     isGroup: letter < "a",

@@ -28,8 +28,9 @@ import { watchExplanation } from "../../kit/methods/watch-explanation.ts";
 import { isQueueFull, unpackReply } from "./admission.ts";
 import { Decider, type Decision } from "./decision.ts";
 import { explainLimit, type LimitExplanation, type LimitKey, listKeys } from "./explanation.ts";
-import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
+import { currentPolicies, policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
 import { requireSweepable, take, type TakeStep } from "./procedures.ts";
+import { type Reservation, reservationOf, settleById } from "./reservation.ts";
 import { Results, type Admitted, type NotAdmitted } from "./result.ts";
 import { shareOf } from "./share.ts";
 import { waitForTurn } from "./wait.ts";
@@ -43,17 +44,6 @@ export const LIMIT: Kind = {
 export interface CostOptions {
   /** The amount of capacity that this call uses. Default: 1. */
   readonly cost?: number | undefined;
-}
-
-export interface Reservation extends Admitted {
-  /** How long the caller must wait before it proceeds. Always 0 unless `waitMs` was given. */
-  readonly delayMs: number;
-  /**
-   * Cancels an unused reservation and refunds its capacity. Capacity that has already refilled is
-   * not refunded again. Never throws.
-   * If the refund certainly failed, you can call `cancel` again.
-   */
-  cancel(): Promise<Accepted | Refused<"outage">>;
 }
 
 /** What a key has left of its limit. */
@@ -76,7 +66,7 @@ export interface LimitHandle {
    */
   allow(key: Name, options?: CallOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /**
-   * Like `allow`, but the reservation can be cancelled. With `waitMs` (default 0), it may reserve a
+   * Like `allow`, but the reservation can be cancelled or settled. With `waitMs` (default 0), it may reserve a
    * future slot (see `delayMs`). Throws TOO_LARGE if the queue of the key or its group is full.
    */
   reserve(key: Name, options?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted>;
@@ -91,7 +81,12 @@ export interface LimitHandle {
    * sleeps and asks again. Until then, later calls can pass it, and it can still be refused
    * because of `waitMs`.
    */
-  wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
+  wait(key: Name, options?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted>;
+  /**
+   * Settles the reservation with this `id`, in any process. Each call counts, so make only one. See
+   * `settle` of a reservation. It throws each definite error. Cost: 1 round trip and flush.
+   */
+  settle(key: Name, id: string, cost: number): Promise<Accepted | Refused<"outage">>;
   /**
    * Clears the usage and the block of `key`. The `within` limit and rates of other periods are
    * unchanged. Calls that already wait keep their turns, and no longer count against the key.
@@ -124,10 +119,12 @@ class Limit implements LimitHandle {
   readonly name: string;
   readonly #object: PrimitiveObject;
   readonly #options: LimitOptions;
-  readonly #policies: readonly RatedPolicy[];
+  #policies: readonly RatedPolicy[];
   /** What the stored keys of each policy start with. */
   readonly #keyPrefixes: readonly string[];
   readonly #costMax: number;
+  /** The answer to every call, if a rate is 0. */
+  readonly #refusal: Decision | undefined;
   readonly #decider: Decider;
   readonly #results: Results;
   /** The first call checks this, because only a call may throw TOO_LARGE. */
@@ -141,7 +138,10 @@ class Limit implements LimitHandle {
     this.#keyPrefixes = this.#policies.map(({ letter, periodMs }) =>
       this.#object.key(`${letter}${periodMs / 1_000}/`),
     );
-    this.#costMax = Math.min(...this.#policies.map(({ burst }) => burst));
+    this.#refusal = refusalOf(this.#policies);
+    this.#costMax = this.#refusal
+      ? Infinity
+      : Math.min(...this.#policies.map(({ burst }) => burst));
     this.#decider = new Decider(this.#object, options.onOutage);
     this.#results = new Results(this.name, this.#policies);
   }
@@ -149,6 +149,7 @@ class Limit implements LimitHandle {
   async allow(key: Name, call?: CallOptions & CostOptions): Promise<Admitted | NotAdmitted> {
     requireCallOptions(this.#object.object, call, { cost: true });
     const step = this.#step(key, call);
+    if (this.#refusal !== undefined) return this.#result(key, this.#refusal);
     const decider = this.#decider;
     // An aborted call must not renew the share, because the refund would never be sent.
     if (this.#options.share !== true || call?.signal?.aborted === true)
@@ -164,9 +165,10 @@ class Limit implements LimitHandle {
   async reserve(key: Name, call?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted> {
     requireCallOptions(this.#object.object, call, { cost: true, waitMs: true });
     const step = { ...this.#step(key, call), mayRefund: true };
+    if (this.#refusal !== undefined) return this.#reserved(key, step, this.#refusal);
     const decision = await this.#decider.book(step, call);
     const [reply, isOutage] = decision;
-    const result = this.#result(key, decision);
+    const result = this.#reserved(key, step, decision, reply.delayMs);
     // Throw, because a caller that accepts any delay may not check `ok`.
     if (!isOutage && isQueueFull(reply, step))
       throw fail("TOO_LARGE", {
@@ -174,35 +176,34 @@ class Limit implements LimitHandle {
         what: "has too many waiting calls for one key or group",
         remedy: "Use wait, reserve fewer calls at once, or give a shorter waitMs.",
       });
-    if (!result.ok) return result;
-    let cancelling: ReturnType<Reservation["cancel"]> | undefined;
-    const allowRetry = (): void => void (cancelling = undefined);
-    const cancel: Reservation["cancel"] = async () => {
-      const duplicate = cancelling !== undefined;
-      cancelling ??= this.#decider.refund(step, decision, undefined, allowRetry);
-      const first = await cancelling;
-      return first.ok ? { ok: true, duplicate } : first;
-    };
-    return { ...result, delayMs: reply.delayMs, cancel };
+    return result;
   }
 
-  async wait(key: Name, call?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted> {
+  async wait(key: Name, call?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted> {
     requireCallOptions(this.#object.object, call, { cost: true, waitMs: true });
     const step = { ...this.#step(key, call), mayRefund: true };
-    return this.#result(key, await waitForTurn(this.#object, this.#decider, step, call));
+    const decision = this.#refusal ?? (await waitForTurn(this.#object, this.#decider, step, call));
+    return this.#reserved(key, step, decision);
+  }
+
+  async settle(key: Name, id: string, cost: number): Promise<Accepted | Refused<"outage">> {
+    if (this.#refusal !== undefined)
+      throw this.#object.invalid("has the rate 0", "Settle with the rate that has reserved.");
+    return await settleById(this.#object, this.#decider, this.#step(key), id, cost);
   }
 
   async reset(key: Name, options?: CallOptions): Promise<Deleted> {
     const [own = ""] = this.#step(key).keys;
     const existed = await this.#object.delete(own as never, options);
     this.#decider.noteReset(own);
-    const { rate, algorithm = "token-bucket" } = this.#options;
+    const [{ rate, algorithm } = {}] = this.#policies;
     return deleteResult(`key ${nameText(key, "key")} for the rate ${rate} (${algorithm})`, existed);
   }
 
   async get(key: Name, options?: CallOptions): Promise<LimitUsage> {
     const read = { ...this.#step(key), cost: 0 };
-    const { left } = unpackReply(await this.#object.step(take, read, options));
+    const { left } =
+      this.#refusal?.[0] ?? unpackReply(await this.#object.step(take, read, options));
     return {
       key: nameText(key, "key"),
       rate: this.#options.rate,
@@ -254,11 +255,22 @@ class Limit implements LimitHandle {
     return {
       prefix,
       keys,
-      policies: this.#policies,
+      policies: this.#currentPolicies(),
       cost,
       blockMs,
       waitMs: Math.min(waitMs, Number.MAX_SAFE_INTEGER),
     };
+  }
+
+  #currentPolicies(): readonly RatedPolicy[] {
+    return (this.#policies = currentPolicies(this.#object, this.#policies, this.#options.timeZone));
+  }
+
+  #reserved(key: Name, step: TakeStep, decision: Decision, delayMs = 0): Reservation | NotAdmitted {
+    const result = this.#result(key, decision);
+    if (!result.ok) return result;
+    const current = (): TakeStep => ({ ...step, policies: this.#currentPolicies() });
+    return { ...result, delayMs, ...reservationOf(this.#object, this.#decider, current, decision) };
   }
 
   #result(key: Name, [reply, outage]: Decision): Admitted | NotAdmitted {
@@ -269,6 +281,15 @@ class Limit implements LimitHandle {
     }
     return this.#results.of(key, reply, outage);
   }
+}
+
+/** Returns undefined unless a rate is 0. Such a call can never succeed, so it is told to wait one period. */
+function refusalOf(policies: readonly RatedPolicy[]): Decision | undefined {
+  const refusedBy = policies.findIndex(({ count }) => count === 0);
+  const delayMs = policies[refusedBy]?.periodMs;
+  if (delayMs === undefined) return undefined;
+  const left = policies.map(() => ({ free: 0, resetMs: delayMs, mark: [] }));
+  return [{ ok: false, delayMs, refusedBy, taken: 0, blockedMs: 0, left }, false];
 }
 
 /** Throws INVALID unless `key` is a valid name. */

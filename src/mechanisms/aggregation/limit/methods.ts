@@ -11,8 +11,8 @@ import { pageOf, paging, scanPage } from "../../kit/methods/method-pages.ts";
 import * as is from "../../kit/methods/method-schemas.ts";
 import { type Api, explains, read, stream, type Target, write } from "../../kit/methods/method.ts";
 import type { Name } from "../../kit/values/name.ts";
-import type { Rate } from "../../kit/values/rate.ts";
 import type { Deleted } from "../../kit/object/results.ts";
+import type { LimitedRate } from "./calendar.ts";
 import { limitDescriptor } from "./descriptor.ts";
 import { ALGORITHMS, type LimitExplanation } from "./explanation.ts";
 import { limit, type LimitHandle } from "./limit.ts";
@@ -20,8 +20,14 @@ import type { LimitOptions } from "./policy.ts";
 import type { Admitted, NotAdmitted } from "./result.ts";
 
 const rate = is.word
-  .regex(/^[1-9]\d{0,14}\/([1-9]\d*)?(s|min|h|d)$/, "expected a rate such as 100/min or 5/15min")
-  .describe("calls per period, such as 100/min or 5/15min") as unknown as z.ZodType<Rate, string>;
+  .regex(
+    /^(0|[1-9]\d{0,14})\/(([1-9]\d*)?(s|min|h|d)|month)$/,
+    "expected a rate such as 100/min or 5/15min",
+  )
+  .describe("calls per period, such as 100/min, 5/15min or 1000/month") as unknown as z.ZodType<
+  LimitedRate,
+  string
+>;
 const burst = is.positive.optional().describe("calls allowed at once after an idle period");
 
 /** Each call states its rate. Usage is counted separately for each period and algorithm. */
@@ -36,6 +42,9 @@ const ofKey = {
     ])
     .describe("whose calls are counted: text, or a list of parts"),
   rate,
+  timeZone: is.word
+    .optional()
+    .describe("with a rate per d or month: the zone of its calendar; default UTC"),
   burst,
   algorithm: z
     .enum(["token-bucket", "sliding-log", "sliding-counter", "fixed-window"])
@@ -55,9 +64,11 @@ const ofCall = {
 const remaining = is.count.describe("how many more calls would be admitted now");
 const headers = z.record(z.string(), z.string()).describe("RateLimit headers for your response");
 const retryAfterMs = is.durationMs.describe("when a retry is admitted, unless others come first");
-const admission = z.union([
-  is.ok({ remaining, headers }),
-  is.refused(["limited"], { retryAfterMs, remaining, headers }),
+const limited = is.refused(["limited"], { retryAfterMs, remaining, headers });
+const admission = z.union([is.ok({ remaining, headers }), limited]);
+const reservation = z.union([
+  is.ok({ id: z.string().describe("pass it to settle"), remaining, headers }),
+  limited,
 ]);
 
 const state = z.enum(["limited", "free"]);
@@ -87,12 +98,12 @@ const patient = ({ options }: Target): Target["options"] => ({
 function admissionOf(at: Target, result: Admitted | NotAdmitted): z.output<typeof admission> {
   if (result.ok) return { ok: true, remaining: result.remaining, headers: result.headers };
   if (result.reason === "limited") return { ...result, reason: "limited" };
-  throw fail("UNAVAILABLE", {
-    object: `limit ${at.name}`,
-    what: "the backend did not answer in time, is full, is damaged, or has moved",
-    remedy: "Admit or refuse the call by your own policy. It may have been counted.",
-    outcome: "indefinite",
-  });
+  throw outageError(at, "Admit or refuse the call by your own policy. It may have been counted.");
+}
+
+function outageError(at: Target, remedy: string): Error {
+  const what = "the backend did not answer in time, is full, is damaged, or has moved";
+  return fail("UNAVAILABLE", { object: `limit ${at.name}`, what, remedy, outcome: "indefinite" });
 }
 
 /** With the wrong period or algorithm, a reset finds no key. So its refusal names the rates in use. */
@@ -137,6 +148,37 @@ export const limitApi: Api = {
       result: admission,
       call: async (at, { key, cost, waitMs, ...options }) =>
         admissionOf(at, await handle(at, options).wait(key, { cost, waitMs, ...patient(at) })),
+    }),
+    reserve: write({
+      summary: "admit a call now by an estimate of its cost, which settle corrects",
+      creates: true,
+      positional: ["key"],
+      input: ofCall,
+      result: reservation,
+      call: async (at, { key, cost, ...options }) => {
+        const result = await handle(at, options).reserve(key, { cost, ...patient(at) });
+        const admitted = admissionOf(at, result);
+        return admitted.ok ? { ...admitted, id: result.ok ? result.id : "" } : admitted;
+      },
+    }),
+    settle: write({
+      summary: "book the true cost of a reservation; each repeated call books the difference again",
+      creates: true,
+      positional: ["key", "id"],
+      input: {
+        ...ofKey,
+        id: is.word.describe("the id that reserve has returned"),
+        cost: is.count.describe("the true cost; 0 cancels the reservation"),
+      },
+      result: is.accepted,
+      call: async (at, { key, id, cost, ...options }) => {
+        const result = await handle(at, options).settle(key, id, cost);
+        if (result.ok) return result;
+        throw outageError(
+          at,
+          "The cost may have been booked. Repeat the call only if it may count twice.",
+        );
+      },
     }),
     get: read({
       summary: "show what a key has left, without using any of it",
@@ -190,8 +232,5 @@ export const limitApi: Api = {
       input: {},
       call: (at) => handle(at, { rate: "1/s" }).watch(at.options),
     }),
-  },
-  sdkOnly: {
-    reserve: ["like allow, but the reservation can be cancelled", "1 round trip, 1 flush"],
   },
 };

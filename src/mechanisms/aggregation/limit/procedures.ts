@@ -16,6 +16,7 @@ import { BATCH_KEYS_MAX, type Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/records/batch.ts";
 import { sweepLater, sweepProcedure } from "../../kit/records/sweep.ts";
 import {
+  DEBT_BURSTS_MAX,
   decide,
   type Decided,
   type Left,
@@ -35,6 +36,7 @@ const policySchema = is.struct<Policy>({
   count: is.positive,
   periodMs: is.positive,
   burst: is.positive,
+  edges: is.optional(is.list(is.instantMs, 8)),
 });
 const amount = is.between(0, Number.MAX_SAFE_INTEGER);
 const leftSchema = is.shape({ free: is.number, resetMs: is.number, mark: is.list(is.number, 4) });
@@ -56,9 +58,11 @@ export const takeStep = is.where(
     ahead: is.optional(amount),
     mayRefund: is.optional(is.flag),
     back: is.optional(is.list(backSchema, REFUNDS_MAX)),
+    debt: is.optional(is.positive),
   }),
-  "a step with one key under its prefix for each policy",
-  ({ prefix, keys, policies }) =>
+  "a step with one key under its prefix for each policy, and a limited debt",
+  ({ prefix, keys, policies, debt = 0 }) =>
+    policies.every(({ burst }) => debt <= DEBT_BURSTS_MAX * burst) &&
     keys.length > 0 &&
     keys.length % policies.length === 0 &&
     keys.every((key) => key.startsWith(prefix)),
@@ -142,7 +146,8 @@ function isAlike(a: TakeStep, b: TakeStep): boolean {
     a.blockMs === b.blockMs &&
     a.ahead === b.ahead &&
     a.mayRefund === b.mayRefund &&
-    a.back === b.back
+    a.back === b.back &&
+    a.debt === b.debt
   );
 }
 

@@ -23,6 +23,11 @@ export interface Policy {
   readonly periodMs: number;
   /** The number of calls allowed at once. */
   readonly burst: number;
+  /**
+   * For a calendar window: the starts of some consecutive windows around now. The client supplies
+   * them, because a backend need not know time zones. Later windows are taken to last `periodMs`.
+   */
+  readonly edges?: readonly number[] | undefined;
 }
 
 /** The cost to give back, and the mark of the call that took it. */

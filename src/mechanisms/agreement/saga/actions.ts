@@ -31,8 +31,10 @@ import {
   type RunRef,
   runText,
   sizeProblem,
+  stepKeyOf,
 } from "./layout.ts";
-import type { Assignment } from "./runs.ts";
+import type { Assignment } from "./assignment.ts";
+import { preparingJob, resultOfJob } from "./job-actions.ts";
 import type { StepContext } from "./step-types.ts";
 import type { StepCode, StepList } from "./steps.ts";
 import {
@@ -45,7 +47,7 @@ import {
   SharedData,
 } from "./stored-results.ts";
 
-export type WorkerSteps = Pick<StepList, "list" | "definition">;
+export type WorkerSteps = Pick<StepList, "list" | "definition" | "endHook">;
 
 export interface Action {
   readonly code: (context: never) => unknown;
@@ -57,7 +59,7 @@ export interface Action {
 
 type Data = Pick<StepContext, "input" | "results">;
 type Stored = Pick<Assignment, "input" | "nonce" | "earlier">;
-type Context = Omit<StepContext, "attempt" | "token" | "signal">;
+type Context = Omit<StepContext, "attempt" | "snoozes" | "token" | "signal" | "progress">;
 
 const NOTHING: Action = { code: () => {} };
 const NO_DATA: Data = { input: null, results: {} };
@@ -70,11 +72,13 @@ export class Actions {
   readonly steps: ReadonlyMap<string, StepCode>;
   readonly #on: PrimitiveObject;
   readonly #definition: SagaDefinition;
+  readonly #endHook: WorkerSteps["endHook"];
   readonly #shared: SharedData;
   /** The steps for which a result was left out. */
   readonly #warnedOf = new Set<string>();
 
-  constructor(on: PrimitiveObject, { list, definition }: WorkerSteps) {
+  constructor(on: PrimitiveObject, { list, definition, endHook }: WorkerSteps) {
+    this.#endHook = endHook;
     [this.#on, this.#definition, this.#shared] = [on, definition, new SharedData(on)];
     this.steps = new Map(list.map((code) => [code.planned.name, code]));
   }
@@ -94,7 +98,8 @@ export class Actions {
     try {
       const action = needsCode ? await this.#actionOf(assignment) : NOTHING;
       // A step without a compensation needs no data, so a schema cannot hold it up.
-      if (needsCode && assignment.action === "compensate" && action === NOTHING)
+      const isOptional = assignment.action === "compensate" || assignment.action === "end";
+      if (needsCode && isOptional && action === NOTHING)
         return { ...action, context: contextOf(assignment, NO_DATA) };
       if (assignment.conflict !== undefined) return { problem: assignment.conflict };
       const data = await this.#dataOf(assignment, signal).catch((error: unknown) =>
@@ -111,7 +116,9 @@ export class Actions {
     }
   }
 
-  #actionOf({ action, step, item, earlier }: Assignment): Action | Promise<Action> {
+  #actionOf(assignment: Assignment): Action | Promise<Action> {
+    const { action, step, item, earlier, hook, handed } = assignment;
+    if (hook !== undefined) return this.#ending(hook.isExpected);
     const { name, kind, hasCompensation } = step;
     const own = this.steps.get(name);
     const code = own && isSameKind(own, step, item) ? own : undefined;
@@ -123,6 +130,11 @@ export class Actions {
       if (hasCompensation) throw new Refusal(`${LACKS_CODE} compensation for the step ${name}`);
       return NOTHING;
     }
+    if (handed !== undefined)
+      return {
+        code: () => resultOfJob(handed),
+        dataOf: (result) => storable(name, schema, result),
+      };
     // `#validate` checks the signal.
     if (kind === "signal" && action === "run") return NOTHING;
     if (isFanOut(step) && action === "run" && item === undefined) {
@@ -137,14 +149,18 @@ export class Actions {
     }
     if (code === undefined)
       throw new Refusal(
-        `${LACKS_CODE} ${isFanOut(step) || kind === "repeat" ? `${kind} step` : (kind ?? "step")} ${name}`,
+        `${LACKS_CODE} ${isFanOut(step) || kind === "repeat" || kind === "job" ? `${kind} step` : (kind ?? "step")} ${name}`,
       );
     const { prepare, run = () => {}, pauseAfter, child } = code;
     if (item?.child && child && item.child.prefix !== this.#sagaNamed(child.saga.name).prefix)
       throw new Refusal(conflictText(name, "has another saga"));
     if (item && child)
       return item.child ? this.#fetching(item.child, child.saga) : this.#starting(child);
-    if (action === "prepare") return { code: prepare, dataOf: AS_IS };
+    if (action === "prepare")
+      return {
+        code: code.job ? preparingJob(this.#on, prepare, code.job) : prepare,
+        dataOf: AS_IS,
+      };
     // A schema promises a result, and a round without one would start the loop over.
     const needsResult = kind === "repeat" || stepSchemaOf(this.#definition, step) !== undefined;
     const dataOf = async (result: unknown): Promise<JobData> =>
@@ -159,6 +175,12 @@ export class Actions {
       },
       dataOf: async (result) => ({ value: { result: (await dataOf(result)).value, delayMs } }),
     };
+  }
+
+  #ending(isExpected: boolean): Action {
+    if (this.#endHook !== undefined) return { code: this.#endHook };
+    if (isExpected) throw new Refusal(`${LACKS_CODE} onEnd`);
+    return NOTHING;
   }
 
   /** Leaves out a result that is not JSON. The step has succeeded, so it must not be undone. */
@@ -313,15 +335,17 @@ function isSameKind(
   return (planned.kind ?? "pivot") === (kind ?? "pivot") && (!item || !item.hasChildren === !child);
 }
 
-function contextOf({ id, nonce, action, step, item, round }: Assignment, data: Data): Context {
+function contextOf(assignment: Assignment, data: Data): Context {
+  const { id, nonce, action, step, item, round, cause, hook } = assignment;
   const [{ name, kind, result }, isUndoing] = [step, action === "compensate"];
-  const key = `${nonce}.${name}`;
+  const key = stepKeyOf({ nonce }, name);
   function* keys(): Generator<string> {
     for (let each = round ?? 0; each > 0; each--) yield `${key}.${each}`;
   }
   return {
     ...{ id: text(id as Bytes), step: name, action, ...data, key },
-    ...(isUndoing && { result }),
+    ...(isUndoing && { result, cause }),
+    ...(hook && { state: hook.state, key: `${key}.${hook.state}`, ...(cause && { cause }) }),
     ...(item &&
       kind === "each" && { item: item.value, index: item.index, key: `${key}.${item.index}` }),
     ...(round && { round, key: `${key}.${round}` }),

@@ -7,9 +7,14 @@ import { actionOf, LACKS_CODE, type PlannedStep, type Run, stageAt, type Step } 
 /** The start of the error for a conflict. The action then waits without a time limit. */
 export const CONFLICT: string = `${LACKS_CODE} list of steps that fits this run`;
 
-/** A worker's list of steps, and the rank of its version. */
-export interface Release {
+/** What a worker says about its code. */
+export interface WorkerCode {
   readonly plan: readonly PlannedStep[];
+  readonly hasEndHook?: boolean | undefined;
+}
+
+/** A worker's code, and the rank of its version. */
+export interface Release extends WorkerCode {
   readonly rank: number;
   /** Set if a newer version is live. */
   readonly hasNewer?: boolean;

@@ -3,6 +3,7 @@ import { type Bytes, text } from "../../../base/bytes.ts";
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
+import type { FoundJob } from "../../assignment/queue/jobs.ts";
 import { findWorkersWithoutRoom } from "../../assignment/queue/no-room.ts";
 import { prefixEnd } from "../../kit/values/name.ts";
 import { ranges, STATE_LETTERS, WORKERS_MAX } from "../../assignment/queue/layout.ts";
@@ -15,6 +16,12 @@ import { type Explanation, explanationOf, joinFacts } from "../../kit/methods/ex
 import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { readActivity } from "../../kit/records/stats.ts";
 import { handOverSchema, itemRefSchema, LOCK_WAITS, STATE_PARTS } from "./layout.ts";
+import {
+  describePauses,
+  type ExceptionsInfo,
+  readExceptions,
+} from "../../assignment/queue/pause-views.ts";
+import { runEndSchema } from "./end-hook.ts";
 import { findLockWait } from "./lock-wait.ts";
 import { survey, type Survey } from "./procedures.ts";
 import type { WorkerVersion } from "./versions.ts";
@@ -25,7 +32,8 @@ import { slowestOf, slowWaitMs } from "../../kit/methods/slowness.ts";
 import type { SagaOptions } from "./definition.ts";
 
 /** The number of runs in each state, and the workers. */
-export interface SagaExplanation extends Explanation<"saga">, PolicyInfo<SagaOptions> {
+export interface SagaExplanation
+  extends Explanation<"saga">, PolicyInfo<SagaOptions>, ExceptionsInfo {
   readonly running: number;
   readonly waiting: number;
   readonly compensating: number;
@@ -42,18 +50,23 @@ export interface SagaExplanation extends Explanation<"saga">, PolicyInfo<SagaOpt
   readonly versions: readonly WorkerVersion[];
 }
 
+const COUNTED = {
+  ...STATE_PARTS,
+  refused: ranges.refused,
+  ready: STATE_LETTERS.ready,
+  parked: STATE_LETTERS.parked,
+  delayed: STATE_LETTERS.delayed,
+  locking: LOCK_WAITS,
+};
+
 export async function explainSaga(
   on: PrimitiveObject,
   call: CallOptions,
 ): Promise<SagaExplanation> {
-  const jobs = {
-    refused: ranges.refused,
-    ready: STATE_LETTERS.ready,
-    delayed: STATE_LETTERS.delayed,
-  };
-  const counts = await on.countEach({ ...STATE_PARTS, ...jobs, locking: LOCK_WAITS }, call);
-  const [surveyed, activity] = await Promise.all([
+  const counts = await on.countEach(COUNTED, call);
+  const [surveyed, exceptions, activity] = await Promise.all([
     on.step(survey, { prefix: on.prefix }, call),
+    readExceptions(on, call),
     readActivity(
       on.unordered,
       [on.key(ranges.history)],
@@ -61,36 +74,33 @@ export async function explainSaga(
       call,
     ),
   ]);
-  const { versions, refused: job, stuck, overdue, policy, override } = surveyed;
+  const { versions, refused: job, stuck, stuckHook, overdue, policy, override } = surveyed;
   const {
     "needs-attention": needsAttention,
     refused: steps,
     ready,
+    parked,
     delayed,
     locking,
     ...runs
   } = counts;
   const workers = versions.reduce((sum, each) => sum + each.workers, 0);
-  const payload = job?.job.payload;
-  const named = itemRefSchema.read(payload) ?? handOverSchema.read(payload)?.target;
-  const refused = job && {
-    steps,
-    id: text(String(named?.id ?? payload) as Bytes),
-    why: job.tries.error ?? "a worker has just claimed it again",
-  };
+  const refused = job && describeRefused(job, steps);
+  const [waiting, pauses] = [ready + parked + delayed, describePauses("run", exceptions)];
   const attention =
     needsAttention > 0 && `${plural(needsAttention, "run needs", "runs need")} attention`;
   const states = Object.entries(runs).map(([state, count]) => count > 0 && `${count} ${state}`);
   const summary = joinFacts(
     joinFacts(attention, ...states) || "no runs",
     workers === 0 ? "no worker" : plural(workers, "worker"),
+    pauses,
     override && "limits overridden",
   );
   // A run that waits for children needs a worker to start them, and to fetch their results.
   const active = runs.running + runs.compensating || Math.min(runs.waiting, ready);
   const [largest, longest, locked, records] = await Promise.all([
     largestTenants(on, surveyed.largest, call),
-    findLongestWait(on, { ready }, surveyed.largest, policy, call),
+    findLongestWait(on, { ready, parked, delayed }, surveyed.largest, policy, call),
     locking > 0 ? findLockWait(on, policy?.slowMs, call) : undefined,
     workers > 0 && active + runs.waiting > 0 ? readWorkers(on, call) : [],
   ]);
@@ -101,15 +111,17 @@ export async function explainSaga(
     workers === 0 && active > 0 && `${plural(active, "run has", "runs have")} no worker`,
     refused && `workers refuse a step of run ${refused.id}: ${refused.why}`,
     overdue && `run ${text(overdue as Bytes)} is past its pivot and its time limit`,
+    stuckHook && `onEnd of run ${text(stuckHook.id as Bytes)} keeps failing: ${stuckHook.error}`,
     longest &&
       slowWaitMs(longest.wait) > 0 &&
-      `the oldest step ${describeWait(longest, ready + delayed, largest.tenants)}`,
+      joinFacts(`the oldest step ${describeWait(longest, waiting, largest.tenants)}`, pauses),
     slowWaitMs(locked?.wait) > 0 && locked?.why,
-    describeFull(ready + delayed, largest.tenants, policy),
+    describeFull(waiting, largest.tenants, policy),
   );
   const shared = {
     ...explanationOf("saga", on, summary, trouble),
     ...largest,
+    ...exceptions,
     ...withoutUndefined({
       policy,
       override,
@@ -118,6 +130,18 @@ export async function explainSaga(
     }),
   };
   return { ...shared, ...runs, needsAttention, ...(refused && { refused }), workers, versions };
+}
+
+function describeRefused(
+  { job: { payload }, tries }: FoundJob,
+  steps: number,
+): SagaExplanation["refused"] {
+  const named =
+    itemRefSchema.read(payload) ??
+    handOverSchema.read(payload)?.target ??
+    runEndSchema.read(payload);
+  const id = text(String(named?.id ?? payload) as Bytes);
+  return { steps, id, why: tries.error ?? "a worker has just claimed it again" };
 }
 
 async function readWorkers(on: PrimitiveObject, call: CallOptions): Promise<readonly KeyValue[]> {

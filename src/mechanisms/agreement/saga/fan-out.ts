@@ -120,7 +120,8 @@ export class FanOut {
     const { record } = this;
     if (run !== undefined) [record.isForced, record.heldLocks] = [run.isForced, heldLocksOf(run)];
     if (record.cause !== undefined) return;
-    [record.cause, record.skips] = [cause, undefined];
+    [record.cause, record.skips] = [run?.cause?.error ?? cause, undefined];
+    if (run !== undefined) [record.reason, record.causeStep] = [run.reason, run.cause?.step];
     this.#startSweep("stop");
   }
 
@@ -168,8 +169,10 @@ export class FanOut {
   /** Records a claim. `cause` is set if an ancestor has begun to compensate. */
   claimed(item: Item, cause: string | undefined): void {
     const { record } = this;
+    if (cause !== undefined && record.cause === undefined) record.reason = "cancelled";
     if (cause !== undefined) this.undo(cause);
     if (item.state !== "running") return;
+    item.isClaimed = true;
     // After another item has failed, an item that never began returns to "pending".
     // The next retry or skip starts it.
     const isHeld = this.#isHalted && !item.claims && !item.child;

@@ -24,7 +24,8 @@ import {
   type Step,
 } from "./layout.ts";
 import { isPastPivot } from "./machine.ts";
-import type { Assignment, Runs } from "./runs.ts";
+import type { Assignment } from "./assignment.ts";
+import type { Runs } from "./runs.ts";
 
 export class FanOuts {
   readonly #runs: Runs;
@@ -41,7 +42,7 @@ export class FanOuts {
   }
 
   create(ref: FanOutRef, run: Run, step: Step, { values, ...settings }: List): void {
-    const { tenant, weight, traceparent, tracedAt } = run;
+    const { tenant, weight, priority, traceparent, tracedAt } = run;
     // Keep only the fields of an `ItemRef`. Otherwise the next read would write the record again.
     const parent = itemRefSchema.read(run.parent);
     const items = new Items(this.#runs.jobs, ref, {
@@ -49,6 +50,7 @@ export class FanOuts {
       ...{ count: values.length, counts: { pending: values.length }, begun: 0 },
       ...{ resultBytes: 0, largestBytes: 0, tenant, weight, traceparent, tracedAt, parent },
       depth: (run.parent?.depth ?? 0) + 1,
+      priority,
       rank: run.rank,
       heldLocks: heldLocksOf(run),
       hasCompensation: step.hasCompensation,
@@ -98,6 +100,12 @@ export class FanOuts {
   returned(ref: ItemRef, name: string): void {
     this.#change(ref, name, (_, item) => {
       if (item.state === "running") item.claims = Math.max(0, (item.claims ?? 0) - 1);
+    });
+  }
+
+  requeued(ref: ItemRef, name: string): void {
+    this.get(ref)?.items.change(ref.index, (item) => {
+      if (item.job === name) item.isClaimed = undefined;
     });
   }
 
@@ -158,7 +166,7 @@ export class FanOuts {
     const start = childStartSchema.read(given);
     if (start === undefined) return "its worker sent invalid arguments";
     const { prefix, id, input, policy } = start;
-    const { depth, heldLocks, traceparent, tracedAt } = record;
+    const { depth, heldLocks, priority, traceparent, tracedAt } = record;
     const runs = this.#runs.sagas.ifAllowed("write", start);
     if (depth >= DEPTH_MAX) return `runs cannot be nested deeper than ${DEPTH_MAX} levels`;
     if (runs === undefined) return `its worker has no permission to start ${runText(start)}`;
@@ -167,7 +175,7 @@ export class FanOuts {
     if (problem !== undefined) return problem;
     const { tenant, weight } = start.tenant === undefined ? record : start;
     const parent = { ...ref, depth, heldLocks, isSingle: record.isSingle };
-    const child = { input, nonce: id, traceparent, tracedAt, tenant, weight, parent };
+    const child = { input, nonce: id, traceparent, tracedAt, tenant, weight, priority, parent };
     runs.create(id, child, { policy });
     record.childPrefix = prefix;
     return { prefix, id };
@@ -179,10 +187,12 @@ function assignmentOf({ id, nonce, step }: FanOutRef, fanOut: FanOut, item: Item
   const { hasChildren, hasCompensation, traceparent, tracedAt } = record;
   const { index, value, child, result } = item;
   const kind = record.isSingle ? "child" : "each";
+  const { cause: error, reason = "failed", causeStep = step } = record;
   return {
     ...{ id, nonce, traceparent, tracedAt, action: itemActionOf(item, hasChildren), earlier: [] },
     step: { name: step, kind, hasCompensation: hasCompensation || undefined, result },
     item: { index, value, child, hasChildren },
+    cause: error === undefined ? undefined : { reason, step: causeStep, error },
     mustFinish: fanOut.mustFinish(item) || undefined,
   };
 }

@@ -22,12 +22,18 @@ import {
   itemRefSchema,
   ITEMS_MAX,
   type Mutable,
+  priorityField,
   progressFields,
+  reasonSchema,
   runRefSchema,
+  stepName,
   STEP_STATES,
 } from "./layout.ts";
 
-/** Only an item that is a child run can be "waiting" or "needs-attention". */
+/**
+ * Only an item that is a child run is stored as "waiting" or "needs-attention". Users also see a
+ * running item as "waiting" while no worker has claimed it.
+ */
 export const ITEM_STATES = [...STEP_STATES, "needs-attention"] as const;
 export type ItemState = (typeof ITEM_STATES)[number];
 
@@ -56,6 +62,8 @@ export const itemRecord = record(
     state: is.oneOf(...ITEM_STATES),
     value: is.optional(is.json),
     job: is.optional(is.key),
+    /** Set while a worker has claimed `job` to run the item. */
+    isClaimed: flag,
     /** How often a worker was given the item to run. Above 0, it may have had an effect. */
     claims: count,
     result: is.optional(is.json),
@@ -82,6 +90,7 @@ export const fanOutRecord = record(
   is.shape({
     ...progressFields,
     ...tenantFields,
+    priority: priorityField,
     ...familyFields,
     rank: is.optional(is.count),
     traceparent: traceparentField,
@@ -97,6 +106,9 @@ export const fanOutRecord = record(
     childPrefix: is.optional(is.prefix),
     /** Why the items are compensated. It is never cleared. */
     cause: is.optional(is.text),
+    /** The rest of the `RunCause`. Both are absent if an item has failed. */
+    reason: is.optional(reasonSchema),
+    causeStep: is.optional(stepName),
     /** How many items the compensation has reached. It starts at the last one. */
     undone: count,
     isForced: flag,

@@ -124,8 +124,11 @@ export class Items {
   }
 
   #update<R>(item: Item, before: readonly string[], change: (item: Item) => R): R {
-    const [{ record }, jobs, { state }] = [this, this.#jobs, item];
+    const [{ record }, jobs, { state, job, isClaimed }] = [this, this.#jobs, item];
     const result = change(item);
+    if (item.job !== job || item.state !== "running") item.isClaimed = undefined;
+    const claimed = (record.claimed ?? 0) + Number(item.isClaimed ?? 0) - Number(isClaimed ?? 0);
+    record.claimed = claimed > 0 ? claimed : undefined;
     record.counts[state] = this.count(state) - 1;
     if (this.count(state) <= 0) delete record.counts[state];
     record.counts[item.state] = this.count(item.state) + 1;

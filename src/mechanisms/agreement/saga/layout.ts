@@ -10,13 +10,21 @@
  * - `W<instant><id>`: a run that waits for a semantic lock, by when it began to wait.
  * - `O<id>`: a run that is open after its time limit.
  * - `E<nonce>/`: the outline of a run (see `runs.ts`), and below it the items (see `item-layout.ts`).
+ * - `X<job>`: an end hook that has used up its attempts, and is still retried. See `end-hook.ts`.
  * - `H…`: the counts over time, as in a queue.
  * - `V`: the versions of the workers' code. See `versions.ts`.
  */
 import { type Bytes, text as textOf, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import { encodeInstant, queueOf, tenantFields } from "../../assignment/queue/layout.ts";
-import { policySchema } from "../../assignment/queue/policy.ts";
+import {
+  addFields,
+  encodeInstant,
+  type JobRef,
+  queueOf,
+  refFields,
+  tenantFields,
+} from "../../assignment/queue/layout.ts";
+import { limitsSchema, policySchema } from "../../assignment/queue/policy.ts";
 import { attemptFields } from "../../kit/worker/attempt-history.ts";
 import { traceparentField } from "../../kit/object/diagnostics.ts";
 import { abridge } from "../../kit/values/error-text.ts";
@@ -55,7 +63,7 @@ export const STEP_STATES = [
 ] as const;
 export type StepState = (typeof STEP_STATES)[number];
 
-const OTHER_KINDS = ["pivot", "sleep", "signal", "lock", "repeat", "each", "child"] as const;
+const OTHER_KINDS = ["pivot", "sleep", "signal", "lock", "repeat", "each", "child", "job"] as const;
 export const STEP_KINDS = ["step", ...OTHER_KINDS] as const;
 export type StepKind = (typeof STEP_KINDS)[number];
 
@@ -66,6 +74,24 @@ export const STEP_ACTIONS = ["prepare", "run", "compensate", "skip"] as const;
  */
 export type StepAction = (typeof STEP_ACTIONS)[number];
 
+export const CAUSE_REASONS = ["failed", "cancelled", "timeout"] as const;
+export const reasonSchema = is.oneOf(...CAUSE_REASONS);
+
+/** Why a run compensates. */
+export interface RunCause {
+  /**
+   * - `failed`: a step has failed for good.
+   * - `cancelled`: somebody has called `cancel` or `compensate`, or the run's parent compensates.
+   * - `timeout`: `runTimeoutMs` has passed, or the `timeoutMs` of a signal or a lock.
+   */
+  readonly reason: "failed" | "cancelled" | "timeout";
+  /** The step that the run had reached. Absent if no worker had begun the run. */
+  readonly step?: string | undefined;
+  readonly error: string;
+}
+
+export const RUN_PRIORITY_MAX = 100;
+export const priorityField = is.optional(is.integerBetween(-RUN_PRIORITY_MAX, RUN_PRIORITY_MAX));
 export const STEPS_MAX = 64;
 /** A transaction on etcd has room to start this many steps, and to release this many locks. */
 export const PARALLEL_MAX = 8;
@@ -90,6 +116,8 @@ export interface Step extends PlannedStep {
   isFinal?: true | undefined;
   /** The job that is working on the step. A step that has failed keeps it while it `isRetrying`. */
   job?: string | undefined;
+  /** The job in another queue that a `job` step has added. See `handed-jobs.ts`. */
+  handed?: JobRef | undefined;
   isPrepared?: true | undefined;
   /** Set if the step's condition has skipped it. */
   isExcluded?: true | undefined;
@@ -142,6 +170,7 @@ export interface Run {
   readonly input?: unknown;
   readonly tenant?: string | undefined;
   readonly weight?: number | undefined;
+  readonly priority?: number | undefined;
   /** Makes the keys of the steps differ from those of any other run, even one with the same id. */
   readonly nonce: string;
   /** The trace context of the call that started the run. */
@@ -172,6 +201,8 @@ export interface Run {
   formerLocks?: readonly Lock[] | undefined;
   /** Why the run is being compensated. */
   cause?: { readonly step?: string | undefined; readonly error: string } | undefined;
+  /** The kind of that cause. */
+  reason?: RunCause["reason"] | undefined;
   history?: readonly StepAttempt[] | undefined;
 }
 
@@ -239,6 +270,8 @@ export const progressFields = {
   count: is.integerBetween(0, ITEMS_MAX),
   /** The number of items in each state. */
   counts: is.numbersByName,
+  /** How many of the running items a worker has claimed. */
+  claimed: is.optional(is.count),
   hasFailures: is.optional(is.flag),
   /** Set if a pivot of a descendant may have had an effect that remains. */
   hasKeptPivot: is.optional(is.flag),
@@ -290,6 +323,8 @@ const plannedFields = {
   isParallel: isSet,
   /** Only in the list of a worker. New runs leave the step out. */
   isRetired: isSet,
+  /** Only in the list of a worker. They apply to the step in all runs together. */
+  limits: is.optional(limitsSchema),
 };
 export type PlannedStep = is.Shape<typeof plannedFields>;
 
@@ -320,6 +355,13 @@ export const locksSchema: is.Schema<readonly Lock[]> = is.list(
   LOCKS_MAX,
 );
 
+/** The job that a `job` step adds, and the prefix of its queue. */
+const newJobSchema = is.shape({
+  prefix: is.where(is.prefix, "the prefix of a queue", (prefix) => prefix.startsWith("q/")),
+  ...addFields,
+});
+export type NewJob = is.Read<typeof newJobSchema>;
+
 /** The result of the action "prepare". */
 export const preparationSchema = is.shape({
   isSkipped: is.optional(is.flag),
@@ -328,6 +370,7 @@ export const preparationSchema = is.shape({
   isOptional: is.optional(is.flag),
   locks: is.optional(is.list(lockName, LOCKS_MAX)),
   list: is.optional(listSchema),
+  newJob: is.optional(newJobSchema),
 });
 export type Preparation = is.Read<typeof preparationSchema>;
 
@@ -335,6 +378,7 @@ const stepSchema = is.struct<Step>({
   ...plannedFields,
   state: is.oneOf(...STEP_STATES),
   job: is.optional(is.key),
+  handed: is.optional(is.shape(refFields)),
   isFinal: isSet,
   isDoneByHand: isSet,
   hasFailedSkip: isSet,
@@ -373,6 +417,7 @@ export const runRecord: StoredRecord<Run> = record(
     state: is.oneOf(...RUN_STATES),
     input: is.optional(is.json),
     ...tenantFields,
+    priority: priorityField,
     nonce: is.shortText,
     traceparent: traceparentField,
     tracedAt: is.optional(is.instantMs),
@@ -392,6 +437,7 @@ export const runRecord: StoredRecord<Run> = record(
     locks: is.optional(locksSchema),
     formerLocks: is.optional(locksSchema),
     cause: is.optional(is.shape({ step: is.optional(stepName), error: is.text })),
+    reason: is.optional(reasonSchema),
     history: is.optional(is.list(attemptSchema, HISTORY_MAX)),
   }),
 );
@@ -416,6 +462,7 @@ export function actionText(
   }: { readonly index?: number | undefined; readonly round?: number | undefined } = {},
 ): string {
   const item = index === undefined ? "" : `item ${index} of `;
+  if (action === "end") return step;
   if (action === "compensate") return `the compensation of ${item}${step}`;
   return `${round === undefined || action !== "run" ? item : `round ${round} of `}step ${step}`;
 }
@@ -487,6 +534,16 @@ export function parentText(parent: ItemRef, cause: string): string {
   return shortened(`its parent, ${runText(parent)}, has begun to compensate: ${cause}`);
 }
 
+/** The start of the cause that `compensate` gives a run. */
+export const BY_OPERATOR = "compensated by an operator";
+
+export function causeOf({ cause, reason }: Run): RunCause | undefined {
+  if (cause === undefined) return undefined;
+  // A run of data format 2 has no `reason`.
+  const isCancelled = /^(cancelled:|its parent,) /.test(cause.error);
+  return { reason: reason ?? (isCancelled ? "cancelled" : "failed"), ...cause };
+}
+
 export function compensatedText({ cause }: Run): string {
   return `was compensated${cause?.step === undefined ? "" : ` at ${cause.step}`}: ${cause?.error}`;
 }
@@ -495,7 +552,8 @@ export function compensatedText({ cause }: Run): string {
 export function actionOf(step: Step): StepAction {
   if (step.state === "compensating" || step.state === "compensation-failed") return "compensate";
   if (step.skip !== undefined) return "skip";
-  const needsPreparing = isWait(step) || isFanOut(step) || step.hasCondition === true;
+  const needsPreparing =
+    isWait(step) || isFanOut(step) || step.kind === "job" || step.hasCondition === true;
   return needsPreparing && step.isPrepared === undefined ? "prepare" : "run";
 }
 
@@ -543,4 +601,9 @@ export function requireFits(object: string, problem: string | undefined): void {
   if (problem === undefined) return;
   const remedy = "Store large data elsewhere, and pass a reference to it.";
   throw fail("TOO_LARGE", { object, what: problem, remedy });
+}
+
+/** Returns the idempotency key of a step. Its items and rounds add their number. */
+export function stepKeyOf({ nonce }: Pick<Run, "nonce">, step: string): string {
+  return `${nonce}.${step}`;
 }

@@ -1,4 +1,6 @@
 /** Collects what `get` shows of a run. Writes nothing, and reads a bounded number of items. */
+import type { Bytes } from "../../../base/bytes.ts";
+import { keys } from "../../assignment/queue/layout.ts";
 import type { FoundJob } from "../../assignment/queue/jobs.ts";
 import { inspect } from "../../assignment/queue/inspect.ts";
 import { type Item, OPEN_RANKS } from "./item-layout.ts";
@@ -6,6 +8,7 @@ import {
   isActive,
   progressSchema,
   type Run,
+  runPart,
   type RunRef,
   type Step,
   stuckSteps,
@@ -22,6 +25,12 @@ export interface FoundRun {
   /** Some failed items, some in progress, and the item of each `child` step. They have no results. */
   readonly items?: readonly (Item & { readonly step: string })[] | undefined;
   readonly ancestry?: Ancestry | undefined;
+  /** The job that the active `job` step has added, without its payload and result. */
+  readonly handed?: FoundJob | undefined;
+  /** Set if a ready step waits for a pause, or for the limits of its tenant. */
+  readonly heldBy?: "pause" | "tenant" | undefined;
+  /** The revision of the run's record. */
+  readonly revision?: number | undefined;
 }
 
 const [OPEN_SHOWN, FAILED_SHOWN] = [3, 10];
@@ -31,14 +40,30 @@ const [READS_MAX, BYTES_MAX] = [64, 1_048_576];
 
 export function look(runs: Runs, id: string, run: Run): FoundRun {
   const items = run.steps.toReversed().flatMap((step) => itemsOf(runs, id, run, step));
-  const jobs = [...run.steps, ...items].flatMap(({ job }) => {
+  const jobs = [{ job: run.firstJob }, ...run.steps, ...items].flatMap(({ job }) => {
     const reply = job === undefined ? undefined : inspect(runs.jobs, job);
     return reply?.is === "found" ? reply.found : [];
   });
   const isQueued = run.state === "waiting" || run.formerLocks !== undefined;
   const wanted = isQueued ? run.locks?.findLast(({ ticket }) => ticket) : undefined;
   const lock = wanted && { name: wanted.name, holder: runs.locksOf(id).holderOf(wanted) };
-  return { run, jobs, lock, items, ancestry: run.parent && runs.sagas.ancestryOf(run) };
+  const ancestry = run.parent && runs.sagas.ancestryOf(run);
+  const heldBy = jobs.some(({ state }) => state === "ready") ? holderOf(runs, run) : undefined;
+  const revision = runs.jobs.get(runPart(id))?.modRevision;
+  return { run, jobs, lock, items, ancestry, handed: handedJobOf(runs, run), heldBy, revision };
+}
+
+function holderOf({ jobs }: Runs, { tenant = "" }: Run): FoundRun["heldBy"] {
+  if (jobs.get(keys.paused) !== undefined || jobs.tenants.get(tenant).isPaused) return "pause";
+  return jobs.tenants.mayStart(tenant) ? undefined : "tenant";
+}
+
+function handedJobOf({ jobs }: Runs, { steps }: Run): FoundJob | undefined {
+  const { handed } = steps.find((step) => step.handed && step.state === "running") ?? {};
+  if (handed === undefined || !jobs.tx.may("read", handed.prefix as Bytes)) return undefined;
+  const reply = inspect(jobs.other(handed.prefix), handed.name, true);
+  if (reply.is !== "found" || reply.found.job.parent?.prefix !== jobs.prefix) return undefined;
+  return reply.found.job.end === undefined ? reply.found : undefined;
 }
 
 /**

@@ -36,8 +36,10 @@ import {
   sizeProblem,
   stageAt,
   type Lock,
+  type NewJob,
   type PlannedStep,
   type Run,
+  type RunCause,
   type RunState,
   type Step,
 } from "./layout.ts";
@@ -63,6 +65,10 @@ export interface Effects {
   startFanOut(step: Step, list: List): void;
   /** Returns undefined if it is unreadable. */
   fanOut(step: Step): FanOut | undefined;
+  /** Adds the job of a `job` step to its queue. Returns it, and the step's own job, which waits for it. */
+  handOver(step: Step, job: NewJob): Pick<Step, "job" | "handed"> | { readonly problem: string };
+  /** Cancels the job that a step has handed over. Returns undefined until that job has ended. */
+  stopHanded(step: Step, reason: string): { readonly result?: unknown } | undefined;
 }
 
 export type FanOutStatus = Exclude<StepState, "pending" | "skipped" | "cancelled">;
@@ -114,7 +120,7 @@ export class Machine {
     else if (step !== undefined || run.firstJob !== undefined) {
       const error = `the run took longer than ${Math.floor(run.dueAt - run.startedAt)} ms`;
       this.#effects.reportTimeout(step ?? { name: "start", state: "pending" }, error);
-      this.turnBack(error);
+      this.turnBack("timeout", error);
     }
   }
 
@@ -122,7 +128,7 @@ export class Machine {
   bind(plan: readonly PlannedStep[]): void {
     const job = this.run.firstJob;
     this.run.firstJob = undefined;
-    const kept = plan.flatMap((step, at) => {
+    const kept = plan.flatMap(({ limits: _limits, ...step }, at) => {
       const isFirst = plan.slice(stageAt(plan, at)[0], at).every(({ isRetired }) => isRetired);
       return step.isRetired ? [] : isFirst ? { ...step, isParallel: undefined } : step;
     });
@@ -209,8 +215,13 @@ export class Machine {
   }
 
   /** Makes the run compensate, unless it does already. A child that is done opens again. */
-  turnBack(error: string, step: Step | undefined = this.#current()): void {
+  turnBack(
+    reason: RunCause["reason"],
+    error: string,
+    step: Step | undefined = this.#current(),
+  ): void {
     if (this.run.cause !== undefined) return;
+    this.run.reason = reason;
     this.run.cause = { step: step?.name, error };
     this.run.endedAt = undefined;
     this.run.steps.forEach(reopen);
@@ -233,7 +244,8 @@ export class Machine {
     if (step.state === "compensation-failed" && step.kind !== "lock")
       return this.#startJob(step, "compensating");
     [step.state, step.error] = ["pending", undefined];
-    if (isWait(step) && step.result === undefined) step.isPrepared = undefined;
+    if ((isWait(step) && step.result === undefined) || step.kind === "job")
+      step.isPrepared = undefined;
   }
 
   /** Skips a step. If it has a schema, a worker checks `result` first: only workers have schemas. */
@@ -288,7 +300,9 @@ export class Machine {
       if (this.run.cause !== undefined) return this.#backward(this.run.cause.error);
       const failed = stage.find(({ state, hasFailedSkip }) => state === "failed" && !hasFailedSkip);
       if (failed !== undefined && !isPastPivot(this.run) && !followsItems(failed, this.run)) {
-        this.turnBack(failed.error ?? "", failed);
+        const hasTimedOut =
+          isWait(failed) && failed.isPrepared === true && failed.error === timeoutText(failed);
+        this.turnBack(hasTimedOut ? "timeout" : "failed", failed.error ?? "", failed);
         return this.#backward(`step ${failed.name} has failed`);
       }
       for (const step of stage) if (step.state === "pending") this.#startJob(step, "running");
@@ -307,7 +321,8 @@ export class Machine {
       if (step.state === "waiting" || (step.state === "running" && step.items && !step.job))
         this.#endWait(step, "cancelled");
       // The check of an operator's result goes on, because the compensation needs that result.
-      const isAborted = step.state === "running" && step.skip === undefined;
+      const isAborted =
+        step.state === "running" && step.skip === undefined && this.#stopHanded(step, reason);
       const tries = isAborted && this.#effects.cancelJob(step.job ?? "", reason);
       if (tries) this.jobEnded(step, tries, { is: "cancelled" });
     }
@@ -324,6 +339,14 @@ export class Machine {
       if (step.state === "compensating") return "compensating";
     }
     return "compensated";
+  }
+
+  /** Returns false while the job that the step has handed over may still run. */
+  #stopHanded(step: Step, reason: string): boolean {
+    if (step.handed === undefined || actionOf(step) !== "run") return true;
+    const ended = this.#effects.stopHanded(step, reason);
+    this.setResult(step, ended?.result);
+    return ended !== undefined;
   }
 
   /** Applies `stop`, once no worker has the job of the step. */
@@ -343,10 +366,11 @@ export class Machine {
       step.error = "a record of its items is missing or unreadable";
       return;
     }
-    const { cause } = fanOut.record;
-    if (cause !== undefined) this.turnBack(cause, step);
+    const { cause, reason = "failed" } = fanOut.record;
+    if (cause !== undefined) this.turnBack(reason, cause, step);
     // The run has the full cause now. A short marker in the fan-out saves space in large families.
-    if (status === "compensated") fanOut.record.cause = "undone";
+    if (status === "compensated")
+      Object.assign(fanOut.record, { cause: "undone", reason: undefined, causeStep: undefined });
     step.items = progressSchema.read(fanOut.record);
     step.error = status.endsWith("failed") ? fanOut.error : undefined;
     if (status === "done") step.hasAllItems = true;
@@ -428,13 +452,14 @@ export class Machine {
     if (step.isFinal) return this.countClaim(step, -1);
     const isBlocked =
       step.isDoneByHand || this.run.steps.some((each) => each !== step && isPassedPivot(each));
-    if (step.kind === "pivot" && step.claims === 1 && !isBlocked) this.turnBack(error, step);
+    if (step.kind === "pivot" && step.claims === 1 && !isBlocked)
+      this.turnBack("failed", error, step);
   }
 
   #prepared(step: Step, given: unknown): void {
     const preparation = preparationSchema.read(given);
     if (preparation === undefined) return this.#fail(step, "its worker sent invalid arguments");
-    const { isSkipped, atMs, delayMs, isOptional, locks = [], list } = preparation;
+    const { isSkipped, atMs, delayMs, isOptional, locks = [], list, newJob } = preparation;
     const held = locks.find((name) => this.run.parent?.heldLocks.includes(name));
     if (held !== undefined)
       return this.#fail(
@@ -444,7 +469,8 @@ export class Machine {
     step.isPrepared = true;
     step.isExcluded = isSkipped || undefined;
     step.state = isSkipped === true ? "skipped" : isWait(step) ? "waiting" : "pending";
-    if (step.state === "pending" && isFanOut(step)) {
+    if (step.state === "pending" && step.kind === "job") this.#handOver(step, newJob);
+    else if (step.state === "pending" && isFanOut(step)) {
       this.#effects.startFanOut(step, list ?? { values: [], concurrency: 1 });
       this.#followItems(step);
     } else if (step.state !== "waiting") return;
@@ -453,6 +479,18 @@ export class Machine {
       step.isOptional = isOptional;
       this.#waitUntil(step, atMs ?? this.#effects.now + (delayMs ?? 0));
     }
+  }
+
+  #handOver(step: Step, job: NewJob | undefined): void {
+    if (job === undefined) return this.#fail(step, "its worker sent invalid arguments");
+    const added = this.#effects.handOver(step, job);
+    if ("problem" in added) {
+      step.isPrepared = undefined;
+      return this.#fail(step, added.problem);
+    }
+    Object.assign(step, added);
+    step.state = "running";
+    this.countClaim(step, 1);
   }
 
   #checkWait(step: Step): void {
@@ -473,7 +511,7 @@ export class Machine {
 
   #timeOut(step: Step, state: "failed" | "compensation-failed"): void {
     this.#endWait(step, state);
-    step.error = `timed out while waiting for the ${step.kind} ${step.name}`;
+    step.error = timeoutText(step);
     this.#effects.reportTimeout(step, step.error);
   }
 
@@ -492,6 +530,10 @@ export class Machine {
 /** A skipped pivot counts too, because the steps after it need not have compensations. */
 export function isPastPivot({ steps }: Run): boolean {
   return steps.some(isPassedPivot);
+}
+
+function timeoutText({ kind, name }: Step): string {
+  return `timed out while waiting for the ${kind} ${name}`;
 }
 
 /** Undoes `markStuck`. */

@@ -18,10 +18,12 @@ import { notFound } from "../../kit/object/results.ts";
 import { sagaDescriptor } from "./descriptor.ts";
 import type { SagaExplanation } from "./explanation.ts";
 import { ITEM_STATES } from "./item-layout.ts";
-import { RUN_STATES, STEP_ACTIONS, STEP_KINDS, STEP_STATES } from "./layout.ts";
+import { RUN_PRIORITY_MAX, RUN_STATES, STEP_ACTIONS, STEP_KINDS, STEP_STATES } from "./layout.ts";
 import type { RunInfo } from "./run-info.ts";
 import { type RunListOptions, saga, type SagaHandle, scanRuns } from "./saga.ts";
+import { snoozed } from "../../assignment/queue/job-methods.ts";
 import {
+  exceptions,
   handlerPolicy,
   override,
   policyMethods,
@@ -37,6 +39,8 @@ const work = {
   attempt: is.count.optional().describe("the number of the running attempt"),
   attemptStartedAt: is.instant.optional(),
   dueAt: is.instant.optional().describe("when a wait ends, or the next attempt starts"),
+  progress: is.userValue.optional().describe("the latest progress that it has reported"),
+  snoozed,
   child: is.object(link).optional().describe("the run that it has started"),
 };
 const item = {
@@ -62,6 +66,10 @@ const step = is.object({
   compensationStartedAt: is.instant.optional(),
   compensationEndedAt: is.instant.optional(),
   result: is.userValue.optional(),
+  job: is
+    .object({ queue: z.string(), number: z.string() })
+    .optional()
+    .describe("the job that it has added"),
   rounds: is.count.optional().describe("how many rounds are done"),
   items: is
     .object({
@@ -85,6 +93,7 @@ const runOutline = {
   state: z.enum(RUN_STATES),
   etag: z.string().describe("identifies the run, its step, and its failure if it needs attention"),
   tenant: z.string().optional(),
+  priority: z.int().optional(),
   why: z.string().describe("what the run is doing or waiting for, or how it ended"),
   input: is.userValue.optional(),
   startedAt: is.instant,
@@ -128,6 +137,7 @@ const explanation = is.object({
     .describe("the steps that workers refuse, with one of their runs"),
   policy: policy.optional(),
   override,
+  ...exceptions,
   tenants,
   workers: is.count,
   versions: z
@@ -172,6 +182,12 @@ export const sagaApi: Api = {
         input: is.userValue.optional(),
         id: id.optional().describe("start nothing if a run has this id; default: a random id"),
         tenant: is.word.optional().describe("the steps of different tenants take turns"),
+        priority: z
+          .int()
+          .min(-RUN_PRIORITY_MAX)
+          .max(RUN_PRIORITY_MAX)
+          .optional()
+          .describe("within a tenant, the steps of a higher one go first"),
       },
       result: is.accepted.extend({ id }),
       call: async (at, { input, ...options }) => {
@@ -307,6 +323,13 @@ export const sagaApi: Api = {
       result: z.union([is.accepted, is.refused(["not-found", "open", "changed"])]),
       call: (at, { id, ifMatch }) => handle(at).delete(id, { ifMatch, ...at.options }),
     }),
+    resume: write({
+      summary: "end the pause that a snooze has begun",
+      idempotent: true,
+      input: tenantFilter,
+      result: is.accepted,
+      call: (at, filter) => handle(at).resume({ ...filter, ...at.options }),
+    }),
     stats: statsMethod(handle),
     ...policyMethods(policy, handle),
     deleteAll: bulkDeletion(
@@ -319,6 +342,7 @@ export const sagaApi: Api = {
     follow: stream({
       ...one,
       summary: "show a run until it has finished",
+      cost: "1 watch, and 1 round trip a second while a step is in progress",
       input: { id },
       call: (at, { id }) => handle(at).follow(id, at.options),
     }),

@@ -21,13 +21,14 @@ import { expireArgs, expireWorker } from "../../assignment/queue/worker-records.
 import { batchProcedure, type BatchProcedure } from "../../kit/records/batch.ts";
 import { prefixEnd } from "../../kit/values/name.ts";
 import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/records/procedure.ts";
+import { readJson } from "../../kit/records/record.ts";
 import * as is from "../../kit/records/schema.ts";
+import type { WorkerCode } from "./conflicts.ts";
 import { fanOutsPart } from "./item-layout.ts";
 import {
   entryOf,
   failuresOf,
   OVERDUE,
-  type PlannedStep,
   planSchema,
   type RunRef,
   shortened,
@@ -41,8 +42,11 @@ import {
   type RunReply,
   type RunRequest,
 } from "./requests.ts";
-import { type Assignment, BEGUN_PRIORITY, isNewData, type Runs } from "./runs.ts";
+import type { Assignment } from "./assignment.ts";
+import { STUCK_HOOKS, stuckHookSchema } from "./end-hook.ts";
+import { BEGUN_PRIORITY, isNewData, type Runs } from "./runs.ts";
 import { purgeSchema, type SagaDeadlines, Sagas } from "./sagas.ts";
+import { requireAccepted } from "./staged.ts";
 import { Versions, type WorkerVersion } from "./versions.ts";
 
 /** How many wake-ups may run inside a request. A worker's turn gets more for each report. */
@@ -53,17 +57,24 @@ const WAKE_UPS_PER_REPORT = 2;
 export const sagaRequests: BatchProcedure<RunRef & Deferring & RunRequest, RunReply> =
   batchProcedure("agreement/saga/requests@2", requestSchema, (tx, request) => {
     if (request.do !== "start") tx.useReserve("work");
-    return withRuns(tx, request, (runs) => applyRequest(runs, request), WAKE_UPS);
+    const reply = withRuns(tx, request, (runs) => applyRequest(runs, request), WAKE_UPS);
+    if (request.isStaged === true) requireAccepted(request, reply);
+    return reply;
   });
 
-type SagaTurn = QueueArgs & Deferring & WorkerStep & { readonly plan: readonly PlannedStep[] };
+type SagaTurn = QueueArgs & Deferring & WorkerStep & WorkerCode;
 
 /** Applies the turns of workers. The payload of each claimed job is its `Assignment`. */
 export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
   "agreement/saga/turns@2",
-  is.variants<SagaTurn, "do", "prefix" | "plan" | "defers">(
+  is.variants<SagaTurn, "do", "prefix" | "plan" | "hasEndHook" | "defers">(
     "do",
-    { prefix: is.prefix, plan: planSchema, defers: is.optional(is.flag) },
+    {
+      prefix: is.prefix,
+      plan: planSchema,
+      hasEndHook: is.optional(is.flag),
+      defers: is.optional(is.flag),
+    },
     workerStepFields,
   ),
   (tx, step) => {
@@ -75,17 +86,17 @@ export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
 );
 
 function applyTurn(runs: Runs, step: SagaTurn, isFull: boolean): TurnResult {
-  const [{ jobs }, { plan }, versions] = [runs, step, new Versions(runs.jobs)];
+  const [{ jobs }, versions] = [runs, new Versions(runs.jobs)];
   if (step.do === "claims") {
     if (step.isStopped === true) return claimsOf(jobs, step);
-    const release = versions.releaseOf(plan);
+    const release = versions.releaseOf(step);
     return withAssignments(runs, claimsOf(jobs, step), (name, id) =>
       runs.assignment(name, id, release),
     );
   }
   runs.sagas.isFull = isFull;
-  const version = versions.arrive(plan);
-  const release = (runs.reporter = versions.releaseOf(plan, version));
+  const version = versions.arrive(step);
+  const release = (runs.reporter = versions.releaseOf(step, version));
   const priority = release.hasNewer ? BEGUN_PRIORITY : undefined;
   const turn = versions.count(step.worker, () => {
     const taken = takeTurn(jobs, { ...step, version, priority });
@@ -118,6 +129,7 @@ export const survey: BatchProcedure<QueueArgs, Survey> = batchProcedure(
       const run = id === undefined ? undefined : runs.read(id);
       const name = jobs.firstRefused();
       const reply = name === undefined ? undefined : inspect(jobs, name);
+      const [hook] = jobs.scan(STUCK_HOOKS, 1);
       return {
         policy: jobs.stored.policy,
         override: jobs.stored.override,
@@ -126,6 +138,7 @@ export const survey: BatchProcedure<QueueArgs, Survey> = batchProcedure(
         refused: reply?.is === "found" ? reply.found : undefined,
         stuck: id === undefined ? undefined : { id, why: run && shortened(failuresOf(run)) },
         overdue: jobs.scan(OVERDUE, 1)[0]?.rest,
+        stuckHook: hook && readJson(hook.value, stuckHookSchema),
       };
     }),
 );
@@ -136,6 +149,7 @@ export interface Survey extends PolicyInfo {
   readonly refused?: FoundJob | undefined;
   /** A run that is open after its time limit. */
   readonly overdue?: string | undefined;
+  readonly stuckHook?: is.Read<typeof stuckHookSchema> | undefined;
   /** `why` is absent if the run is unreadable. */
   readonly stuck?: { readonly id: string; readonly why?: string | undefined } | undefined;
 }

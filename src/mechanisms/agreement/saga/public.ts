@@ -10,7 +10,7 @@ export type {
 export type { IfMatchOptions } from "../../kit/records/if-match.ts";
 export type { SagaExplanation } from "./explanation.ts";
 export type { ItemState } from "./item-layout.ts";
-export type { RunState, StepAction, StepKind, StepState } from "./layout.ts";
+export type { RunCause, RunState, StepAction, StepKind, StepState } from "./layout.ts";
 export type {
   ItemInfo,
   ItemsInfo,
@@ -43,7 +43,9 @@ export type {
   ChildRunOptions,
   EachChildOptions,
   EachOptions,
+  EndContext,
   ItemContext,
+  JobStepOptions,
   ItemOutcome,
   RepeatOptions,
   RoundContext,

@@ -13,14 +13,14 @@ import { type Item, OPEN_RANKS } from "./item-layout.ts";
 import {
   actionOf,
   actionText,
+  BY_OPERATOR,
   entryOf,
   isActive,
   isRetrying,
-  runPart,
-  runRecord,
   jsonBytes,
   LACKS_CODE,
   mismatchText,
+  priorityField,
   progressSchema,
   requireFits,
   type Run,
@@ -35,11 +35,10 @@ import {
   STEPS_MAX,
   stuckSteps,
 } from "./layout.ts";
-import type { JoinedTransaction } from "../../../contract/sql.ts";
-import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { etagOf, type FoundRun, look } from "./look.ts";
 import { isPastPivot, isPivot, type Machine } from "./machine.ts";
 import type { Runs } from "./runs.ts";
+import { endSnoozes, giveUpSnoozing } from "./snoozes.ts";
 
 const startFields = {
   input: is.optional(is.json),
@@ -48,9 +47,14 @@ const startFields = {
   mayRefuse: is.optional(is.flag),
   traceparent: traceparentField,
   ...tenantFields,
+  priority: priorityField,
 };
 
-export type RunRequest = { readonly ifMatch?: string | undefined } & (
+export type RunRequest = {
+  readonly ifMatch?: string | undefined;
+  /** Set if the request runs after an SQL commit, so that no caller gets its reply. */
+  readonly isStaged?: boolean | undefined;
+} & (
   | ({ readonly do: "start" } & is.Shape<typeof startFields>)
   /** `replaces` is an earlier value that the sender's schema refuses. */
   | {
@@ -79,10 +83,16 @@ export interface Deferring {
 export const requestSchema = is.variants<
   RunRef & Deferring & RunRequest,
   "do",
-  "prefix" | "id" | "defers" | "ifMatch"
+  "prefix" | "id" | "defers" | "ifMatch" | "isStaged"
 >(
   "do",
-  { prefix: is.prefix, id: runId, defers: is.optional(is.flag), ifMatch: is.optional(is.text) },
+  {
+    prefix: is.prefix,
+    id: runId,
+    defers: is.optional(is.flag),
+    ifMatch: is.optional(is.text),
+    isStaged: is.optional(is.flag),
+  },
   {
     start: startFields,
     signal: { name: stepName, value: is.optional(is.json), replaces: is.optional(is.json) },
@@ -127,10 +137,10 @@ export function applyRequest(runs: Runs, request: RunRef & RunRequest): RunReply
       requireSameInput("saga", text(id as Bytes), run, request);
       return { is: "exists" };
     }
-    const { input, nonce, policy, traceparent, tenant, weight } = request;
+    const { input, nonce, policy, traceparent, tenant, weight, priority } = request;
     requireFits("saga", sizeProblem("the input", jsonBytes(input)));
     const tracedAt = traceparent === undefined ? undefined : runs.jobs.tx.now;
-    runs.create(id, { input, nonce, traceparent, tracedAt, tenant, weight }, request);
+    runs.create(id, { input, nonce, traceparent, tracedAt, tenant, weight, priority }, request);
     return { is: "ok", policy: policy && runs.jobs.stored.otherThan(policy) };
   }
   if (run === undefined) return { is: "none" };
@@ -166,19 +176,6 @@ export function requireSameInput(
   if (canonicalJson(run.input) === canonicalJson(input)) return;
   const what = `run ${id} exists with another input`;
   throw fail("INVALID", { object, what, remedy: "Give each run its own id." });
-}
-
-/** Reports whether a user's transaction sees the run `id`. Throws INVALID if that has another input. */
-export async function isStarted(
-  on: PrimitiveObject,
-  joined: JoinedTransaction,
-  start: Pick<RunRef, "id"> & Pick<Run, "input">,
-): Promise<boolean> {
-  const { values, now } = await joined.read([on.key(runPart(start.id))], true);
-  const run = values[0] === undefined ? undefined : runRecord.read({ value: values[0] });
-  if (run === undefined || hasExpired(run, now)) return false;
-  requireSameInput(on.object, text(start.id as Bytes), run, start);
-  return true;
 }
 
 function refuse(reason: string, why: string): RunReply {
@@ -228,14 +225,23 @@ function signal(
     for (const each of refused) restart(runs, machine, each);
     return { is: "ok" };
   }
+  const refusal = refuseSignal(run, name);
+  if (refusal !== undefined) return refusal;
+  requireFits("saga", machine.addData(`the signal ${name}`, value, earlier));
+  run.signals = [...signals.filter((each) => each.name !== name), { name, value }];
+  return { is: "ok" };
+}
+
+/** Returns undefined if the run takes a first value of this signal. */
+export function refuseSignal(run: Run, name: string): RunReply | undefined {
+  const { steps, signals = [] } = run;
+  const step = steps.find((each) => each.kind === "signal" && each.name === name);
   if (run.endedAt !== undefined || run.cause !== undefined)
     return refuse("late", `takes no more signals, because it is ${run.state}`);
   if (step === undefined && (steps.length > 0 || signals.length >= STEPS_MAX))
     return refuse("no-step", `has no step that waits for the signal ${name}`);
   if (step?.state === "skipped") return refuse("late", `has gone on without the signal ${name}`);
-  requireFits("saga", machine.addData(`the signal ${name}`, value, earlier));
-  run.signals = [...signals.filter((each) => each.name !== name), { name, value }];
-  return { is: "ok" };
+  return undefined;
 }
 
 function isUntouched({ claims = 0, rounds = 0, isPrepared }: Step): boolean {
@@ -263,17 +269,18 @@ function errorOf({ jobs }: Runs, { job, state, error }: Step): string | undefine
 }
 
 function cancelRun(runs: Runs, machine: Machine, reason: string): RunReply {
-  if (machine.run.cause !== undefined) return { is: "ok", duplicate: true };
-  if (machine.run.state === "done") return refuse("done", "is already done");
-  if (isPastPivot(machine.run))
-    return {
-      is: "refused",
-      reason: "pivot",
-      why: "has begun its pivot, so it can only go forward: if a step fails, retry or skip it",
-      isInCheck: isInCheck(runs, machine.run.steps.filter(isPivot)),
-    };
-  machine.turnBack(`cancelled: ${reason}`);
-  return { is: "ok" };
+  const reply = replyToCancel(machine.run);
+  if (reply === undefined) machine.turnBack("cancelled", `cancelled: ${reason}`);
+  if (reply?.is !== "refused" || reply.reason !== "pivot") return reply ?? { is: "ok" };
+  return { ...reply, isInCheck: isInCheck(runs, machine.run.steps.filter(isPivot)) };
+}
+
+/** Returns undefined if a cancellation would change the run. */
+export function replyToCancel(run: Run): RunReply | undefined {
+  if (run.cause !== undefined) return { is: "ok", duplicate: true };
+  if (run.state === "done") return refuse("done", "is already done");
+  const why = "has begun its pivot, so it can only go forward: if a step fails, retry or skip it";
+  return isPastPivot(run) ? refuse("pivot", why) : undefined;
 }
 
 /** Applies an operator's decision to a run that is stuck. */
@@ -282,6 +289,7 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
   const corrected = request.do === "skip" ? correctItem(runs, machine, request) : undefined;
   if (corrected !== undefined) return corrected;
   if (request.do === "skip" && isRepeated(runs, run, request)) return { is: "ok", duplicate: true };
+  if (request.do === "skip") giveUpSnoozing(runs.jobs, machine, request.step);
   const refused = unrunnable(runs, run);
   const active = run.steps.find(isActive);
   const fanOut = active && machine.fanOutOf(active);
@@ -291,6 +299,8 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
   const stuck = [
     ...new Set([...stuckSteps(run), ...refused.map(({ step }) => step), ...withItems]),
   ];
+  if (request.do === "retry" && stuck.length === 0 && endSnoozes(runs.jobs, machine))
+    return { is: "ok" };
   // Nothing else can end a loop or a sleep after the pivot.
   const mayStop = stuck.length === 0 && run.cause === undefined && isPastPivot(run);
   if (mayStop && request.do === "skip" && request.step === active?.name && isStoppable(active)) {
@@ -325,7 +335,7 @@ function resolve(runs: Runs, machine: Machine, request: RunRef & RunRequest): Ru
   if (request.do === "retry") item?.fanOut.dropJob(item.index, true);
   if (request.do === "skip") skip(machine, stuck, request, item);
   else if (request.do === "compensate" && run.cause === undefined)
-    machine.turnBack(`compensated by an operator: ${request.reason}`);
+    machine.turnBack("cancelled", `${BY_OPERATOR}: ${request.reason}`);
   else for (const step of stuck) machine.retry(step);
   return { is: "ok" };
 }
@@ -514,7 +524,7 @@ function unrunnable(
 }
 
 /** Reports whether the run's retention has passed. `purge` may not have deleted it yet. */
-function hasExpired({ endedAt = Infinity, keepMs }: Run, now: number): boolean {
+export function hasExpired({ endedAt = Infinity, keepMs }: Run, now: number): boolean {
   return endedAt + keepMs <= now;
 }
 
@@ -542,6 +552,7 @@ function remove(
     ? run.endedAt === undefined
     : RUN_STATES.some((state) => jobs.get(STATE_PARTS[state] + id));
   if (isOpen) jobs.history.count("cancelled");
+  if (isOpen && run !== undefined) runs.addEndHook(id, run);
   runs.forget(id, run);
   if (run === undefined) for (const state of RUN_STATES) jobs.delete(STATE_PARTS[state] + id);
   else jobs.delete(entryOf(id, run));

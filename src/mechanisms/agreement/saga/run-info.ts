@@ -2,7 +2,8 @@
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { plural } from "../../../base/plural.ts";
 import type { FoundJob } from "../../assignment/queue/jobs.ts";
-import { partText, queueOf } from "../../assignment/queue/layout.ts";
+import { type JobInfo, snoozedOf } from "../../assignment/queue/job-info.ts";
+import { formatJobNumber, type JobRef, partText, queueOf } from "../../assignment/queue/layout.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../kit/worker/attempt-history.ts";
 import { dateOf, optionalDate } from "../../kit/values/date-of.ts";
 import type { Refused } from "../../kit/object/object.ts";
@@ -14,6 +15,7 @@ import {
   actionText,
   failuresOf,
   isActive,
+  type Progress,
   type Run,
   type RunState,
   type Step,
@@ -47,6 +49,10 @@ interface WorkInfo {
   readonly attemptStartedAt?: Date | undefined;
   /** When a wait ends, or when the next attempt starts. */
   readonly dueAt?: Date | undefined;
+  /** The latest value that it has given to `progress`, until it ends. For a `job` step, that of the job. */
+  readonly progress?: unknown;
+  /** When the snoozes since its last failure began, and the reason of the latest. */
+  readonly snoozed?: JobInfo["snoozed"];
   /** The child run that it has started. */
   readonly child?: RunLink | undefined;
 }
@@ -65,6 +71,8 @@ export interface StepInfo extends WorkInfo {
   readonly compensationStartedAt?: Date | undefined;
   readonly compensationEndedAt?: Date | undefined;
   readonly result?: unknown;
+  /** The job that a `job` step has added. */
+  readonly job?: { readonly queue: string; readonly number: string } | undefined;
   /** How many rounds of a `repeat` step are done. */
   readonly rounds?: number | undefined;
   /** The progress of an `each` step, once it has its list. `listItems` gives the results. */
@@ -73,7 +81,10 @@ export interface StepInfo extends WorkInfo {
 
 export interface ItemsInfo {
   readonly count: number;
-  /** The number of items in each state. A state without items is absent. */
+  /**
+   * The number of items in each state. A state without items is absent. An item is "waiting" while it waits
+   * for a worker, a limit, a retry or its child run. It is "pending" until the step's `concurrency` lets it begin.
+   */
   readonly states: Readonly<Partial<Record<ItemState, number>>>;
   /** Up to 3 items that are in progress or need attention, and the first 10 that have failed. */
   readonly notable: readonly ItemInfo[];
@@ -101,6 +112,8 @@ export interface RunInfo<T = unknown> {
    */
   readonly etag: string;
   readonly tenant?: string | undefined;
+  /** Absent if `start` gave none. */
+  readonly priority?: number | undefined;
   /** One line that says what the run is doing or waiting for, or how it ended. */
   readonly why: string;
   /** As the steps receive it. Undefined if the schema refuses it. */
@@ -169,6 +182,7 @@ export function infoOf(id: string, found: FoundRun): RunInfo {
     state,
     etag: etagOf(found),
     tenant: partText(run.tenant),
+    priority: run.priority,
     why: whyOf(found),
     input,
     startedAt: dateOf(startedAt),
@@ -220,16 +234,31 @@ function workInfoOf(
     attempt: running?.count,
     attemptStartedAt: optionalDate(running?.startedAt),
     dueAt: optionalDate(job?.runAt ?? work.until),
+    progress: job?.notes?.progress,
+    snoozed: job && snoozedOf(job.tries),
     child: work.child && linkOf(work.child),
   };
 }
 
 export function itemInfoOf(item: Item, jobs?: readonly FoundJob[]): ItemInfo {
-  const { index, state, value, result, stack } = item;
+  const { index, value, result, stack } = item;
+  const state = item.state === "running" && item.isClaimed !== true ? "waiting" : item.state;
   return withoutUndefined({ index, state, item: value, result, ...workInfoOf(item, jobs), stack });
 }
 
-function stepInfoOf(step: Step, { jobs, items = [] }: FoundRun): StepInfo {
+/** Counts the running items that no worker has claimed as waiting. */
+function statesOf({ counts, claimed = 0 }: Progress): ItemsInfo["states"] {
+  const { running = 0, waiting = 0 } = counts;
+  const unclaimed = Math.max(0, running - claimed);
+  const all = { ...counts, running: running - unclaimed, waiting: waiting + unclaimed };
+  return Object.fromEntries(Object.entries(all).filter(([, count]) => count > 0));
+}
+
+function jobLinkOf(job: JobRef): NonNullable<StepInfo["job"]> {
+  return { queue: queueOf(job), number: formatJobNumber(job.name) };
+}
+
+function stepInfoOf(step: Step, { jobs, items = [], handed }: FoundRun): StepInfo {
   const { name, kind = "step", state, isParallel, hasCompensation, result, rounds = 0 } = step;
   const own = items.filter((each) => each.step === name);
   const [only, progress] = kind === "child" ? [own[0]] : [undefined, step.items];
@@ -242,8 +271,11 @@ function stepInfoOf(step: Step, { jobs, items = [] }: FoundRun): StepInfo {
     compensationEndedAt: optionalDate(step.compensationEndedAt),
     result,
     rounds: kind === "repeat" ? rounds : undefined,
-    items: progress && { count: progress.count, states: progress.counts, notable },
-    ...workInfoOf({ ...only, ...step }, jobs),
+    items: progress && { count: progress.count, states: statesOf(progress), notable },
+    job: step.handed && jobLinkOf(step.handed),
+    ...(handed && step.handed && state === "running"
+      ? workInfoOf({ job: handed.name }, [handed])
+      : workInfoOf({ ...only, ...step }, jobs)),
   });
 }
 
@@ -256,12 +288,24 @@ function whyOf(found: FoundRun): string {
   if (state === "needs-attention") return [failuresOf(run), ...describeRetries(found)].join("; ");
   const doing = steps.flatMap((step) => {
     const round = step.kind === "repeat" ? (step.rounds ?? 0) + 1 : undefined;
-    if (step.job !== undefined)
-      return describeJob(actionText(actionOf(step), step.name, { round }), jobOf(step, jobs));
+    const what = actionText(actionOf(step), step.name, { round });
+    if (
+      step.handed &&
+      step.job &&
+      actionOf(step) === "run" &&
+      (jobOf(step, jobs)?.state ?? "blocked") === "blocked"
+    ) {
+      const { queue, number } = jobLinkOf(step.handed);
+      return `${what} waits for job ${number} of queue ${queue}`;
+    }
+    if (step.job !== undefined) return describeJob(what, jobOf(step, jobs), found);
     if (!isActive(step)) return [];
     return step.items === undefined ? describeWait(step, found.lock) : describeItems(step, found);
   });
   if (run.isOverdue) doing.push("its time limit has passed");
+  const first = jobOf({ job: run.firstJob }, jobs);
+  if (first?.state === "parked" || (first && found.heldBy))
+    doing.unshift(describeJob("its first step", first, found));
   return doing.join("; ") || "waits for a worker to begin it";
 }
 
@@ -274,8 +318,10 @@ function describeRetries({ run, jobs }: FoundRun): readonly string[] {
   });
 }
 
-function describeItems(step: Step, { jobs, items = [] }: FoundRun): readonly string[] {
-  const [{ name, kind }, { count = 0, counts = {}, hasChildren } = {}] = [step, step.items];
+function describeItems(step: Step, found: FoundRun): readonly string[] {
+  const { jobs, items = [] } = found;
+  const [{ name, kind }, { count = 0, hasChildren } = {}] = [step, step.items];
+  const counts = step.items ? statesOf(step.items) : {};
   const what = actionText(actionOf(step), name);
   const states = Object.entries(counts).map(([state, number]) => `${number} ${state}`);
   const progress =
@@ -286,16 +332,30 @@ function describeItems(step: Step, { jobs, items = [] }: FoundRun): readonly str
   const child = item.job === undefined ? item.child : undefined;
   return [
     ...progress,
-    child ? `${own} waits for ${runText(child)}` : describeJob(own, jobOf(item, jobs)),
+    child ? `${own} waits for ${runText(child)}` : describeJob(own, jobOf(item, jobs), found),
   ];
 }
 
-function describeJob(what: string, job: FoundJob | undefined): string {
+const WAITS_FOR = {
+  worker: "a worker",
+  tenant: "the limits of its tenant",
+  pause: "the end of a pause",
+} as const;
+
+function describeJob(
+  what: string,
+  job: FoundJob | undefined,
+  { heldBy }: Partial<FoundRun> = {},
+): string {
   if (job === undefined) return `${what} is in progress`;
   const { state, by, tries } = job;
   if (state === "running") return `${what} is running on ${by}, attempt ${tries.count}`;
   if (tries.refusedAt !== undefined) return `${what} waits for another worker: ${tries.error}`;
-  if (state === "ready") return `${what} waits for a worker`;
+  if (state === "ready") return `${what} waits for ${WAITS_FOR[heldBy ?? "worker"]}`;
+  if (state === "parked") return `${what} waits for the step's rate or concurrency`;
+  const { snoozed } = tries;
+  if (snoozed && state === "delayed")
+    return `${what} snoozes${snoozed.reason ? `: ${snoozed.reason}` : ""}`;
   return `${what} ${state === "delayed" ? "will be retried" : "cannot run"}: ${tries.error}`;
 }
 

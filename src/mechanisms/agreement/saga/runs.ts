@@ -10,24 +10,31 @@
  *   marked as cancelled. This does not apply to compensations.
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
-import {
-  Jobs,
-  retentionDeadlineAt,
-  type End,
-  type JobOwner,
-  type Rerouting,
-} from "../../assignment/queue/jobs.ts";
+import type { Gate } from "../../assignment/queue/gates.ts";
+import type { JobOwner, Rerouting } from "../../assignment/queue/job-owner.ts";
+import { Jobs, type End } from "../../assignment/queue/jobs.ts";
+import { retentionDeadlineAt } from "../../assignment/queue/retention.ts";
 import { type Job, type JobRequest, keys, type Tries } from "../../assignment/queue/layout.ts";
 import { addNotice } from "../../assignment/queue/notices.ts";
-import { cancel } from "../../assignment/queue/procedures.ts";
+import { cancel } from "../../assignment/queue/job-steps.ts";
+import { type Assignment, assignmentOf } from "./assignment.ts";
 import { CONFLICT, conflictOf, type Release } from "./conflicts.ts";
+import {
+  hookAssignmentOf,
+  hookEnded,
+  markHookStuck,
+  type RunEnd,
+  runEndOf,
+  runEndSchema,
+} from "./end-hook.ts";
 import type { FanOut } from "./fan-out.ts";
 import { FanOuts } from "./fan-outs.ts";
-import { fanOutPart, fanOutsPart, type Item } from "./item-layout.ts";
+import { handedOutcome, handOver, refusalOf, stopHanded } from "./handed-jobs.ts";
+import { fanOutPart, fanOutsPart } from "./item-layout.ts";
 import {
   actionOf,
-  type Earlier,
-  earlierOf,
+  BY_OPERATOR,
+  causeOf,
   entryOf,
   failuresOf,
   type HandOver,
@@ -43,9 +50,9 @@ import {
   runRecord,
   runPart,
   stageAt,
+  stepKeyOf,
   tenantPart,
   type Step,
-  type StepAction,
   type Target,
 } from "./layout.ts";
 import { Locks, prefixOf } from "./locks.ts";
@@ -60,36 +67,12 @@ import { Versions } from "./versions.ts";
 export const BEGUN_PRIORITY = 1;
 /** The priority of a job that an older worker has left to the newest ones. */
 const PASSED_ON_PRIORITY = 2;
+/** The priority of a run counts this much, so that it outweighs the two above. */
+const RUN_PRIORITY_WEIGHT = 3;
 /** After this many rounds or items, a step queues behind new runs, so that it cannot starve them. */
 const PREFERRED_MAX = 32;
 /** A step fails after this many lost claims. The worker's retry policy limits other failures. */
 const LOST_CLAIMS_MAX = 5;
-
-/** What a worker needs for one action. For an item, `input` is absent and `earlier` is empty. */
-export interface Assignment extends Pick<Run, "input" | "nonce" | "traceparent" | "tracedAt"> {
-  readonly id: string;
-  readonly action: StepAction;
-  /** Set if the job only forwards a wake-up. `problem` says why this worker may not forward it. */
-  readonly handOver?: { readonly problem?: string } | undefined;
-  readonly step: Pick<Step, "name" | "kind" | "hasCompensation" | "result">;
-  /** The steps of earlier stages that have a result, and a step whose own result is being checked. */
-  readonly earlier: readonly Earlier[];
-  /** The number of the round that runs. For a compensation, of the last that may have begun. */
-  readonly round?: number | undefined;
-  readonly item?: Pick<Item, "index" | "value" | "child"> & { hasChildren?: boolean | undefined };
-  /** Set if giving up would leave the run half done: for a compensation, and from the pivot on. */
-  readonly mustFinish?: boolean | undefined;
-  /** Why the worker must not begin the action. */
-  readonly cancelled?: string | undefined;
-  /** Why the worker must not call its functions for this step. */
-  readonly conflict?: string | undefined;
-  /** Set if the worker must report that the step begins, because parallel steps may wait for that. */
-  readonly reportsStart?: boolean | undefined;
-  /** The worker's rank, for an item. Its claim does not read the run, so the worker looks for conflicts. */
-  readonly rank?: number | undefined;
-  /** Set if the worker must refuse the action, because the store is full. */
-  readonly lacksRoom?: boolean | undefined;
-}
 
 /** Reports whether a full store refuses this item, to keep its reserve for other work and compensations. */
 export function isNewData({ action, item }: Assignment): boolean {
@@ -98,7 +81,7 @@ export function isNewData({ action, item }: Assignment): boolean {
   );
 }
 
-type Tenant = Pick<Run, "tenant" | "weight">;
+type Tenant = Pick<Run, "tenant" | "weight" | "priority">;
 
 export class Runs implements JobOwner {
   readonly sagas: Sagas;
@@ -111,6 +94,7 @@ export class Runs implements JobOwner {
   /** A turn ends one step of a run and claims the next. This saves decoding the run twice. */
   readonly #known = new Map<string, Run | undefined>();
   #hasOneVersion: boolean | undefined;
+  #hasEndHook: boolean | undefined;
 
   constructor(sagas: Sagas, prefix: string) {
     [this.sagas, this.jobs] = [sagas, new Jobs(sagas.tx, prefix, sagas.deadlines, this)];
@@ -171,13 +155,22 @@ export class Runs implements JobOwner {
     machine.advance();
     // A child that is done opens again when its parent compensates.
     if (run.state !== state && endedAt !== undefined) this.jobs.history.count("added");
-    if (run.state !== state && run.endedAt !== undefined) this.jobs.history.count(endOf(run));
+    if (run.state !== state && run.endedAt !== undefined) {
+      this.jobs.history.count(endOf(run));
+      this.addEndHook(id, run);
+    }
     if (run.isOverdue && !isOverdue) this.jobs.put(OVERDUE + id, "");
     if (run.endedAt !== undefined) this.#endTimeLimit(id, run);
     if (this.sagas.isFull && run.parent && run.state === "compensated") dropHistory(run);
     this.#store(id, run, entry);
     if (run.parent !== undefined && newsOf(run) !== news) this.wake(run.parent);
     return result;
+  }
+
+  addEndHook(id: string, run: Run): void {
+    // A child can end twice, and the ordering key keeps the two calls in order.
+    const key = run.parent && run.nonce;
+    if (this.#expectsEndHook()) this.addJob(runEndOf(id, run), run, 0, 1, { key });
   }
 
   /** Wakes a target that may belong to another saga. */
@@ -203,9 +196,11 @@ export class Runs implements JobOwner {
   }
 
   ended(name: string, job: Job, tries: Tries, end: End): void {
-    const [item, handOver] = [itemRefSchema.read(job.payload), handOverSchema.read(job.payload)];
+    const [item, wakeUp] = [itemRefSchema.read(job.payload), handOverSchema.read(job.payload)];
+    const runEnd = runEndSchema.read(job.payload);
     if (this.#cancelling !== undefined) this.#cancelling.tries = tries;
-    else if (handOver !== undefined) this.#takeOver(handOver.target);
+    else if (runEnd !== undefined) hookEnded(this.jobs, runEnd, name, job, tries, end);
+    else if (wakeUp !== undefined) this.#takeOver(wakeUp.target);
     else if (item !== undefined) this.fanOuts.ended(item, name, job, tries, end);
     else
       this.#changeStep(name, job, (machine, step) => {
@@ -219,7 +214,9 @@ export class Runs implements JobOwner {
   keepsRetrying(name: string, job: Job, tries: Tries): boolean {
     const item = itemRefSchema.read(job.payload);
     if (item !== undefined) return this.fanOuts.keepsRetrying(item, name, job, tries);
-    let goesOn = false;
+    const runEnd = runEndSchema.read(job.payload);
+    if (runEnd !== undefined) markHookStuck(this.jobs, runEnd, name, job, tries);
+    let goesOn = runEnd !== undefined;
     this.#changeStep(name, job, (machine, step) => {
       const payload = assignmentOf(String(job.payload), machine.run, step);
       goesOn = payload.mustFinish === true && step.skip === undefined;
@@ -238,6 +235,25 @@ export class Runs implements JobOwner {
     // `delete` cannot cancel the jobs of all items that are being retried. No worker can run them now.
     if (this.fanOuts.get(item) === undefined && !this.has(item.id))
       this.jobs.markCancelled(name, "its run was deleted");
+  }
+
+  requeued(name: string, job: Job): void {
+    const item = itemRefSchema.read(job.payload);
+    if (item !== undefined) this.fanOuts.requeued(item, name);
+  }
+
+  /** The limits of a step apply to its `run` function. The worker that is about to claim the job supplies them. */
+  gateOf(name: string, { payload }: Job): Gate | undefined {
+    const { plan = [] } = this.reporter ?? {};
+    if (!plan.some(({ limits }) => limits)) return undefined;
+    const step = this.#stepToRun(name, payload);
+    const limits = plan.find((each) => each.name === step)?.limits;
+    return step === undefined || limits === undefined ? undefined : { name: step, limits };
+  }
+
+  idOf({ payload }: Job): string {
+    const named = itemRefSchema.read(payload) ?? runEndSchema.read(payload);
+    return text((named?.id ?? runId.read(payload) ?? "") as Bytes);
   }
 
   /** Reports whether a worker has claimed the job. */
@@ -282,7 +298,7 @@ export class Runs implements JobOwner {
       return claimed && { ...claimed, rank };
     }
     const { id, run } = this.#runOf(payload);
-    if (run === undefined) return this.#handOverOf(payload);
+    if (run === undefined) return this.#withoutRun(payload);
     return this.change(id, run, (machine) => {
       const mayRebind = isOlderAtStart(run, rank) && run.steps.some(({ job }) => job === name);
       if (mayRebind && this.#hasRefusal(run) && !run.steps.some(({ claims }) => claims)) {
@@ -293,7 +309,7 @@ export class Runs implements JobOwner {
       if (run.firstJob === name) {
         machine.bind(plan);
         run.rank = rank || undefined;
-        this.jobs.setPriority(name, BEGUN_PRIORITY);
+        this.jobs.setPriority(name, BEGUN_PRIORITY + RUN_PRIORITY_WEIGHT * (run.priority ?? 0));
       }
       const step = run.steps.find(({ job }) => job === name);
       if (step === undefined) return undefined;
@@ -324,7 +340,7 @@ export class Runs implements JobOwner {
     }
     const { id, run } = this.#runOf(payload);
     const step = run?.steps.find(({ job }) => job === name);
-    if (run === undefined || step === undefined) return this.#handOverOf(payload);
+    if (run === undefined || step === undefined) return this.#withoutRun(payload);
     return this.#assign(id, run, step, release);
   }
 
@@ -362,14 +378,16 @@ export class Runs implements JobOwner {
 
   /** Adds a job. `number` is that of its round or item, or "first" for the first job of a run. */
   addJob(
-    payload: string | ItemRef | HandOver,
-    { tenant, weight }: Tenant,
+    payload: string | ItemRef | HandOver | RunEnd,
+    { tenant, weight, priority: ofRun = 0 }: Tenant,
     number: number | "first",
     concurrency = 1,
+    more?: Pick<Job, "isParent" | "key">,
   ): string {
     const waits = number === "first" || this.#takesTurns(number % (PREFERRED_MAX + concurrency));
-    const priority = waits ? undefined : BEGUN_PRIORITY;
-    const job = { payload, priority, tenant, weight, retry: [LOST_CLAIMS_MAX], keep: [] };
+    const sum = (waits ? 0 : BEGUN_PRIORITY) + RUN_PRIORITY_WEIGHT * ofRun;
+    const priority = sum === 0 ? undefined : sum;
+    const job = { payload, priority, tenant, weight, ...more, retry: [LOST_CLAIMS_MAX], keep: [] };
     return this.jobs.create(job, { delayMs: 0 });
   }
 
@@ -404,6 +422,7 @@ export class Runs implements JobOwner {
     const given = {
       ...assignmentOf(id, run, step),
       conflict: this.#conflictOf(run, step, release),
+      handed: step.handed && actionOf(step) === "run" ? handedOutcome(this.jobs, step) : undefined,
     };
     if (run.history) return given;
     const [from, to] = stageAt(run.steps, run.steps.indexOf(step));
@@ -417,7 +436,7 @@ export class Runs implements JobOwner {
       other !== step &&
       (actionOf(other) === "prepare" ? at < run.steps.indexOf(step) : other.claims === 1) &&
       this.jobs.find(other.job ?? "")?.state === "running";
-    // The only progress that a worker reports is the start of a step. The run then keeps its list.
+    // A worker reports the start of a step as its progress. The run then keeps its list.
     const hasBegun = ({ job }: Step): boolean =>
       job !== undefined && this.jobs.get(keys.notes(job)) !== undefined;
     if (isOlderAtStart(run, release.rank) && run.steps.some(isInCheck) && !run.steps.some(hasBegun))
@@ -443,13 +462,37 @@ export class Runs implements JobOwner {
     this.wake(target);
   }
 
-  #handOverOf(payload: unknown): Assignment | undefined {
+  /** Returns the name of the step whose `run` function a job would call, if any. */
+  #stepToRun(name: string, payload: unknown): string | undefined {
+    const item = itemRefSchema.read(payload);
+    if (item !== undefined)
+      return this.fanOuts.get(item)?.record.cause === undefined ? item.step : undefined;
+    const { run } = this.#runOf(payload);
+    const first = run?.firstJob === name && this.reporter?.plan.find(({ isRetired }) => !isRetired);
+    const step = first
+      ? { ...first, state: "running" as const }
+      : run?.steps.find(({ job }) => job === name);
+    return step && step.kind !== "each" && actionOf(step) === "run" ? step.name : undefined;
+  }
+
+  #expectsEndHook(): boolean {
+    // A turn stores its worker's version only at its end.
+    if (this.reporter?.hasEndHook === true) return true;
+    return (this.#hasEndHook ??= new Versions(this.jobs).mayHaveEndHook);
+  }
+
+  /** Returns the assignment of an end hook or a wake-up. */
+  #withoutRun(payload: unknown): Assignment | undefined {
+    const runEnd = runEndSchema.read(payload);
+    // This is not cached, because the worker that claims may have registered the first version.
+    if (runEnd !== undefined)
+      return hookAssignmentOf(runEnd, new Versions(this.jobs).mayHaveEndHook);
     const { target, needs } = handOverSchema.read(payload) ?? {};
     if (target === undefined) return undefined;
     const problem = `the worker may not write ${text(needs as Bytes)}`;
-    const handOver = this.jobs.tx.may("write", needs as Bytes) ? {} : { problem };
+    const wakeUp = this.jobs.tx.may("write", needs as Bytes) ? {} : { problem };
     const step = { name: target.step ?? "wake-up" };
-    return { id: target.id, nonce: "", action: "prepare", step, earlier: [], handOver };
+    return { id: target.id, nonce: "", action: "prepare", step, earlier: [], handOver: wakeUp };
   }
 
   #takesTurns(number: number): boolean {
@@ -461,7 +504,7 @@ export class Runs implements JobOwner {
     const { parent, cause } = machine.run;
     if (parent === undefined || cause !== undefined || isPastPivot(machine.run)) return;
     const above = this.sagas.causeAbove(parent);
-    if (above !== undefined) machine.turnBack(parentText(parent, above));
+    if (above !== undefined) machine.turnBack("cancelled", parentText(parent, above));
   }
 
   /** Applies the parent's latest command (undo, retry or skip) to a child run. */
@@ -476,7 +519,7 @@ export class Runs implements JobOwner {
     // An ancestor may have taken locks since the child began.
     parent.heldLocks = fanOut.record.heldLocks;
     if (cause !== undefined && run.cause === undefined && (isForced || !isPastPivot(run)))
-      machine.turnBack(parentText(parent, cause));
+      machine.turnBack("cancelled", parentText(parent, cause));
     else if (item.command === "skip") machine.resolve("skip");
     else if (item.command === "retry" || isForced) machine.resolve("retry");
   }
@@ -540,6 +583,17 @@ export class Runs implements JobOwner {
       startFanOut: (step, list) =>
         this.fanOuts.create({ prefix, id, nonce: run.nonce, step: step.name }, run, step, list),
       fanOut: (step) => this.fanOutOf(id, run, step),
+      handOver: ({ name }, job) => {
+        const problem = refusalOf(this.jobs, job);
+        if (problem !== undefined) return { problem };
+        return handOver(
+          this.jobs,
+          this.addJob(id, run, 0, 1, { isParent: true }),
+          job,
+          stepKeyOf(run, name),
+        );
+      },
+      stopHanded: (step, reason) => stopHanded(this, id, step, reason),
     };
   }
 }
@@ -559,9 +613,13 @@ function dropHistory(run: Run): void {
         undefined;
 }
 
-function endOf({ cause }: Run): "done" | "failed" | "cancelled" {
+function endOf(run: Run): "done" | "failed" | "cancelled" {
+  const cause = causeOf(run);
   if (cause === undefined) return "done";
-  return /^(cancelled:|its parent,) /.test(cause.error) ? "cancelled" : "failed";
+  // An operator's `compensate` follows a failure.
+  return cause.reason === "cancelled" && !cause.error.startsWith(BY_OPERATOR)
+    ? "cancelled"
+    : "failed";
 }
 
 /** Summarises what the parent needs to know about this run. A change wakes the parent. */
@@ -570,22 +628,6 @@ function newsOf(run: Run): string {
   const news =
     state === "needs-attention" ? failuresOf(run) : state === "waiting" ? "running" : state;
   return `${parent?.commands} ${news}`;
-}
-
-function assignmentOf(id: string, run: Run, found: Step): Assignment {
-  const { input, nonce, traceparent, tracedAt, steps } = run;
-  const { name, kind, hasCompensation, rounds = 0, claims = 0 } = found;
-  const action = actionOf(found);
-  const result = action === "skip" ? found.skip?.result : found.result;
-  const [from, to] = stageAt(steps, steps.indexOf(found));
-  const isCheck = action === "run" && (kind === "signal" || found.items !== undefined);
-  const earlier = earlierOf(steps.slice(0, isCheck ? to : from));
-  const step = { name, kind, hasCompensation, result };
-  const last = Math.max(1, action === "compensate" && claims === 0 ? rounds : rounds + 1);
-  const round = kind === "repeat" ? last : undefined;
-  const isBound = action === "compensate" || (run.cause === undefined && isPastPivot(run));
-  const mustFinish = (isBound && action !== "skip") || undefined;
-  return { id, input, nonce, traceparent, tracedAt, action, step, earlier, round, mustFinish };
 }
 
 /** Reports whether the run's list is older than `rank`, and none of its jobs has ended. */

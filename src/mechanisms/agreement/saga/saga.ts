@@ -28,7 +28,7 @@ import { errorText } from "../../kit/values/error-text.ts";
 import { warn } from "../../kit/object/warn.ts";
 import { canonicalJson } from "../../kit/values/fingerprint.ts";
 import { type IfMatchOptions, splitIfMatch } from "../../kit/records/if-match.ts";
-import { waitForKey, type WaitOptions, watchKey } from "../../kit/object/follow.ts";
+import { waitForKey, type WaitOptions } from "../../kit/object/follow.ts";
 import {
   isReadable,
   type Listed,
@@ -67,6 +67,7 @@ import {
   jsonBytes,
   requireFits,
   type Run,
+  RUN_PRIORITY_MAX,
   RUN_STATES,
   runRecord,
   type RunState,
@@ -81,7 +82,9 @@ import {
 import { ITEM_STATES, itemRecord, type ItemState } from "./item-layout.ts";
 import type { FoundRun } from "./look.ts";
 import { sagaRequests } from "./procedures.ts";
-import { requireSameInput, type RunReply, type RunRequest, isStarted } from "./requests.ts";
+import { requireSameInput, type RunReply, type RunRequest } from "./requests.ts";
+import { followRun } from "./follow.ts";
+import { isStarted, stage } from "./staged.ts";
 import {
   infoOf,
   isProvisional,
@@ -103,6 +106,7 @@ import { type PeriodStats, readStats, type StatsOptions } from "../../kit/record
 
 /** A call waits this long for a worker that checks a refused step again. */
 const [CHECK_WAIT_MS, CHECK_POLL_MS] = [2_000, 250];
+const NO_REASON = "no reason given";
 
 /**
  * With `tx`, the run starts about 50 ms after the commit. If the transaction sees a run with the id,
@@ -114,6 +118,11 @@ export interface StartOptions extends TxOptions {
   readonly id?: string | undefined;
   /** The run's tenant. Default: the result of `tenant` of the definition. */
   readonly tenant?: string | number | undefined;
+  /**
+   * From -100 to 100. Within a tenant, the steps of runs with a higher priority start first. A child
+   * has the priority of its parent. Default: 0.
+   */
+  readonly priority?: number | undefined;
 }
 
 /** `duplicate` is true if a run with this id is open or still kept, so nothing was started. */
@@ -194,19 +203,26 @@ export interface SagaHandle<
    * TOO_LARGE (both definite) for a value that cannot be stored. A new value replaces the stored
    * value if no step has seen it and the schema of this handle or of a worker refuses it. While a
    * worker checks the refused value again, the call waits for up to 2 s.
+   *
+   * With `tx`, the result says what the transaction sees, and a stored value is never replaced. A run
+   * that it does not see gets the signal after the commit, so one transaction can start and signal it. If
+   * the run refuses the signal only then, the call is set aside, and `explain` reports it.
    */
   signal<N extends keyof S & string>(
     id: string,
     name: N,
     value: InputOf<S[N]>,
-    options?: IfMatchOptions,
+    options?: IfMatchOptions & TxOptions,
   ): Promise<Signalled>;
-  /** Aborts the running steps, waits for them to end, and then compensates the run. */
-  cancel(id: string, options?: ReasonOptions): Promise<RunCancelled>;
+  /** Aborts the running steps, waits for them to end, and then compensates the run. `tx` works as in `signal`. */
+  cancel(id: string, options?: ReasonOptions & TxOptions): Promise<RunCancelled>;
+  /** Ends the pause that a `Snooze` has given the saga, or one of its tenants. */
+  resume(options?: TenantOptions): Promise<Accepted>;
   /**
    * Repeats the step or compensation that has made a run need attention, with the same key. Like
    * `skip` and `compensate`, it also applies to a run whose step the workers refuse, or whose
    * child needs attention. While a worker checks a refused step again, these calls wait for up to 2 s.
+   * In a run that needs no attention, it ends the snoozes of the steps, and of up to 16 items.
    */
   retry(id: string, options?: IfMatchOptions): Promise<RunResolved>;
   /**
@@ -255,8 +271,8 @@ export interface SagaHandle<
     options?: ListOptions<ItemState>,
   ): AsyncGenerator<Listed<ItemInfo>, void>;
   /**
-   * Yields a run now, and whenever a step begins or ends, until the run has finished. Only `get`
-   * shows the attempts, items and child of a step that is still in progress. Cost: one round trip and one watch.
+   * Yields a run now, and whenever a step begins or ends, until the run has finished. Changes of its progress,
+   * attempts and items follow within a second. Cost: one watch, and one round trip a second while a step is in progress.
    */
   follow(id: string, options?: CallOptions): AsyncGenerator<RunInfo<Out>, void>;
   /**
@@ -311,9 +327,14 @@ class Saga extends PolicyCalls implements SagaHandle {
 
   async #start(given: unknown, options: StartOptions): Promise<StartedRun> {
     const [on, policy] = [this.#on, policyOf(this.#definition)];
-    requireCallOptions(on.object, options, { id: true, tenant: true, tx: true });
+    requireCallOptions(on.object, options, { id: true, tenant: true, priority: true, tx: true });
     const nonce = randomId(on.layer.entropy);
-    const { id = nonce, tenant, tx, signal, timeoutMs } = options;
+    const { id = nonce, tenant, priority, tx, signal, timeoutMs } = options;
+    if (
+      priority !== undefined &&
+      !(Number.isInteger(priority) && Math.abs(priority) <= RUN_PRIORITY_MAX)
+    )
+      throw on.invalidValue("priority", priority, "Give a whole number, -100 to 100.");
     const traceparent = currentTraceparent(on.layer);
     const prepare = async () => {
       const { stored: input, parsed } = await this.#storable(
@@ -329,7 +350,7 @@ class Saga extends PolicyCalls implements SagaHandle {
       left,
       joining,
     ) => {
-      const request = { do: "start", ...run, nonce, policy, traceparent } as const;
+      const request = { do: "start", ...run, nonce, priority, policy, traceparent } as const;
       // Without `tx`, the start was not staged, so `result` need not wait for staged calls.
       const result: StartedRun["result"] = (wait) =>
         this.#result(id, wait, run, joining === undefined ? on.unordered : on);
@@ -367,9 +388,9 @@ class Saga extends PolicyCalls implements SagaHandle {
           `results.${name} has no step with a run function`,
           "Add the step, or remove its schema. The schema of a signal belongs in signals.",
         );
-    const { list, definition: own } = steps;
+    const { list, endHook, definition: own } = steps;
     const definition = policyOf(this.#definition) ? own : fromName({ ...own });
-    return startSagaWorker(this.#on, { list, definition }, options);
+    return startSagaWorker(this.#on, { list, endHook, definition }, options);
   }
 
   result(id: string, options?: WaitOptions): Promise<SagaRunResult> {
@@ -422,8 +443,9 @@ class Saga extends PolicyCalls implements SagaHandle {
     id: string,
     name: string,
     given: unknown,
-    call?: IfMatchOptions,
+    call?: IfMatchOptions & TxOptions,
   ): Promise<Signalled> {
+    requireCallOptions(this.#on.object, call, { tx: true, ifMatch: true });
     const { signals } = this.#definition;
     const schema = schemaOf(signals, name);
     if (stepName.read(name) === undefined || (signals !== undefined && schema === undefined))
@@ -434,17 +456,24 @@ class Saga extends PolicyCalls implements SagaHandle {
           ? `Give ${stepName.accepts}.`
           : `The signals of this saga are: ${Object.keys(signals).join(", ")}.`,
       );
-    const { stored: value } = await this.#storable("signal", given, schema);
-    if (value === undefined)
-      throw this.#on.invalid("the signal has no value", "Give one, such as true.");
+    let value: unknown;
+    const prepare = async (): Promise<RunRequest> => {
+      value = (await this.#storable("signal", given, schema)).stored;
+      if (value === undefined)
+        throw this.#on.invalid("the signal has no value", "Give one, such as true.");
+      return { do: "signal", name, value };
+    };
     const isSame = (stored: unknown): boolean => canonicalJson(stored) === canonicalJson(value);
-    const reply = await this.#outwaitCheck(call, async () => {
-      const first = await this.#send(id, { do: "signal", name, value }, call);
+    const send = async (request: RunRequest): Promise<RunReply> => {
+      const first = await this.#send(id, request, call);
       if (first.is !== "exists") return first;
       if (isSame(first.value)) return { is: "ok", duplicate: true };
       if (!("problem" in (await validateWithSchema(schema, first.value)))) return first;
       return await this.#send(id, { do: "signal", name, value, replaces: first.value }, call);
-    });
+    };
+    const reply = await (call?.tx === undefined
+      ? prepare().then((request) => this.#outwaitCheck(call, () => send(request)))
+      : this.#stage(id, prepare, call));
     if (reply.is !== "exists") return toResult(id, reply);
     if (isSame(reply.value)) return { ok: true, duplicate: true };
     return {
@@ -454,8 +483,22 @@ class Saga extends PolicyCalls implements SagaHandle {
     };
   }
 
-  cancel(id: string, options?: ReasonOptions): Promise<RunCancelled> {
-    return this.#turnBack("cancel", id, options);
+  async cancel(id: string, options: ReasonOptions & TxOptions = {}): Promise<RunCancelled> {
+    requireCallOptions(this.#on.object, options, { tx: true, reason: true, ifMatch: true });
+    if (options?.tx === undefined) return await this.#turnBack("cancel", id, options);
+    const { reason = NO_REASON, ...call } = options;
+    return toResult(
+      id,
+      await this.#stage(id, () => ({ do: "cancel", reason: errorText(reason) }), call),
+    );
+  }
+
+  #stage(
+    id: string,
+    prepare: () => RunRequest | Promise<RunRequest>,
+    call: IfMatchOptions & TxOptions,
+  ): Promise<RunReply> {
+    return stage(this.#on, sagaRequests, this.#idOf(id), prepare, call);
   }
 
   compensate(id: string, options?: ReasonOptions): Promise<RunResolved> {
@@ -579,11 +622,9 @@ class Saga extends PolicyCalls implements SagaHandle {
   async *follow(id: string, options: CallOptions = {}): AsyncGenerator<RunInfo, void> {
     requireCallOptions(this.#on.object, options, {});
     let last: string | undefined;
-    for await (const kv of watchKey(this.#on, this.#keyOf(id), options, (change) => change.kv)) {
-      if (kv === undefined) return;
-      const run = runRecord.decode(kv);
-      const found = run.parent && run.state === "done" ? await this.#look(id, options) : undefined;
-      const info = infoOf(id, found ?? { run });
+    const look = (call: CallOptions): Promise<FoundRun | undefined> => this.#look(id, call);
+    for await (const found of followRun(this.#on, this.#keyOf(id), look, options)) {
+      const info = infoOf(id, found);
       const current = JSON.stringify(info);
       if (current !== last) yield await this.#typed(info);
       last = current;
@@ -626,7 +667,7 @@ class Saga extends PolicyCalls implements SagaHandle {
     options: ReasonOptions = {},
   ): Promise<Accepted | Refused<R>> {
     requireCallOptions(this.#on.object, options, { reason: true, ifMatch: true });
-    const { reason = "no reason given", ...call } = options;
+    const { reason = NO_REASON, ...call } = options;
     return await this.#decide(id, { do: action, reason: errorText(reason) }, call);
   }
 

@@ -8,7 +8,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import type { Deadlines, Jobs } from "../../assignment/queue/jobs.ts";
+import type { Deadlines } from "../../assignment/queue/jobs.ts";
 import * as is from "../../kit/records/schema.ts";
 import { definitionId } from "../../kit/records/stored-policy.ts";
 import { DEPTH_MAX, type ItemRef, type Run, runPart, type Target } from "./layout.ts";
@@ -42,7 +42,6 @@ export class Sagas {
   readonly #due = new Map<string, Target>();
   readonly #repeats = new Map<string, number>();
   #wakeUps: number;
-  #used: Jobs["used"] | undefined;
 
   /** Up to `wakeUps` wake-ups run in this transaction. */
   constructor(tx: Tx, deadlines: SagaDeadlines, wakeUps: number) {
@@ -50,8 +49,10 @@ export class Sagas {
   }
 
   of(prefix: string): Runs {
-    const runs = this.#runs.get(prefix) ?? new Runs(this, prefix);
-    runs.jobs.used = this.#used ??= runs.jobs.used;
+    const known = this.#runs.get(prefix);
+    if (known !== undefined) return known;
+    const [[first], runs] = [this.#runs.values(), new Runs(this, prefix)];
+    first?.jobs.share(runs.jobs);
     this.#runs.set(prefix, runs);
     return runs;
   }
@@ -92,8 +93,7 @@ export class Sagas {
         target,
       );
     for (const runs of this.#runs.values()) runs.fanOuts.store();
-    const all = [...this.#runs.values()].map(({ jobs }) => jobs);
-    this.of(prefix).jobs.history.store(all, isTight);
+    this.of(prefix).jobs.finish(isTight);
   }
 
   /**

@@ -6,14 +6,18 @@ import type { InputOf, OutputOf } from "../../kit/values/standard-schema.ts";
 import type { FencingToken } from "../../kit/holds/token.ts";
 import type { Delay, Instant } from "../../kit/values/when.ts";
 import type { NamedSchemas, SagaDefinition } from "./definition.ts";
-import type { StepAction } from "./layout.ts";
+import type { RunCause, StepAction } from "./layout.ts";
+import type { QueueDefinition } from "../../assignment/queue/definition.ts";
+import type { JobOptions } from "../../assignment/queue/producer.ts";
+import type { Rate } from "../../kit/values/rate.ts";
 
 /** The argument of a step's functions. `R` has the results of the earlier steps, by name. */
 export interface StepContext<I = unknown, R = Readonly<Record<string, unknown>>> {
   /** The id of the run. */
   readonly id: string;
   readonly step: string;
-  readonly action: StepAction;
+  /** It is "end" only in the function of `onEnd`. */
+  readonly action: StepAction | "end";
   readonly input: I;
   readonly results: R;
   /**
@@ -29,6 +33,8 @@ export interface StepContext<I = unknown, R = Readonly<Record<string, unknown>>>
   readonly tenant?: string | undefined;
   /** The attempt number, starting at 1. It also increases after a lost claim. */
   readonly attempt: number;
+  /** How often this step, round or item has snoozed. */
+  readonly snoozes: number;
   /** A fencing token. It grows with each attempt, and from a step to its compensation. */
   readonly token: FencingToken;
   /**
@@ -37,6 +43,19 @@ export interface StepContext<I = unknown, R = Readonly<Record<string, unknown>>>
    * that has seen another abort than CANCELLED has not succeeded, even if it returns.
    */
   readonly signal: AbortSignal;
+  /** Reports the progress of this attempt to `get` and `follow`. Throws INVALID unless `value` is JSON data of up to 64 KiB. */
+  readonly progress: (value: unknown) => void;
+}
+
+/** The argument of the function of `onEnd`. Its `key` differs for each `state`. */
+export interface EndContext<I = unknown> extends Pick<
+  StepContext<I>,
+  "id" | "input" | "key" | "tenant" | "attempt" | "snoozes" | "token" | "signal"
+> {
+  /** "deleted": an operator has deleted the run while it needed attention. */
+  readonly state: "done" | "compensated" | "deleted";
+  /** Absent unless the run had begun to compensate. */
+  readonly cause?: RunCause | undefined;
 }
 
 /**
@@ -58,7 +77,7 @@ export interface RoundContext<I, R, T> extends StepContext<I, R> {
 type Computed<Context, T> = (context: Context) => T | PromiseLike<T>;
 type Given<I, R, T> = Computed<StepContext<I, R>, T>;
 type Undo<Context, T> = Computed<
-  Context & { readonly result: NoInfer<JsonOf<T>> | undefined },
+  Context & { readonly result: NoInfer<JsonOf<T>> | undefined; readonly cause: RunCause },
   unknown
 >;
 
@@ -74,9 +93,19 @@ interface Attempted<I, R> extends Conditional<I, R> {
   readonly retry?: RetryOptions | undefined;
   /** The timeout of one attempt, also of the compensation. Default: that of the definition. */
   readonly timeoutMs?: number | undefined;
+  /**
+   * The maximum rate at which `run` starts, in all runs and processes together. Waiting for it holds
+   * no handler and does not count against `timeoutMs`. Tenants take turns. Default: no limit.
+   */
+  readonly rate?: Rate | undefined;
 }
 
-export interface PivotOptions<I, R, T> extends Attempted<I, R> {
+interface Capped {
+  /** The maximum number of calls of `run` at once, in all runs and processes together. It waits as `rate` does. Default: no limit. */
+  readonly concurrency?: number | undefined;
+}
+
+export interface PivotOptions<I, R, T> extends Attempted<I, R>, Capped {
   /** Runs at least once. Its result is stored as JSON. If it throws, it is retried. */
   readonly run: Given<I, R, T>;
 }
@@ -84,7 +113,7 @@ export interface PivotOptions<I, R, T> extends Attempted<I, R> {
 export interface StepOptions<I, R, T> extends PivotOptions<I, R, T> {
   /**
    * Undoes the step. It runs at least once if `run` may have begun, even if `run` threw or timed
-   * out. `result` is then undefined, and the step may have had no effect, so undo by `key`.
+   * out. `result` is then undefined, and the step may have had no effect, so undo by `key`. `cause` says why.
    */
   readonly compensate?: Undo<StepContext<I, R>, T> | undefined;
 }
@@ -94,7 +123,7 @@ type AfterRound<I, R, T, V> = Computed<
   V
 >;
 
-export interface RepeatOptions<I, R, T, Previous = T> extends Attempted<I, R> {
+export interface RepeatOptions<I, R, T, Previous = T> extends Attempted<I, R>, Capped {
   /** Runs one round, at least once. Each round has its own `key` and attempts. */
   readonly run: Computed<RoundContext<I, R, Previous>, T>;
   /** Returns true if the round that has just run is the last. It is part of that round's attempt. */
@@ -115,7 +144,7 @@ type OnFailure = "fail-step" | "collect";
 interface Listing<I, R, Item, F> extends Conditional<I, R> {
   /** Returns the list, which is stored once: up to 100,000 items, 1 MB in all and 64 KiB each. */
   readonly items: Given<I, R, readonly Item[]>;
-  /** How many items, or their compensations, are in progress at once. Up to 1,000. Default: 16. */
+  /** How many items of one run, or their compensations, are in progress at once. Up to 1,000. Default: 16. */
   readonly concurrency?: number | undefined;
   /**
    * What happens when an item fails for good. With "collect", the other items continue, and each
@@ -126,6 +155,8 @@ interface Listing<I, R, Item, F> extends Conditional<I, R> {
 
 export interface EachOptions<I, R, Item, T, F = OnFailure>
   extends Listing<I, R, Item, F>, Attempted<I, R> {
+  /** The maximum number of calls of `run` at once, in all runs and processes together. Default: no limit. */
+  readonly totalConcurrency?: number | undefined;
   /** Runs one item, at least once. Each item has its own `key`, attempts and result. */
   readonly run: Computed<ItemContext<I, R, NoInfer<JsonOf<Item>>>, T>;
   /** Undoes one item. It runs for each item that may have begun, as the compensation of a step does. */
@@ -149,6 +180,19 @@ export interface EachChildOptions<I, R, Item, In, Results extends NamedSchemas, 
   extends
     Listing<I, R, Item, F>,
     ChildRunOptions<I, R, In, Results, ItemContext<I, R, NoInfer<JsonOf<Item>>>> {}
+
+export interface JobStepOptions<I, R, In, Result> extends Conditional<I, R> {
+  /** The queue, as a definition or a name. Its policy decides the attempts and timeouts of the job. */
+  readonly queue:
+    | Pick<QueueDefinition<In, unknown, Result, unknown>, "kind" | "name" | "payload" | "result">
+    | Name;
+  /** Returns the job's payload. If the queue's schema refuses it, the step fails without a retry. */
+  readonly payload: Given<I, R, NoInfer<In>>;
+  /** Returns further options of the job, such as `tenant` or `startWithinMs`. Default: none. */
+  readonly options?: Given<I, R, Omit<JobOptions, "children">> | undefined;
+  /** Undoes the job, as the compensation of a step does. It runs after the job has ended. */
+  readonly compensate?: Undo<StepContext<I, R>, Result> | undefined;
+}
 
 /** The result of an item whose step collects failures. */
 export type ItemOutcome<T> =
@@ -309,6 +353,19 @@ export interface Steps<
     name: N,
     options: ChildRunOptions<I, R, In, Its>,
   ): Steps<I, With<R, N, StoredResults<Its> | undefined>, S, Results>;
+  /**
+   * Adds a job to a queue exactly once, and waits for it without holding a worker. The step gets the
+   * job's result. It fails if the job fails for good, expires or is cancelled. If the run compensates,
+   * it cancels the job and waits for its end.
+   */
+  job<N extends string, In, Result>(
+    name: N,
+    options: JobStepOptions<I, R, In, Result> & Always,
+  ): Steps<I, With<R, N, JsonOf<Result>>, S, Results>;
+  job<N extends string, In, Result>(
+    name: N,
+    options: JobStepOptions<I, R, In, Result>,
+  ): Steps<I, With<R, N, JsonOf<Result> | undefined>, S, Results>;
   /** Adds a pause, by the backend's clock. It holds no worker. */
   sleep(name: string, options: SleepOptions<I, R>): Steps<I, R, S, Results>;
   /** Waits for the signal with this name, without holding a worker. Its value is the result. */
@@ -326,4 +383,10 @@ export interface Steps<
    * deadlock, unless their children take locks too.
    */
   lock(name: string, options: SagaLockOptions<I, R>): Steps<I, R, S, Results>;
+  /**
+   * Sets the function that runs at least once after a run has ended, even if no step has begun. It is
+   * retried as a compensation is, but changes nothing in the run. A child that is done and is
+   * compensated later ends twice.
+   */
+  onEnd(hook: (context: EndContext<I>) => unknown): Steps<I, R, S, Results>;
 }

@@ -7,10 +7,17 @@ import {
   parseRetry,
   requireHandlerTimeout,
   type RetryOptions,
+  storableRetry,
 } from "../../../contract/retry-options.ts";
-import { RETRY } from "../../assignment/queue/policy.ts";
+import {
+  definitionOf,
+  type QueueDefinition,
+  requirePolicy,
+} from "../../assignment/queue/definition.ts";
+import { type Limits, RETRY } from "../../assignment/queue/policy.ts";
 import { partOf } from "../../assignment/queue/producer.ts";
 import { type Name, nameText } from "../../kit/values/name.ts";
+import { parseRate } from "../../kit/values/rate.ts";
 import { JobError } from "../../kit/worker/outcome.ts";
 import { definitionId } from "../../kit/records/stored-policy.ts";
 import { parseWhen, type When } from "../../kit/values/when.ts";
@@ -31,6 +38,8 @@ import type {
   ChildRunOptions,
   Conditional,
   EachOptions,
+  EndContext,
+  JobStepOptions,
   RepeatOptions,
   SagaLockOptions,
   SignalOptions,
@@ -41,6 +50,17 @@ import type {
 } from "./step-types.ts";
 
 const ITEMS_AT_ONCE = 16;
+const FUNCTIONS = [
+  "run",
+  "compensate",
+  "when",
+  "names",
+  "until",
+  "items",
+  "input",
+  "payload",
+  "options",
+];
 
 /** Returns an empty list of steps for a saga. Does no I/O. */
 export function steps<In, Out, S extends NamedSchemas, Results extends NamedSchemas>(
@@ -55,7 +75,9 @@ export function steps<In, Out, S extends NamedSchemas, Results extends NamedSche
 type Call<T> = (context: StepContext<unknown, object>) => T | PromiseLike<T>;
 type AnyChild = ChildRunOptions<unknown, object, unknown, NamedSchemas>;
 type AnyList = Omit<EachOptions<unknown, object, unknown, unknown>, keyof AnyStep>;
+export type EndHook = (context: EndContext) => unknown;
 type AnyLoop = Omit<RepeatOptions<unknown, object, unknown>, keyof AnyStep>;
+type AnyJob = JobStepOptions<unknown, object, unknown, unknown>;
 type AnyStep = StepOptions<unknown, object, unknown>;
 
 /** A step as a worker runs it. */
@@ -69,16 +91,28 @@ export interface StepCode extends Pick<AnyStep, "compensate" | "timeoutMs"> {
     | ((round: Parameters<AnyLoop["until"]>[0]) => Promise<number | undefined>)
     | undefined;
   readonly child?: Pick<AnyChild, "saga" | "input"> | undefined;
+  readonly job?:
+    | (Pick<AnyJob, "payload" | "options"> & { readonly queue: QueueDefinition })
+    | undefined;
 }
 
-type Code = Omit<StepCode, "planned" | "prepare">;
+type Code = Omit<StepCode, "planned" | "prepare"> & Pick<PlannedStep, "limits">;
 
 export class StepList {
   readonly definition: SagaDefinition;
   readonly list: readonly StepCode[];
+  readonly endHook: EndHook | undefined;
 
-  constructor(definition: SagaDefinition, list: readonly StepCode[]) {
-    [this.definition, this.list] = [definition, list];
+  constructor(definition: SagaDefinition, list: readonly StepCode[], endHook?: EndHook) {
+    [this.definition, this.list, this.endHook] = [definition, list, endHook];
+  }
+
+  onEnd(hook: EndHook): StepList {
+    const object = `saga ${this.definition.name}`;
+    if (typeof hook !== "function") throw invalidValue(object, "onEnd", hook, "Give a function.");
+    if (this.endHook !== undefined)
+      throw invalid(object, "has a second onEnd", "Do all that work in one function.");
+    return new StepList(this.definition, this.list, hook);
   }
 
   step(name: string, options: AnyStep): StepList {
@@ -122,7 +156,7 @@ export class StepList {
     const hasChildren = (options?.saga ?? options?.input) !== undefined || undefined;
     const code = hasChildren
       ? this.#starting(name, options, names)
-      : this.#runnable(name, options, { ...names, compensate: 0 });
+      : this.#runnable(name, options, { ...names, compensate: 0 }, "totalConcurrency");
     const [object, { items, concurrency = ITEMS_AT_ONCE, onFailure = "fail-step" }] = [
       this.#objectOf(name),
       options,
@@ -143,6 +177,15 @@ export class StepList {
     const childSaga = sagaIdOf(code);
     const list = { values: [null], concurrency: 1, hasChildren: true, childSaga };
     return this.#add({ name, kind: "child", childSaga }, options, () => ({ list }), code);
+  }
+
+  job(name: string, given: AnyJob): StepList {
+    const object = this.#check(name, given, { queue: 0, payload: 0, options: 0, compensate: 0 });
+    const { queue, payload, options, compensate } = given;
+    if (queue === undefined)
+      throw invalid(object, "has no queue", "Give its definition or its name.");
+    const job = { queue: definitionOf(queue), payload, options };
+    return this.#add({ name, kind: "job" }, given, () => ({}), { job, compensate });
   }
 
   sleep(name: string, options: SleepOptions<unknown, object>): StepList {
@@ -192,13 +235,26 @@ export class StepList {
     return this.#add(planned, options, () => ({}), code);
   }
 
-  /** Checks a step that has a `run` function, and the further options `names`. */
-  #runnable(name: string, options: AnyStep, names: object): Code {
-    const object = this.#check(name, options, { run: 0, retry: 0, timeoutMs: 0, ...names });
-    const { run, compensate, retry, timeoutMs } = options;
+  /** Checks a step that has a `run` function, and the further options `names`. `cap` names its limit for all runs. */
+  #runnable(
+    name: string,
+    options: AnyStep & Partial<Pick<AnyList, "totalConcurrency">>,
+    names: object,
+    cap: "concurrency" | "totalConcurrency" = "concurrency",
+  ): Code {
+    const own = { run: 0, retry: 0, timeoutMs: 0, rate: 0, [cap]: 0 };
+    const object = this.#check(name, options, { ...own, ...names });
+    const { run, compensate, retry, timeoutMs, rate, [cap]: concurrency } = options;
     requireHandlerTimeout(object, timeoutMs);
     parseRetry(object, RETRY, retry);
-    return { run, compensate, retry, timeoutMs };
+    requirePolicy(object, { rate });
+    if (concurrency !== undefined && !(Number.isSafeInteger(concurrency) && concurrency >= 1))
+      throw invalidValue(object, cap, concurrency, "Give a positive whole number.");
+    if (parseRate(rate)?.count === 0)
+      throw invalidValue(object, "rate", rate, 'To start no step, call override({ rate: "0/s" }).');
+    const limits: Limits | undefined =
+      (rate ?? concurrency) === undefined ? undefined : { rate, concurrency };
+    return { run, compensate, retry: retry && storableRetry(retry), timeoutMs, limits };
   }
 
   /** Checks a step that starts child runs. */
@@ -220,8 +276,8 @@ export class StepList {
       throw invalid(saga, `a step's name is ${formatValue(name)}`, `Give ${stepName.accepts}.`);
     const object = this.#objectOf(name);
     requireKnownOptions(object, options, { ...names, when: 0, retired: 0 });
-    for (const field of ["run", "compensate", "when", "names", "until", "items", "input"]) {
-      const isRequired = field in names && field !== "compensate";
+    for (const field of FUNCTIONS) {
+      const isRequired = field in names && field !== "compensate" && field !== "options";
       const given = (options as Readonly<Record<string, unknown>> | undefined)?.[field];
       if (typeof given !== "function" && (given !== undefined || isRequired))
         throw invalid(object, `${field} is ${formatValue(given)}`, "Give a function.");
@@ -233,7 +289,7 @@ export class StepList {
     step: PlannedStep,
     { when, retired = false }: Conditional<unknown, object>,
     prepareWait: Call<Preparation>,
-    code?: Code,
+    { limits, ...code }: Code = {},
   ): StepList {
     const object = this.#objectOf(step.name);
     if (typeof retired !== "boolean") throw invalidValue(object, "retired", retired, "Give true.");
@@ -253,11 +309,16 @@ export class StepList {
     const planned: PlannedStep = {
       ...step,
       hasCondition: when && true,
-      hasCompensation: code?.compensate && true,
+      hasCompensation: code.compensate && true,
       hasSchema,
       isRetired: retired || undefined,
+      limits,
     };
-    return new StepList(this.definition, [...this.list, { planned, prepare, ...code }]);
+    return new StepList(
+      this.definition,
+      [...this.list, { planned, prepare, ...code }],
+      this.endHook,
+    );
   }
 }
 

@@ -12,7 +12,7 @@ import { keys, workerOf } from "../../assignment/queue/layout.ts";
 import { OUTAGE_MS } from "../../kit/worker/attempt-history.ts";
 import { WAKE_TIMEOUT_MS } from "../../kit/worker/idle-workers.ts";
 import * as is from "../../kit/records/schema.ts";
-import type { Release } from "./conflicts.ts";
+import type { Release, WorkerCode } from "./conflicts.ts";
 import type { PlannedStep } from "./layout.ts";
 import {
   type Appeared,
@@ -25,6 +25,7 @@ import {
 interface Version extends Appeared {
   /** The names of the steps, separated by spaces. */
   readonly steps: string;
+  readonly hasEndHook?: boolean | undefined;
   /** How many versions came before it. Default: 0. */
   readonly rank?: number | undefined;
   /** While a run waits for this version: when one of its workers must have taken a turn. */
@@ -39,6 +40,7 @@ const versionsSchema = is.list(
   is.struct<Version>({
     ...appearedFields,
     steps: is.text,
+    hasEndHook: is.optional(is.flag),
     rank: is.optional(is.count),
     dueAt: is.optional(is.instantMs),
     isSilent: is.optional(is.flag),
@@ -73,16 +75,26 @@ export class Versions {
       .toReversed();
   }
 
+  /** Asks the live versions, or else the newest. Without any version, the workers are still unknown. */
+  get mayHaveEndHook(): boolean {
+    const [live, newest] = [this.#versions.newerThan(), this.#versions.all.at(-1)];
+    if (live.length > 0) return live.some(({ hasEndHook }) => hasEndHook);
+    return newest === undefined || newest.hasEndHook === true;
+  }
+
   /** A list that is not registered counts as the oldest. */
-  releaseOf(plan: readonly PlannedStep[], id: string = identify(plan).id): Release {
+  releaseOf(
+    { plan, hasEndHook }: WorkerCode,
+    id: string = identify({ plan, hasEndHook }).id,
+  ): Release {
     const hasNewer = this.#versions.newerThan(id).length > 0;
-    return { plan, rank: this.#versions.find(id)?.rank ?? 0, hasNewer };
+    return { plan, hasEndHook, rank: this.#versions.find(id)?.rank ?? 0, hasNewer };
   }
 
   /** Registers a worker that is about to take a turn. Returns the id of its version. */
-  arrive(plan: readonly PlannedStep[]): string {
+  arrive(code: WorkerCode): string {
     const last = this.#versions.all.at(-1);
-    const own = this.#versions.arrive({ ...identify(plan), rank: last && (last.rank ?? 0) + 1 });
+    const own = this.#versions.arrive({ ...identify(code), rank: last && (last.rank ?? 0) + 1 });
     if (own.dueAt !== undefined) this.#jobs.idle.arrive(ANY_WORKER);
     [own.dueAt, own.isSilent] = [undefined, undefined];
     for (const newer of this.#versions.newerThan(own.id)) {
@@ -122,9 +134,10 @@ export class Versions {
   }
 }
 
-function identify(plan: readonly PlannedStep[]): Pick<Version, "id" | "steps"> {
+function identify({ plan, hasEndHook }: WorkerCode): Pick<Version, "id" | "steps" | "hasEndHook"> {
   const steps = plan.flatMap(({ name, isRetired }) => (isRetired ? [] : name)).join(" ");
-  return { id: definitionId([steps, plan.map(traitsOf).join()]), steps };
+  const traits = plan.map(traitsOf).join() + (hasEndHook === true ? " end" : "");
+  return { id: definitionId([steps, traits]), steps, hasEndHook };
 }
 
 function traitsOf(step: PlannedStep): string {

@@ -6,9 +6,9 @@ import { type Bytes, text } from "../../../base/bytes.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { partText } from "../../assignment/queue/layout.ts";
-import { withRetry } from "../../assignment/queue/policy.ts";
+import { RETRY, withRetry } from "../../assignment/queue/policy.ts";
 import type { Report } from "../../assignment/queue/reports.ts";
-import type { JobData, JobTask } from "../../assignment/queue/running-job.ts";
+import { type JobData, type JobTask, progressOf } from "../../assignment/queue/running-job.ts";
 import type { TurnResult, WorkerStep } from "../../assignment/queue/turn.ts";
 import { JobSource } from "../../assignment/queue/job-source.ts";
 import { exceedsLimit } from "../../kit/records/batch.ts";
@@ -18,9 +18,10 @@ import { lastAttemptOf } from "../../kit/worker/attempt-history.ts";
 import type * as kit from "../../kit/worker/work-source.ts";
 import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker/worker.ts";
 import { type Action, Actions, type WorkerSteps } from "./actions.ts";
-import { actionText, type PlannedStep } from "./layout.ts";
+import type { WorkerCode } from "./conflicts.ts";
+import { actionText } from "./layout.ts";
 import { sagaHeartbeats, sagaTurns } from "./procedures.ts";
-import type { Assignment } from "./runs.ts";
+import type { Assignment } from "./assignment.ts";
 import type { StepContext } from "./step-types.ts";
 
 /** One call of a user's function. */
@@ -50,19 +51,20 @@ export function startSagaWorker(
 class SagaSource extends JobSource<Call> {
   protected readonly heartbeats = sagaHeartbeats;
   readonly #on: PrimitiveObject;
-  readonly #plan: readonly PlannedStep[];
+  readonly #code: WorkerCode;
   readonly #actions: Actions;
 
   constructor(on: PrimitiveObject, steps: WorkerSteps, events: kit.WorkerEvents<JobTask>) {
     super(on, steps.definition, events);
     this.#on = on;
     this.#actions = new Actions(on.unordered, steps);
-    this.#plan = steps.list.map(({ planned }) => planned);
+    const plan = steps.list.map(({ planned }) => planned);
+    this.#code = steps.endHook === undefined ? { plan } : { plan, hasEndHook: true };
   }
 
   protected call(step: WorkerStep, options: CallOptions): Promise<TurnResult> {
     const on = this.#on.unordered.urgent;
-    const given = { ...withoutEndedStarts(step), prefix: on.prefix, plan: this.#plan };
+    const given = { ...withoutEndedProgress(step), prefix: on.prefix, ...this.#code };
     return on.step(sagaTurns, given, options).catch((error: unknown) => {
       // If the turn has several reports, rethrow: the worker loop then splits it.
       if (given.do !== "turn" || given.reports.length > 1 || !exceedsLimit(error)) throw error;
@@ -80,28 +82,32 @@ class SagaSource extends JobSource<Call> {
     const assignment = task.job.payload as Assignment | undefined;
     if (assignment === undefined) return task;
     const { id, action, step, traceparent, item, round } = assignment;
-    const code = this.#actions.steps.get(step.name);
+    const code = action === "end" ? undefined : this.#actions.steps.get(step.name);
     const part = { index: step.kind === "each" ? item?.index : undefined, round };
     const own = action === "run" ? code?.retry : undefined;
     const retry = withRetry(this.policy.retry, own);
-    const hasLimit = own?.attempts !== undefined || this.policy.hasAttempts;
+    // Without a limit, work that must finish needs attention after the default number of attempts.
+    const isEndless = retry[0] === Number.MAX_SAFE_INTEGER;
+    const isGiven = own?.attempts !== undefined || this.policy.hasAttempts;
+    const hasLimit = isGiven && !isEndless && action !== "end";
     const mustFinish = assignment.mustFinish === true && !hasLimit;
+    const attempts = mustFinish && isEndless ? RETRY.attempts : retry[0];
     return {
       ...task,
-      retry,
+      retry: retry.with(0, attempts),
       traceparent,
       tracedAt: assignment.tracedAt,
       id: text(id as Bytes),
-      step: action === "run" ? step.name : `${action} ${step.name}`,
+      step: action === "run" || action === "end" ? step.name : `${action} ${step.name}`,
       label: `${actionText(action, step.name, part)} of run ${text(id as Bytes)}`,
-      lastAttempt: lastAttemptOf(task.attempt, retry[0] + (task.lost ?? 0), mustFinish),
+      lastAttempt: lastAttemptOf(task.attempt, attempts + (task.lost ?? 0), mustFinish),
       mustFinish: mustFinish || undefined,
       timeoutMs: code?.timeoutMs ?? this.policy.timeoutMs,
     };
   }
 
   async prepare(
-    { job, attempt, tokenBase }: JobTask,
+    { job, attempt, snoozes = 0, tokenBase }: JobTask,
     signal: () => AbortSignal,
     onProgress: (progress: Report) => void,
   ): Promise<kit.Prepared<Call, JobData> | { readonly problem: string }> {
@@ -111,30 +117,40 @@ class SagaSource extends JobSource<Call> {
     // Claim 0 marks a stored failure. It goes only to `onError`, so the step's code is not needed.
     const found = await this.#actions.prepare(assignment, job.claim !== 0, signal());
     if ("problem" in found) return found;
+    let notes: Report = { job: job.name, claim: job.claim, is: "progress" };
     const context = {
       ...found.context,
       ...(job.tenant && { tenant: partText(job.tenant) }),
       attempt,
+      snoozes,
       token: fencingToken(tokenBase, job.claim),
       signal: signal(),
+      progress: (value: unknown) =>
+        onProgress((notes = { ...notes, value: progressOf(this.#on, value) })),
+    };
+    const onReclaim = (task: JobTask): void => {
+      notes = { ...notes, claim: task.job.claim };
+      if ("value" in notes) onProgress(notes);
     };
     const { code, dataOf } = found;
-    const rest = { dataOf, keepsResultIfCancelled: true };
+    const rest = { dataOf, onReclaim, keepsResultIfCancelled: true };
     if (!assignment.reportsStart) return { argument: { code, context }, ...rest };
     const reportAndRun: Call["code"] = (given) => {
-      onProgress({ job: job.name, claim: job.claim, is: "progress" });
+      onProgress(notes);
       return code(given);
     };
     return { argument: { code: reportAndRun, context }, ...rest };
   }
 }
 
-/** Drops the start of each step whose outcome is in the turn. That saves a write. */
-function withoutEndedStarts(step: WorkerStep): WorkerStep {
+/** Drops the start and the progress of each step that ends in the turn. That saves a write. */
+function withoutEndedProgress(step: WorkerStep): WorkerStep {
   // Progress comes first in a turn.
   if (step.do !== "turn" || step.reports[0]?.is !== "progress") return step;
   const ended = new Set(
-    step.reports.flatMap(({ is, claim, job }) => (is === "progress" ? [] : claim + job)),
+    step.reports.flatMap(({ is, claim, job }) =>
+      is === "progress" || is === "snoozed" ? [] : claim + job,
+    ),
   );
   const reports = step.reports.filter(
     ({ is, claim, job }) => is !== "progress" || !ended.has(claim + job),

@@ -19,7 +19,7 @@ export const policyFields: Fields<JobPolicy> = {
   weight: z.number().min(0.1).max(10_000).optional().describe("the tenant's share; default 1"),
   retry: is
     .object({
-      attempts: is.positive.optional(),
+      attempts: is.positive.optional().describe("9007199254740991 means no limit"),
       minMs: durationMs.optional(),
       maxMs: durationMs.optional(),
     })

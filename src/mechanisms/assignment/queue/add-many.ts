@@ -20,13 +20,14 @@ import type { TxOptions } from "../../kit/object/sql-transaction.ts";
 import type { QueueDefinition } from "./definition.ts";
 import { jsonBytes } from "./layout.ts";
 import { missingParts } from "./policy.ts";
-import { type Addition, NEEDS_MAX, PAGE_JOBS, type PageReply, queueSteps } from "./procedures.ts";
+import type { Addition } from "./add-steps.ts";
+import { NEEDS_MAX, PAGE_JOBS, type PageReply, queueSteps } from "./procedures.ts";
 import { addedOf, deferAdd, explainSize, JOB_OPTIONS, prepareJob } from "./producer.ts";
 import type { Added, BulkJob } from "./queue.ts";
 import { findDuplicates } from "./staged-duplicates.ts";
 import { warnOfOtherPolicy } from "../../kit/records/stored-policy.ts";
 
-const FIELDS = { payload: 0, ...JOB_OPTIONS, id: 0, replace: 0 };
+const FIELDS = { payload: 0, ...JOB_OPTIONS, id: 0, replace: 0, maxDelayMs: 0 };
 const REMEDY = "Give a list of { payload }.";
 const PAGE_BYTES = 256 << 10;
 /** Validation yields to the event loop after this many jobs, so that heartbeats can be sent. */
@@ -91,7 +92,8 @@ async function prepareAt(
   if (typeof job !== "object" || job === null) throw on.invalidValue(`jobs[${at}]`, job, REMEDY);
   try {
     requireKnownOptions(on.object, job, FIELDS);
-    return { replace: job.replace, ...(await prepareJob(on, definition, job.payload, job)) };
+    const { replace, maxDelayMs } = job;
+    return { replace, maxDelayMs, ...(await prepareJob(on, definition, job.payload, job)) };
   } catch (error) {
     if (!QuorateError.is(error)) throw error;
     const what = `jobs[${at}]: ${error.failure.what}`;

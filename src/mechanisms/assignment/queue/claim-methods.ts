@@ -2,6 +2,7 @@
 import * as z from "zod";
 import * as is from "../../kit/methods/method-schemas.ts";
 import { type Api, type Target, write } from "../../kit/methods/method.ts";
+import { PAUSE_SCOPES } from "../../kit/worker/snooze.ts";
 import { durationMs } from "./add-fields.ts";
 import type { ClaimMethods, JobClaim } from "./claim-types.ts";
 import { CLAIM_LIMIT_MAX } from "./claims.ts";
@@ -29,12 +30,15 @@ export const claims: z.ZodType<readonly (Omit<JobClaim<unknown>, "token"> & { to
   z
     .array(
       is.object({
-        claimId: z.string().describe("names this claim in extend, complete, fail and release"),
+        claimId: z
+          .string()
+          .describe("names this claim in extend, complete, fail, snooze and release"),
         id: z.string().describe("the same for all attempts"),
         effectKey: z.string().describe("an idempotency key that no other job has"),
         payload: is.userValue.optional(),
         attempt: is.positive,
         maxAttempts: is.count.describe("it fails for good if the attempt with this number fails"),
+        snoozes: is.count.describe("how often it has snoozed"),
         tenant: z.string().optional(),
         key: z.string().optional().describe("its ordering key"),
         addedAt: is.instant,
@@ -55,10 +59,10 @@ export const settled: z.ZodType<Awaited<ReturnType<ClaimMethods<unknown>["comple
   is.refused(["lost", "cancelled", "not-found"]),
 ]);
 
-/** Returns `extend`, `fail` and `release`. `claim` and `complete` differ between the primitives. */
+/** Returns `extend`, `fail`, `snooze` and `release`. `claim` and `complete` differ between the primitives. */
 export function claimMethods(
   item: string,
-  handle: (at: Target) => Pick<ClaimMethods<unknown>, "extend" | "fail" | "release">,
+  handle: (at: Target) => Pick<ClaimMethods<unknown>, "extend" | "fail" | "snooze" | "release">,
 ): Api["methods"] {
   return {
     extend: write({
@@ -92,6 +96,24 @@ export function claimMethods(
       result: settled,
       call: (at, { claimId, error, ...options }) =>
         handle(at).fail(claimId, error, { ...options, ...at.options }),
+    }),
+    snooze: write({
+      summary: `run a claimed ${item} again later; the attempt does not count`,
+      idempotent: true,
+      positional: ["claimId"],
+      input: {
+        claimId,
+        delayMs: durationMs.optional().describe("how long it waits; give this or at"),
+        at: is.instant.optional().describe("when it runs again"),
+        pause: z
+          .enum(PAUSE_SCOPES)
+          .optional()
+          .describe("until then, also hold back those with its key or tenant, or all"),
+        reason: is.text.optional().describe("why, for get and explain; 200 characters are kept"),
+      },
+      result: settled,
+      call: (at, { claimId, ...options }) =>
+        handle(at).snooze(claimId, { ...options, ...at.options }),
     }),
     release: write({
       summary: `give a claimed ${item} back; the attempt does not count`,

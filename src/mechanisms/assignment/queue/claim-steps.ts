@@ -11,6 +11,7 @@
 import { utf8 } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { type Failure, failureFields, outageGraceMs } from "../../kit/worker/attempt-history.ts";
+import { snoozeSchema } from "../../kit/worker/snooze.ts";
 import { keyPart } from "../../kit/values/name.ts";
 import * as is from "../../kit/records/schema.ts";
 import type { Jobs } from "./jobs.ts";
@@ -51,7 +52,8 @@ interface RenewStep extends ClaimRef, Pick<Report, "value" | "lines"> {
 }
 
 export interface ReportStep extends ClaimRef, Failure {
-  readonly is: "done" | "failed" | "refused" | "release";
+  readonly is: "done" | "failed" | "snoozed" | "refused" | "release";
+  readonly snooze?: Report["snooze"];
   readonly value?: unknown;
 }
 
@@ -84,7 +86,8 @@ export const callerStepFields: {
   },
   report: {
     ...refFields,
-    is: is.oneOf("done", "failed", "refused", "release"),
+    is: is.oneOf("done", "failed", "snoozed", "refused", "release"),
+    snooze: is.optional(snoozeSchema),
     value: is.optional(is.json),
     ...failureFields,
   },

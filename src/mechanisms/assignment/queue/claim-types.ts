@@ -4,6 +4,7 @@ import type { WaitOptions } from "../../kit/object/follow.ts";
 import type { Refused } from "../../kit/object/object.ts";
 import type { Accepted } from "../../kit/object/results.ts";
 import type { When } from "../../kit/values/when.ts";
+import type { SnoozeOptions } from "../../kit/worker/snooze.ts";
 import type { JobFacts, RunningJob } from "./running-job.ts";
 
 export interface QueueExtendOptions extends CallOptions {
@@ -29,7 +30,7 @@ export interface ClaimOptions extends Pick<QueueExtendOptions, "claimMs">, WaitO
 /** A job that is held until `expiresAt`. */
 export interface JobClaim<T>
   extends JobFacts, Pick<RunningJob<T>, "effectKey" | "payload" | "plannedAt"> {
-  /** Names this claim in `extend`, `complete`, `fail` and `release`, in any process. It is opaque. */
+  /** Names this claim in `extend`, `complete`, `fail`, `snooze` and `release`, in any process. It is opaque. */
   readonly claimId: string;
   /** When another worker may get the job, by the backend's clock. */
   readonly expiresAt: Date;
@@ -122,9 +123,11 @@ export interface ClaimMethods<T, Result = unknown> {
   ): Promise<Settled>;
   /**
    * Records a failed attempt. `error` is an `Error` or a text, and 1,000 characters are kept.
-   * The `retry` of a `JobError` applies, unless you give `final`, `at` or `delayMs`.
+   * The `retry` of a `JobError` applies, and a `Snooze` snoozes the job, unless you give `final`, `at` or `delayMs`.
    */
   fail(claimId: string, error: unknown, options?: FailOptions): Promise<Settled>;
+  /** Runs the job again later, as a handler's `Snooze` does. The attempt does not count. */
+  snooze(claimId: string, options: SnoozeOptions & CallOptions): Promise<Settled>;
   /** Makes the job ready again at once. The attempt does not count. */
   release(claimId: string, options?: CallOptions): Promise<Settled>;
 }

@@ -17,8 +17,10 @@ import {
   triesText,
 } from "./layout.ts";
 import { cancelledAncestorTest, PARENT_CANCELLED } from "./flows.ts";
+import { expiryOf } from "./expiry.ts";
+import { enterGate, type Gate, gateOf, mayPass, waitAtGate } from "./gates.ts";
 import type { FoundJob, Jobs } from "./jobs.ts";
-import { chargeKeyRate, chargeRate, noteStart } from "./key-slots.ts";
+import { chargeKeyRate, chargeRate, isKeyPaused, noteStart, parkForPause } from "./key-slots.ts";
 import { promoteMessage } from "./outbox-order.ts";
 import type { Turn } from "./turn.ts";
 
@@ -34,6 +36,7 @@ export interface ClaimedJob extends Pick<
   | "plannedAt"
   | "timeoutMs"
   | "traceparent"
+  | "stepKey"
 > {
   readonly name: string;
   readonly editedAt?: Job["editedAt"];
@@ -43,9 +46,10 @@ export interface ClaimedJob extends Pick<
   readonly attempt: number;
   /** The number of earlier claims that were lost. */
   readonly lost?: number | undefined;
+  readonly snoozes?: number | undefined;
   readonly aloneMs?: number | undefined;
   /**
-   * Set if the job must start when it is claimed. That applies if it has its own rate, or if its
+   * Set if the job must start when it is claimed. That applies if it has its own rate or a gate, or if its
    * key has several slots whose jobs must start in order.
    */
   readonly claimIsStart?: true | undefined;
@@ -81,8 +85,10 @@ export function claimedJob(
     claim,
     attempt,
     lost: tries.lost,
+    snoozes: tries.snoozes,
     aloneMs: aloneMsOf(tries),
-    claimIsStart: job.rate !== undefined || (job.slots ?? 1) > 1 || undefined,
+    claimIsStart:
+      (job.rate ?? tries.gate ?? tries.startBy) !== undefined || (job.slots ?? 1) > 1 || undefined,
     attempts,
     hasResult,
     salt,
@@ -97,6 +103,7 @@ export function claimedJob(
     plannedAt,
     timeoutMs,
     traceparent,
+    stepKey: job.stepKey,
   };
 }
 
@@ -228,10 +235,11 @@ function serveTenant(
       awaitWorker(jobs, (turn.awaits = name), tries);
       break;
     }
-    if (job !== undefined && (job.isUnreadable === true || turn.hasCancelledAncestor(job))) {
+    const gate = job && gateOf(jobs, name, job, tries);
+    const divert = job && diversionOf(jobs, turn, { name, job, tries }, gate);
+    if (divert !== undefined) {
       jobs.delete(ranges.ready(tenant) + rest);
-      if (job.isUnreadable === true) jobs.setAside(name, job, tries, true);
-      else jobs.end(name, job, tries, { is: "cancelled", reason: PARENT_CANCELLED });
+      divert();
       turn.bytes += bytes;
       served++;
       continue;
@@ -258,12 +266,38 @@ function serveTenant(
       jobs.setAside(name, job, tries, true);
       continue;
     }
-    taken.push(storeClaim(jobs, wanted, name, whole, tries));
+    taken.push(storeClaim(jobs, wanted, name, whole, withGate(tries, gate)));
     noteStart(jobs, name, job, ticketAfter(served));
-    // The next job of its key may now be ready, and come before the rest of this scan.
-    if ((job.slots ?? 1) > 1) break;
+    if (gate !== undefined) enterGate(jobs, gate);
+    // The next job of its key or gate may now be ready, and come before the rest of this scan.
+    if ((job.slots ?? 1) > 1 || gate !== undefined) break;
   }
   return served;
+}
+
+/** Returns what happens to a ready job that must not start now. Call that once its entry is deleted. */
+function diversionOf(
+  jobs: Jobs,
+  turn: Progress,
+  { name, job, tries }: Pick<FoundJob, "name" | "job" | "tries">,
+  gate: Gate | undefined,
+): (() => void) | undefined {
+  if (job.isUnreadable === true) return () => jobs.setAside(name, job, tries, true);
+  const end = turn.hasCancelledAncestor(job)
+    ? ({ is: "cancelled", reason: PARENT_CANCELLED } as const)
+    : expiryOf(jobs, job, tries);
+  if (end !== undefined) return () => jobs.end(name, job, tries, end);
+  if (gate !== undefined && !mayPass(jobs, gate, tries))
+    return () => waitAtGate(jobs, gate, name, job, tries);
+  // With one slot, the job that paused the key was its only holder.
+  if (job.key !== undefined && (job.slots ?? 1) > 1 && isKeyPaused(jobs, job.key))
+    return () => parkForPause(jobs, name, job, tries);
+  return undefined;
+}
+
+function withGate(tries: Tries, gate: Gate | undefined): Tries {
+  if ((gate ?? tries.gate) === undefined) return tries;
+  return { ...tries, gate: gate?.name, hasTurn: undefined };
 }
 
 /** Queues a ready job again if its owner leaves it to other workers. Returns true if so. */
@@ -283,7 +317,9 @@ function storeClaim(jobs: Jobs, by: Wanted, name: string, job: Job, tries: Tries
   jobs.history.count("started");
   jobs.history.count("waitedMs", tx.now - dueAtOf(job, tries));
   const salt = jobs.salt(by.worker ?? by.waiter);
-  return claimedJob(name, job, tx.commitRevision, tries.count + 1, tries, salt);
+  const claimed = claimedJob(name, job, tx.commitRevision, tries.count + 1, tries, salt);
+  const hasOwnRate = job.tenant !== undefined && tenants.get(job.tenant).own?.rate !== undefined;
+  return hasOwnRate ? { ...claimed, claimIsStart: true } : claimed;
 }
 
 /** Delays a job until its worker can run it alone. See `alone.ts`. */

@@ -33,6 +33,12 @@ import { withoutUndefined } from "../../kit/object/results.ts";
 import { parseWhen } from "../../kit/values/when.ts";
 import { storedResult, tryValidate } from "../../kit/values/typed-values.ts";
 import { failureOf, unstorableResult } from "../../kit/worker/outcome.ts";
+import {
+  parseSnooze,
+  SNOOZE_OPTIONS,
+  snoozeOf,
+  type SnoozeOptions,
+} from "../../kit/worker/snooze.ts";
 import type {
   Claimed,
   ClaimMethods,
@@ -221,9 +227,19 @@ export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
     const retryAfterMs = delayMs === undefined ? undefined : start.delayMs;
     if (final === true && (at ?? delayMs) !== undefined)
       throw on.invalid("was given final and a time for the retry", "Give one of them.");
-    const retry = (final ?? at ?? delayMs) === undefined ? {} : { final, retryAtMs, retryAfterMs };
+    const retry =
+      (final ?? at ?? delayMs) === undefined ? undefined : { final, retryAtMs, retryAfterMs };
+    const snooze = retry === undefined ? snoozeOf(error) : undefined;
+    if (snooze !== undefined)
+      return await this.#report(claimId, { is: "snoozed", snooze }, options);
     const outcome = { ...failureOf(error), stack: stack && errorText(stack), ...retry };
     return await this.#report(claimId, outcome, options);
+  }
+
+  async snooze(claimId: string, options: SnoozeOptions & CallOptions): Promise<Settled> {
+    requireCallOptions(this.#on.object, options, SNOOZE_OPTIONS);
+    const snooze = parseSnooze(this.#on.object, options);
+    return await this.#report(claimId, { is: "snoozed", snooze }, options);
   }
 
   async release(claimId: string, options: CallOptions = {}): Promise<Settled> {

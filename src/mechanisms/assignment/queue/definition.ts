@@ -195,6 +195,8 @@ export function requirePolicy(label: string, definition: QueueOptions<never>): v
       if (given !== undefined && !(Number.isSafeInteger(given) && given >= 1))
         throw invalidValue(label, path + what, given, "Give a positive whole number.");
   }
+  if (parseRate(perKey.rate)?.count === 0)
+    throw invalidValue(label, "perKey.rate", perKey.rate, 'To start no job, give rate: "0/s".');
   for (const [what, given] of Object.entries({ keepResultMs, keepFailedMs }))
     if (!isDuration(given))
       throw invalidValue(label, what, given, "Give a duration in milliseconds, at most 100 years.");

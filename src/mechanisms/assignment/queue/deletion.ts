@@ -13,6 +13,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
+import { keepThroughDeletion, markOf } from "./deletion-mark.ts";
 import { deleteEnding } from "./endings.ts";
 import { detachChildren } from "./flows.ts";
 import type { Jobs } from "./jobs.ts";
@@ -49,13 +50,19 @@ const COUNTERS: readonly string[] = [keys.lastNumber, keys.lastDeleted, keys.wai
  */
 export const SWEPT_RANGES: readonly string[] = [
   ...[ranges.jobs, STATE_LETTERS.running, ranges.jobs, ranges.families],
-  ...[ranges.timed("ending"), ranges.timed("notice"), TENANTS, ""],
+  ...[ranges.timed("ending"), ranges.timed("notice"), ranges.pauses, TENANTS, ""],
 ];
 
 type Remove = (name: string, reason: string) => void;
 
-/** `remove` cancels a job, or deletes it if it has ended. */
-export function sweep(jobs: Jobs, { mark, range, rest = "" }: SweepStep, remove: Remove): Swept {
+interface Removals {
+  /** Cancels a job, or deletes it if it has ended. */
+  readonly removeJob: Remove;
+  readonly endPause: (name: string) => void;
+}
+
+export function sweep(jobs: Jobs, step: SweepStep, { removeJob, endPause }: Removals): Swept {
+  const { mark, range, rest = "" } = step;
   jobs.tx.useReserve("locks");
   jobs.isDeleting = true;
   if (mark === undefined) {
@@ -71,9 +78,10 @@ export function sweep(jobs: Jobs, { mark, range, rest = "" }: SweepStep, remove:
   if (kept.includes((range ?? "") + rest)) return { is: "swept", next: "key" };
   const isUnused =
     mark.startsWith(`${jobs.lastNumber} `) && !kept.some((key) => key.startsWith(TENANTS));
-  if (range === TENANTS) jobs.tenants.update(rest, { isPaused: 0, rate: [] });
+  if (range === TENANTS) jobs.tenants.update(rest, { isPaused: 0, rate: [], own: undefined });
+  else if (range === ranges.pauses) endPause(rest);
   else if (range)
-    return { is: "swept", next: sweepJob(jobs, Number.parseFloat(stored), range, rest, remove) };
+    return { is: "swept", next: sweepJob(jobs, Number.parseFloat(stored), range, rest, removeJob) };
   // A later deletion has taken over, and may have jobs left.
   else if (stored !== mark) return { is: "swept", next: "range" };
   else if (range === undefined) finish(jobs, isUnused, kept);
@@ -85,23 +93,6 @@ export function sweep(jobs: Jobs, { mark, range, rest = "" }: SweepStep, remove:
   )
     jobs.delete(rest);
   return { is: "swept", next: "key" };
-}
-
-function markOf(jobs: Jobs): readonly string[] {
-  return jobs.get(keys.paused)?.value.split("/") ?? [];
-}
-
-/** Reports whether a deletion that is under way will remove a job. */
-export function isToBeDeleted(jobs: Jobs, name: string): boolean {
-  return jobNumber(name) <= Number.parseFloat(markOf(jobs)[0] ?? "");
-}
-
-/** Tells a deletion that is under way to leave a key. Returns false if that changes nothing. */
-export function keepThroughDeletion(jobs: Jobs, key: string): boolean {
-  const parts = markOf(jobs);
-  if (!parts[0] || parts.includes(key)) return false;
-  jobs.put(keys.paused, [...parts, key].join("/"));
-  return true;
 }
 
 /** Another deletion has finished, or somebody has resumed the queue. Throws if old jobs are left. */

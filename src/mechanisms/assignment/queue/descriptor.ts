@@ -22,7 +22,7 @@ export const queueDescriptor: Descriptor = {
     speed: "a process batches all of its operations into one request at a time",
   },
   guarantee:
-    "a job completes at least once, unless it is cancelled or all of its attempts fail; only one worker at a time has a valid claim on it",
+    "a job completes at least once, unless it is cancelled, expires or fails all of its attempts; only one worker at a time has a valid claim on it",
   failureModes: [
     "if a worker dies between the effect and its report, the job runs again with the same effectKey and a higher token",
     "a job that has lost two claims runs alone in its worker, so a job that kills its process fails alone",

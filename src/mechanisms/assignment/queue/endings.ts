@@ -13,7 +13,7 @@ export const ENDING_MS = 60_000;
 const WHY_LENGTH_MAX = 200;
 
 const endingSchema = is.shape({
-  is: is.oneOf("failed", "cancelled", "replaced"),
+  is: is.oneOf("failed", "cancelled", "replaced", "expired"),
   /** The error, or the reason of the cancellation. */
   why: is.optional(is.text),
   id: is.optional(is.bytes),

@@ -29,6 +29,7 @@ import {
   ranges,
   RETIRED_TURN,
   SET_ASIDE,
+  SNOOZED,
   STATE_LETTERS,
   triesOf,
   workerOf,
@@ -42,6 +43,13 @@ import { slowWaitMs } from "../../kit/methods/slowness.ts";
 import type { PolicyInfo } from "./policy-calls.ts";
 import { overrideSchema, policySchema } from "./policy.ts";
 import { describeWait, findLongestWait } from "./longest-wait.ts";
+import {
+  describeOverrides,
+  describePauses,
+  EXCEPTIONS_MAX,
+  type ExceptionsInfo,
+  exceptionsOf,
+} from "./pause-views.ts";
 import { findWorkersWithoutRoom } from "./no-room.ts";
 
 /** A process that runs jobs. */
@@ -52,10 +60,10 @@ export interface JobHolder extends Party {
 
 /** The number of jobs in each state. `holders` has up to 100 processes that run jobs. */
 export interface QueueExplanation<Kind extends string = "queue">
-  extends Explanation<Kind, JobHolder, never>, PolicyInfo {
+  extends Explanation<Kind, JobHolder, never>, PolicyInfo, ExceptionsInfo {
   readonly ready: number;
   readonly delayed: number;
-  /** Jobs that are waiting for earlier jobs with the same key or id. */
+  /** Jobs that are waiting for earlier jobs with the same key or id, or whose key is paused. */
   readonly parked: number;
   /** Jobs that are waiting for their children. */
   readonly blocked: number;
@@ -82,6 +90,7 @@ export interface QueueExplanation<Kind extends string = "queue">
    * counts for up to 90 s.
    */
   readonly workers: number;
+  /** True from `pause` until `resume`. The pause of a snooze is in `pauses` instead. */
   readonly paused: boolean;
   /** The 10 tenants with the most unfinished jobs. Any other has at most a fifth more than the last. */
   readonly tenants?: readonly TenantInfo[] | undefined;
@@ -112,6 +121,8 @@ const READS = {
   refused: [ranges.refused, COUNT],
   largest: [ranges.largest, { limit: LARGEST_AMONG, skipCount: true }],
   pausedTenants: [ranges.pausedTenants, { limit: 100, skipCount: true }],
+  pauses: [ranges.pauses, { limit: EXCEPTIONS_MAX, skipCount: true }],
+  overridden: [ranges.overridden, { limit: EXCEPTIONS_MAX, skipCount: true }],
   pause: [keys.paused, { limit: 1 }],
   policy: [keys.policy, { limit: 1, skipCount: true }],
   numbers: [keys.lastNumber, { limit: 2 }],
@@ -140,12 +151,13 @@ export async function explainQueue<Kind extends string>(
     failed: found.failed.count,
   };
   const [unreadable, refused] = [found.unreadable.count, found.refused.count];
-  const paused = found.pause.count > 0;
+  const mark = found.pause.entries[0]?.value;
+  const paused = mark !== undefined && mark !== SNOOZED;
+  const exceptions = exceptionsOf(found.pauses.entries, found.overridden.entries);
+  const pauses = describePauses(on.itemName, exceptions);
   const [stored] = found.policy.entries.map((entry) => policyRecord.read(entry));
-  const [policy, override] = [
-    policySchema.read(stored?.policy),
-    overrideSchema.read(stored?.override),
-  ];
+  const policy = policySchema.read(stored?.policy);
+  const override = overrideSchema.read(stored?.override);
   const { workers, holders } = workersIn(found.workers);
   const ranked = found.largest.entries.map(({ rest }) => rest);
   const [oldest, largest, longest] = await Promise.all([
@@ -158,28 +170,23 @@ export async function explainQueue<Kind extends string>(
   );
   const [wait, isSlow] = [longest?.wait, slowWaitMs(longest?.wait) > 0];
   const waiting = counts.ready + counts.delayed + counts.parked + counts.blocked;
-  const isLong = isSlow || (wait?.longestMs ?? 0) >= 1_000;
-  const waits =
-    joinFacts(
-      counts.ready > 0 && (isSlow || !isLong) && `${counts.ready} ready`,
-      isLong &&
-        longest &&
-        `oldest ${describeWait(longest, waiting, isSlow ? largest.tenants : [])}`,
-    ) || false;
+  const waits = describeWaits(counts.ready, waiting, longest, largest.tenants);
   const worker = kind === "outbox" ? "relay" : "worker";
   const states = Object.entries(counts).map(([state, jobs]) => jobs > 0 && `${jobs} ${state}`);
   const summary = joinFacts(
     joinFacts(...states) || "empty",
     workers === 0 ? `no ${worker}` : plural(workers, worker),
     paused && "paused",
+    pauses,
     override && "limits overridden",
+    describeOverrides(exceptions),
   );
   const oldestMs = oldest ? on.layer.clock.wallMs() - Number(oldest.dueAt ?? oldest.addedAt) : 0;
-  const waitedMs = !oldest || paused ? 0 : workers === 0 ? Infinity : counts.ready && oldestMs;
+  const waitedMs =
+    !oldest || mark !== undefined ? 0 : workers === 0 ? Infinity : counts.ready && oldestMs;
   const failures = joinFacts(
     await findWorkersWithoutRoom(on, found.workers.entries, waitedMs, call),
-    Boolean(found.pause.entries[0]?.value) &&
-      "partly deleted (if that has stopped, delete it again)",
+    paused && mark !== "" && "partly deleted (if that has stopped, delete it again)",
     counts.failed > 0 && `${counts.failed} failed`,
     refused > 0 && `${refused} refused by a ${worker}'s schema`,
     describeFull(waiting, largest.tenants, policy),
@@ -188,7 +195,9 @@ export async function explainQueue<Kind extends string>(
   );
   const standstill = counts.ready > 0 && (paused ? "paused" : workers === 0 && `no ${worker}`);
   const trouble =
-    failures !== "" || standstill || isSlow ? joinFacts(failures || false, waits, standstill) : "";
+    failures !== "" || standstill || isSlow
+      ? joinFacts(failures || false, waits, standstill, isSlow && pauses)
+      : "";
   return {
     ...explanationOf(kind, on, summary, trouble),
     holders,
@@ -200,6 +209,7 @@ export async function explainQueue<Kind extends string>(
     workers,
     paused,
     ...largest,
+    ...exceptions,
     ...(pausedTenants.length > 0 && { pausedTenants }),
     ...withoutUndefined({ policy, override, activity, wait }),
   };
@@ -285,4 +295,19 @@ function describeStuck(
   const stuck = all.find((each) => each.count >= STUCK_ATTEMPTS);
   const error = abridge(stuck?.error ?? "no error", ERROR_LENGTH_MAX);
   return stuck && `a ${itemName} has failed ${stuck.count} times (${error})`;
+}
+
+function describeWaits(
+  ready: number,
+  waiting: number,
+  longest: Awaited<ReturnType<typeof findLongestWait>>,
+  tenants: Parameters<typeof describeWait>[2],
+): string | false {
+  const isSlow = slowWaitMs(longest?.wait) > 0;
+  const isLong = isSlow || (longest?.wait.longestMs ?? 0) >= 1_000;
+  const facts = joinFacts(
+    ready > 0 && (isSlow || !isLong) && `${ready} ready`,
+    isLong && longest && `oldest ${describeWait(longest, waiting, isSlow ? tenants : [])}`,
+  );
+  return facts || false;
 }

@@ -19,15 +19,15 @@ import { readJson } from "../../kit/records/record.ts";
 import * as is from "../../kit/records/schema.ts";
 import { addCounts, type Counts, noteOf, rangesOf, readRanges } from "../../kit/records/stats.ts";
 import type { Jobs } from "./jobs.ts";
-import { formatJobId, jitterOf, type Job, ranges, type Tries } from "./layout.ts";
+import { formatJobId, jitterOf, type Job, keys, ranges, type Tries } from "./layout.ts";
 
-export const END_STATES = ["done", "failed", "cancelled", "replaced"] as const;
+export const END_STATES = ["done", "failed", "cancelled", "replaced", "expired"] as const;
 
 /** A job that has ended, without its payload and result. */
 export interface EndedJob {
   /** The id given to `add`, or else the job number. */
   readonly id: string;
-  readonly state: "done" | "failed" | "cancelled" | "replaced";
+  readonly state: "done" | "failed" | "cancelled" | "replaced" | "expired";
   /** When its last attempt began, if it had one. */
   readonly startedAt?: Date | undefined;
   readonly endedAt: Date;
@@ -77,12 +77,12 @@ export class History {
 
   ended(
     name: string,
-    job: Pick<Job, "id" | "recurs">,
+    job: Pick<Job, "id" | "recurs" | "plannedAt">,
     tries: Tries,
     state: EndedJob["state"],
     why = "",
   ): void {
-    this.count(state === "replaced" ? "cancelled" : state);
+    this.count(state === "done" || state === "failed" ? state : "cancelled");
     if (this.#jobs.isDeleting) return;
     const [now, startedAt] = [
       Math.floor(this.#jobs.tx.now),
@@ -99,6 +99,10 @@ export class History {
       job.recurs ? 1 : 0,
     ];
     this.#ends = `${JSON.stringify(end)}\n${this.#ends}`;
+    if (job.plannedAt === undefined || job.id === undefined) return;
+    // The schedule creates and deletes this key, so a job that outlives its schedule leaves none.
+    const last = keys.lastOfSchedule(job.id.slice(0, job.id.lastIndexOf("@")));
+    if (this.#jobs.get(last) !== undefined) this.#jobs.putJson(last, end);
   }
 
   /**
@@ -182,8 +186,16 @@ export async function readLastEnded(
     .filter(([id]) => matches(id))
     .sort((a, b) => b[2] - a[2])
     .slice(0, ENDS_MAX)
-    .map(([id, state, at, ranMs, attempts, error]) => {
-      const start = ranMs >= 0 && { startedAt: dateOf(at - ranMs) };
-      return { id, state, ...start, endedAt: dateOf(at), attempts, ...(error !== "" && { error }) };
-    });
+    .map(endedJobOf);
+}
+
+/** Decodes the value of `keys.lastOfSchedule`. Returns undefined until a job has ended. */
+export function parseEnd(value: Bytes): EndedJob | undefined {
+  const end = readJson(value, endSchema);
+  return end && endedJobOf(end);
+}
+
+function endedJobOf([id, state, at, ranMs, attempts, error]: is.Read<typeof endSchema>): EndedJob {
+  const start = ranMs >= 0 && { startedAt: dateOf(at - ranMs) };
+  return { id, state, ...start, endedAt: dateOf(at), attempts, ...(error !== "" && { error }) };
 }

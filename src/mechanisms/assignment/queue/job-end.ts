@@ -34,6 +34,7 @@ export function refusalOf(
     failed: ending.why ?? "the job failed",
     cancelled: `${item} was cancelled: ${ending.why ?? ""}`,
     replaced: `${item} was replaced by a later one with its id`,
+    expired: `${item} has expired: ${ending.why ?? ""}`,
   }[ending.is];
   return { ok: false, reason: ending.is, why };
 }

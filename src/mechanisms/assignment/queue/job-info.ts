@@ -13,11 +13,14 @@ import {
   endedAtOf,
   formatJobId,
   formatJobNumber,
+  type JobRef,
   type JobState,
   partText,
   queueOf,
   ranges,
+  type Tries,
 } from "./layout.ts";
+import { SAGA_PREFIX } from "./policy.ts";
 import { etagOf } from "./states.ts";
 import type { FoundJob } from "./jobs.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../kit/worker/attempt-history.ts";
@@ -72,6 +75,12 @@ export interface JobInfo<T = unknown, Result = unknown> {
    */
   readonly attempts: number;
   readonly lostClaims: number;
+  /** How often its handler has snoozed. Absent if it never has. */
+  readonly snoozes?: number | undefined;
+  /** When the snoozes since its last failure began, and the reason of the latest. Absent after its end. */
+  readonly snoozed?: { readonly startedAt: Date; readonly reason?: string | undefined } | undefined;
+  /** When it expires, unless it has started by then. See `startWithinMs`. */
+  readonly expiresAt?: Date | undefined;
   /** The most recent error, unless the job is done. */
   readonly error?: string | undefined;
   /** The attempts that have ended: the first, and up to nine of the latest. */
@@ -80,6 +89,8 @@ export interface JobInfo<T = unknown, Result = unknown> {
   readonly progress?: unknown;
   readonly logs?: readonly string[] | undefined;
   readonly parent?: { readonly queue: string; readonly number: string } | undefined;
+  /** The saga whose `job` step waits for this job. */
+  readonly saga?: string | undefined;
   readonly result?: Result | undefined;
   /** The stored values that the schemas of the definition refuse. */
   readonly mismatch?: { readonly payload?: Mismatch; readonly result?: Mismatch } | undefined;
@@ -90,7 +101,7 @@ export interface FollowedJob<T = unknown, Result = unknown> extends Omit<
   JobInfo<T, Result>,
   "state"
 > {
-  readonly state: JobState | "cancelled" | "replaced";
+  readonly state: JobState | "cancelled" | "replaced" | "expired";
 }
 
 /** A child of a job, with its result or error once it has ended. */
@@ -129,13 +140,25 @@ export function infoOf(found: FoundJob): JobInfo {
     waitsFor: ahead === undefined ? undefined : formatJobNumber(ahead),
     attempts: tries.count,
     lostClaims: tries.lost ?? 0,
+    snoozes: tries.snoozes,
+    snoozed: end ? undefined : snoozedOf(tries),
+    expiresAt: end || state === "running" ? undefined : optionalDate(tries.startBy),
     error: state === "done" ? undefined : tries.error,
     history: tries.history?.map(attemptInfoOf),
     progress: notes?.progress,
     logs: notes && [...notes.earlier, ...notes.lines],
     result: end?.result,
-    parent: parent && { queue: queueOf(parent), number: formatJobNumber(parent.name) },
+    ...(parent && describeParent(parent)),
   });
+}
+
+function describeParent(parent: JobRef): Pick<JobInfo, "parent" | "saga"> {
+  if (parent.prefix.startsWith(`${SAGA_PREFIX}/`)) return { saga: queueOf(parent) };
+  return { parent: { queue: queueOf(parent), number: formatJobNumber(parent.name) } };
+}
+
+export function snoozedOf({ snoozed }: Tries): JobInfo["snoozed"] {
+  return snoozed && withoutUndefined({ startedAt: dateOf(snoozed.since), reason: snoozed.reason });
 }
 
 /** Describes a deleted job by its ending, and by its `last` known state if there is one. */
@@ -162,7 +185,8 @@ export function asEnded(
   end: Pick<FollowedJob, "state" | "error" | "endedAt">,
 ): FollowedJob {
   const { runAt: _runAt, startedAt: _startedAt, by: _by, waitsFor: _waitsFor, ...kept } = last;
-  return withoutUndefined({ ...kept, dueAt: undefined, error: undefined, ...end });
+  const cleared = { dueAt: undefined, error: undefined, snoozed: undefined, expiresAt: undefined };
+  return withoutUndefined({ ...kept, ...cleared, ...end });
 }
 
 export async function* childrenOf(

@@ -19,7 +19,7 @@ import { END_STATES } from "./history.ts";
 import type { JobInfo } from "./job-info.ts";
 import { type JobState, STATE_LETTERS } from "./layout.ts";
 import type { QueueHandle, Retried, RetryJobOptions } from "./queue.ts";
-import { override, queuePolicy, tenantFilter, tenants } from "./policy-methods.ts";
+import { exceptions, override, queuePolicy, tenantFilter, tenants } from "./policy-methods.ts";
 
 /** The methods of a queue that an outbox has too. */
 type SharedMethods = Pick<
@@ -56,6 +56,11 @@ const edit = {
     .describe("not computed from the new payload: enter the new tenant if it changes"),
 };
 
+export const snoozed = is
+  .object({ startedAt: is.instant, reason: z.string().optional() })
+  .optional()
+  .describe("when the snoozes since its last failure began, and the reason of the latest");
+
 const job = {
   id: z.string(),
   number: z.string().describe("such as '#17'; unlike an id, it is unique within its queue"),
@@ -75,6 +80,9 @@ const job = {
   waitsFor: z.string().optional().describe("the number of the one ahead with the same key or id"),
   attempts: is.count.describe("attempts started, including lost claims"),
   lostClaims: is.count,
+  snoozes: is.count.optional().describe("how often it has snoozed"),
+  snoozed,
+  expiresAt: is.instant.optional().describe("when it expires, unless it has started"),
   error: z.string().optional(),
   history: z
     .array(is.object(is.attempt))
@@ -83,6 +91,7 @@ const job = {
   progress: is.userValue.optional(),
   logs: z.array(z.string()).optional(),
   parent: is.object({ queue: z.string(), number: z.string() }).optional(),
+  saga: z.string().optional().describe("the saga whose step waits for it"),
   result: is.userValue.optional(),
 };
 
@@ -117,6 +126,7 @@ export const explanation: z.ZodType = explains<QueueExplanation<string>>()(
     pausedTenants: z.array(z.string()).optional().describe("up to 100"),
     policy: queuePolicy.optional(),
     override,
+    ...exceptions,
   }),
 );
 
@@ -252,7 +262,10 @@ function repairMethods({ item, handle, retryAll }: Jobs): Api["methods"] {
     resume: write({
       summary: `start ${item}s again`,
       idempotent: true,
-      input: filterOf(item),
+      input: {
+        ...filterOf(item),
+        key: is.word.optional().describe("end the pause that a snooze has given this key"),
+      },
       result: is.accepted,
       call: (at, filter) => handle(at).resume({ ...filter, ...at.options }),
     }),

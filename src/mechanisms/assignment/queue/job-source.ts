@@ -164,6 +164,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       id,
       attempt,
       lost,
+      snoozes: job.snoozes,
       resets: job.resets,
       worker: this.#name,
       tokenBase,

@@ -27,10 +27,14 @@ import { Backlog } from "./backlog.ts";
 import { endingOf, type HowEnded, storeEnding } from "./endings.ts";
 import { countFailed } from "./failed-ids.ts";
 import { block, detachChildren, newFamily, notifyParent } from "./flows.ts";
+import { leaveGate } from "./gates.ts";
+import { retentionDeadlineAt } from "./retention.ts";
 import { History } from "./history.ts";
+import type { JobOwner } from "./job-owner.ts";
 import { freeSlot, takeSlot } from "./key-slots.ts";
 import {
   afterInstant,
+  DELAYED_STEP_MS,
   encodeInstant,
   instantOf,
   type Job,
@@ -57,25 +61,19 @@ import {
   workerOf,
 } from "./layout.ts";
 import { addNotice, type FailedJob } from "./notices.ts";
+import { clearExpiry, setExpiry } from "./expiry.ts";
 import { Tenants } from "./tenants.ts";
 import {
   applyDefaults,
   type DefinedPolicy,
   type JobPart,
+  keepOf,
   missingParts,
   policySchema,
   type QueuePolicy,
   withRetry,
 } from "./policy.ts";
 
-/**
- * Deadlines for delayed jobs are rounded up to a multiple of this interval. Deadlines that delete old
- * entries use `KEPT_STEP_MS` or more.
- */
-const DELAYED_STEP_MS = 100;
-const KEPT_STEP_MS = 1_000;
-/** An ended job may be deleted late, by up to this fraction of its retention period. */
-const LATE_SHARE = 1 / 64;
 /**
  * A deadline may make 96 reads and 96 writes. It starts no further job after this many, so that the
  * last job still fits.
@@ -97,8 +95,8 @@ export interface Entry {
 /** How a job ended. A job that is cancelled or replaced is deleted immediately. */
 export interface End {
   readonly is: "done" | "failed" | "cancelled";
-  /** Set if the job is cancelled because a later job has taken its id. */
-  readonly isReplaced?: boolean | undefined;
+  /** Set if the job is cancelled because a later job has taken its id, or because it has not started in time. */
+  readonly as?: "replaced" | "expired" | undefined;
   /** Why a job that was not running is cancelled. */
   readonly reason?: string | undefined;
   /** The handler's result. A cancelled job has one if its handler returned. */
@@ -161,35 +159,6 @@ export interface ExpireArgs extends QueueArgs {
   readonly handedOver?: string | undefined;
 }
 
-/**
- * A primitive that runs its work as jobs, such as a saga. It is called in the transaction of each
- * event, and may create and cancel jobs there.
- */
-export interface JobOwner {
-  ended(name: string, job: Job, tries: Tries, end: End): void;
-  /** The job has used up its attempts, and its worker offers more. Returns true if it gets them. */
-  keepsRetrying(name: string, job: Job, tries: Tries): boolean;
-  /** A worker has claimed the job, and returned it without starting its handler. */
-  returned(name: string, job: Job): void;
-  /** Called after `returned` if the worker has refused the job. */
-  refused(job: Job, error: string | undefined): Rerouting;
-  /** Returns another priority for a ready job, if the worker must leave it to others. */
-  passOn(job: Job, tries: Tries): number | undefined;
-  /** A turn has applied its reports. It can still claim the jobs that are created now. */
-  beforeClaims(): void;
-  /** Returns about the data that a worker gets in place of the payload. Writes nothing. */
-  dataOf(name: string, payload: unknown): unknown;
-}
-
-/** How a refused job waits for another worker. */
-export interface Rerouting {
-  readonly priority: number;
-  /** True if this refusal does not count towards the job's failure. */
-  readonly isEndless: boolean;
-  /** True if the job is ready again at once, and the refusal is not recorded. */
-  readonly isRelease?: boolean;
-}
-
 /** The procedures that `Jobs` schedules to run later. */
 export interface Deadlines {
   readonly ripen: Procedure<RipenArgs, void>;
@@ -233,10 +202,14 @@ export class Jobs {
   /** Returns the jobs of another queue in the same transaction. */
   other(prefix: string): Jobs {
     if (prefix === this.prefix) return this;
-    // Each instance remembers counts, so a queue must have only one.
-    const queues = (this.#queues ??= new Map<string, Jobs>([[this.prefix, this]]));
-    const other = queues.get(prefix) ?? new Jobs(this.tx, prefix, this.deadlines);
-    [other.used, other.#queues] = [this.used, queues.set(prefix, other)];
+    return this.#queues?.get(prefix) ?? this.share(new Jobs(this.tx, prefix, this.deadlines));
+  }
+
+  /** Makes another queue part of this step. Each instance remembers counts, so a queue must have only one. */
+  share(other: Jobs): Jobs {
+    this.#queues ??= new Map<string, Jobs>([[this.prefix, this]]);
+    other.used = this.used;
+    other.#queues = this.#queues.set(other.prefix, other);
     return other;
   }
 
@@ -438,12 +411,13 @@ export class Jobs {
 
   /** Deletes a claim. `key` is its whole key. Its `value` names its tenant. */
   removeClaim(key: string, value: Bytes | undefined): void {
-    const { tenant, startedAt = this.tx.now } = triesOf(value ?? ("0" as Bytes));
+    const { tenant, gate, startedAt = this.tx.now } = triesOf(value ?? ("0" as Bytes));
     this.history.count("attempts");
     this.history.count("workedMs", Math.floor(this.tx.now) - Math.floor(startedAt));
     this.tenants.track(tenant, key.slice(key.lastIndexOf("/") + 1), "", STATE_LETTERS.running);
     this.tx.delete(key as Bytes);
     this.#changeClaims(-1);
+    if (gate !== undefined) leaveGate(this, gate);
   }
 
   #changeClaims(by: number): void {
@@ -510,6 +484,7 @@ export class Jobs {
     const waits =
       at("ready", keys.ready(tenant, priority, name)) ??
       (key === undefined ? undefined : at("parked", keys.parked(key, name, job.place))) ??
+      (job.gate === undefined ? undefined : at("parked", keys.atGate(job.gate, job, name))) ??
       (job.id === undefined ? undefined : at("parked", keys.parkedForId(name))) ??
       (job.isParent === true ? at("blocked", keys.blocked(name)) : undefined) ??
       at("failed", SET_ASIDE + name);
@@ -550,7 +525,7 @@ export class Jobs {
     const rate = String(keyRate) === String(this.policy.keyRate) ? undefined : keyRate;
     const applied = {
       retry: withRetry(retry, ownRetry),
-      keep,
+      keep: keepOf(job, keep),
       timeoutMs: job.timeoutMs ?? timeoutMs,
       provisional: this.stored.policy === undefined ? (ownRetry ?? {}) : undefined,
     };
@@ -565,7 +540,7 @@ export class Jobs {
     const settled = {
       ...job,
       retry: withRetry(retry, job.provisional),
-      keep,
+      keep: keepOf(job, keep),
       timeoutMs: job.timeoutMs ?? timeoutMs,
       provisional: undefined,
     };
@@ -575,11 +550,15 @@ export class Jobs {
 
   /** Throws INVALID if the policy needs one of the parts that a caller has left out. */
   requireParts(missing: readonly JobPart[] = []): void {
+    const problem = this.lackOf(missing);
+    if (problem !== undefined) throw fail("INVALID", { object: "queue", ...problem });
+  }
+
+  lackOf(missing: readonly JobPart[]): { what: string; remedy: string } | undefined {
     const part = missing.find((each) => this.stored.policy?.[each]);
-    if (part === undefined) return;
+    if (part === undefined) return undefined;
     const what = `the policy of ${queueOf(this)} needs a ${part}`;
-    const remedy = `Give ${part}, or use the definition.`;
-    throw fail("INVALID", { object: "queue", what, remedy });
+    return { what, remedy: `Give ${part}, or use the definition.` };
   }
 
   /** Creates a job and returns its name. See `giveId` for `earlier`. */
@@ -599,7 +578,7 @@ export class Jobs {
     this.giveId(name, job.id, earlier);
     if (this.owner === undefined) this.history.count("added");
     this.tenants.track(job.tenant, name, "", "");
-    const tries = { count: 0, tenant: job.tenant };
+    const tries = { count: 0, tenant: job.tenant, startBy: setExpiry(this, name, job) };
     if (job.isParent === true) block(this, name, newFamily(this.tx.now, runAt, job), tries);
     else if (runAt > this.tx.now) this.delay(name, tries, runAt);
     else this.admit(name, job, tries);
@@ -660,16 +639,17 @@ export class Jobs {
 
   /** `dueAt` is given for a job that is due, and waits for the rate of its key. */
   delay(name: string, tries: Tries, atMs: number, dueAt?: number): void {
-    const since = dueAt === undefined ? "" : encodeInstant(dueAt);
+    const sinceMs = tries.snoozed?.since ?? dueAt;
+    const since = sinceMs === undefined ? "" : encodeInstant(sinceMs);
     this.addEntry(keys.timed("delayed", atMs, name), name, tries);
     this.put(keys.delay(name), encodeInstant(atMs) + since);
     if (since) this.put(ranges.rateWaits + since + name, encodeInstant(atMs));
-    this.scheduleRipen(since ? "rate" : "delayed", atMs);
+    this.scheduleRipen(dueAt === undefined ? "delayed" : "rate", atMs);
   }
 
   /** Deletes the keys that `delay` has stored beside the state entry. */
-  endDelay(name: string, { slot }: Tries): void {
-    const since = slot && afterInstant(this.get(keys.delay(name))?.value ?? "");
+  endDelay(name: string, { slot, snoozed }: Tries): void {
+    const since = (slot ?? snoozed) && afterInstant(this.get(keys.delay(name))?.value ?? "");
     if (since) this.delete(ranges.rateWaits + since + name);
     this.delete(keys.delay(name));
   }
@@ -680,7 +660,8 @@ export class Jobs {
    */
   end(name: string, job: Job, tries: Tries, end: End, hasSlot = true): void {
     const { is } = end;
-    const result = is === "done" ? end.result : undefined;
+    // The compensation of a step needs the result of its cancelled job.
+    const result = is === "done" || job.stepKey !== undefined ? end.result : undefined;
     if (job.isUnreadable === true && is !== "cancelled")
       return this.setAside(name, job, tries, hasSlot);
     const [keepResultMs = 0, keepFailedMs = 0] = job.keep;
@@ -690,9 +671,10 @@ export class Jobs {
     if (is === "failed" && !this.owner) addNotice(this, name, job, tries);
     const why = is === "failed" ? tries.error : (reason ?? end.reason);
     if (this.owner === undefined && job.end === undefined)
-      this.history.ended(name, job, tries, end.isReplaced ? "replaced" : is, why);
+      this.history.ended(name, job, tries, end.as ?? is, why);
     // Admit the replacement before the key's slot is freed, so that later jobs cannot overtake it.
     this.#handOverId(name, job);
+    clearExpiry(this, name, tries);
     if (tries.refusedAt !== undefined) this.delete(keys.refused(name));
     if (job.demotedAt !== undefined) this.delete(keys.demoted(job.demotedAt, name));
     if (is !== "cancelled" && keepMs > 0) {
@@ -705,7 +687,7 @@ export class Jobs {
       this.scheduleRipen(is, until);
     } else if (is === "done") this.forget(name, job);
     else {
-      const how = { is: end.isReplaced ? "replaced" : is, why, endedAt: this.tx.now } as const;
+      const how = { is: end.as ?? is, why, endedAt: this.tx.now } as const;
       const tenant = job.tenant ?? tries.tenant;
       this.forget(name, { ...job, tenant }, how, is === "cancelled");
     }
@@ -713,7 +695,7 @@ export class Jobs {
     notifyParent(this, name, job, {
       state: is,
       result,
-      error: is === "failed" ? tries.error : undefined,
+      error: is === "failed" || end.as === "expired" ? why : undefined,
     });
     this.owner?.ended(name, job, tries, end);
   }
@@ -796,11 +778,4 @@ export class Jobs {
       : retentionDeadlineAt(this.tx.now, atMs);
     this.tx.setDeadline(dueAt, this.prefix, this.deadlines.ripen, { prefix: this.prefix });
   }
-}
-
-/** Rounds up the end of a retention period, so that many records share one deadline. */
-export function retentionDeadlineAt(now: number, atMs: number): number {
-  const lateMs = 2 ** Math.floor(Math.log2(Math.max(1, atMs - now) * LATE_SHARE));
-  const step = Math.max(KEPT_STEP_MS, lateMs);
-  return Math.ceil(atMs / step) * step;
 }

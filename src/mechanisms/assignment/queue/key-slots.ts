@@ -5,17 +5,19 @@
  * Invariants:
  * - I1 A job holds a slot while it is ready or claimed. It keeps the slot while it waits for a
  *   retry or for the key's rate limit. It holds no slot at any other time.
- * - I2 A job is parked only while every slot of its key is taken, or the latest holder bars it.
+ * - I2 A job is parked only while every slot of its key is taken, the latest holder bars it, or the
+ *   key is paused.
  * - I3 A holder bars later jobs until it is claimed, so that no priority or tenant can reorder them.
  *   A holder that allows one job at a time bars them until it ends.
  */
 import { type Policy, RULES, type State } from "../../aggregation/limit/algorithms.ts";
 import type { Jobs } from "./jobs.ts";
-import { type Job, jobName, jobNumber, keys, ranges, triesOf } from "./layout.ts";
+import { type Job, jobName, jobNumber, keys, ranges, type Tries, triesOf } from "./layout.ts";
 
 /** The maximum number of parked entries that are read to find one whose job exists. */
 const UNPARK_MAX = 2;
 const ALGORITHM = "sliding-counter";
+const PAUSED_BIT = 2;
 
 /**
  * The current usage of an ordering key: its occupied concurrency slots and its rate-limit state.
@@ -26,18 +28,36 @@ interface KeyUsage {
   readonly holder: number;
   /** 1 while that job bars later ones, and otherwise 0. */
   readonly bars: number;
+  /** True while a snooze pauses the key. It is stored as a second bit beside `bars`. */
+  readonly isPaused: boolean;
   /** The tenant's ticket after the latest start, or 0. See `addReady`. */
   readonly ticket: number;
   readonly rate: State;
 }
 
 function keyUsage(jobs: Jobs, key: string): KeyUsage {
-  const [slots = 0, holder = 0, bars = 0, ticket = 0, ...rate] = jobs.numbers(keys.keyUsage(key));
-  return { slots, holder, bars, ticket, rate };
+  const [slots = 0, holder = 0, bits = 0, ticket = 0, ...rate] = jobs.numbers(keys.keyUsage(key));
+  return { slots, holder, bars: bits % PAUSED_BIT, isPaused: bits >= PAUSED_BIT, ticket, rate };
 }
 
-function hasRoom({ slots, bars }: KeyUsage, slotsMax = 1): boolean {
-  return slots <= 0 || (slots < slotsMax && bars === 0);
+function hasRoom({ slots, bars, isPaused }: KeyUsage, slotsMax = 1): boolean {
+  return !isPaused && (slots <= 0 || (slots < slotsMax && bars === 0));
+}
+
+export function isKeyPaused(jobs: Jobs, key: string): boolean {
+  return keyUsage(jobs, key).isPaused;
+}
+
+export function setKeyPaused(jobs: Jobs, key: string, isPaused: boolean): void {
+  unpark(jobs, key, { ...keyUsage(jobs, key), isPaused });
+}
+
+/** Parks a job that has a slot of a paused key, and no state entry. It keeps its place in the order. */
+export function parkForPause(jobs: Jobs, name: string, job: Job, tries: Tries): void {
+  const { key = "", place, tenant } = job;
+  // A late outcome would free the slot a second time.
+  jobs.addEntry(keys.parked(key, name, place), name, { ...tries, lostClaim: undefined }, tenant);
+  freeSlot(jobs, name, key);
 }
 
 function withHolder(usage: KeyUsage, name: string): KeyUsage {
@@ -52,21 +72,23 @@ export function takeSlot(jobs: Jobs, name: string, key: string, slots = 1): bool
   return true;
 }
 
-/** Returns the job that took a slot of `key` most recently, unless it has ended. */
+/** Returns the job that took a slot of `key` most recently, unless it has ended or the key is paused. */
 export function slotHolder(jobs: Jobs, key: string): string | undefined {
-  const name = jobName(keyUsage(jobs, key).holder);
-  const job = jobs.job(name);
+  const { holder, isPaused } = keyUsage(jobs, key);
+  const name = jobName(holder);
+  const job = isPaused ? undefined : jobs.job(name);
   return job === undefined || job.end !== undefined ? undefined : name;
 }
 
 function setKeyUsage(
   jobs: Jobs,
   key: string,
-  { slots, holder, bars, ticket, rate }: KeyUsage,
+  { slots, holder, bars, isPaused, ticket, rate }: KeyUsage,
 ): void {
   const [until = 0] = rate;
-  if (slots > 0 || until > jobs.tx.now)
-    jobs.put(keys.keyUsage(key), [slots, holder, bars, ticket, ...rate].join(" "));
+  const bits = bars + (isPaused ? PAUSED_BIT : 0);
+  if (slots > 0 || isPaused || until > jobs.tx.now)
+    jobs.put(keys.keyUsage(key), [slots, holder, bits, ticket, ...rate].join(" "));
   else jobs.delete(keys.keyUsage(key));
   // If no job uses the ordering key, schedule its usage record to be deleted when the rate-limit
   // state expires.

@@ -5,7 +5,7 @@
  * - `r<tenant>/<priority><job>`: ready.
  * - `d<instant><job>`: delayed, or waiting for a retry. `i<job>` also stores the instant.
  * - `p<key>/<job>`: parked, because it has no slot of its ordering key. `p/<job>`: parked, because
- *   an earlier job with its id still runs.
+ *   an earlier job with its id still runs. `p<gate>/<tenant>/<priority>/<job>`: it waits at a gate.
  * - `h<job>`: blocked until its children end.
  * - `c<worker>/<job>`: claimed. The fencing token comes from the revision of this entry.
  * - `f<instant><job>`: permanently failed, and kept until the instant. A job with an unreadable
@@ -33,6 +33,11 @@
  * - `Ts<rank>/<tenant>`: the tenants with unfinished jobs, largest first.
  * - `Tt<instant><tenant>`: when a tenant's rate is checked again.
  * - `Tp<0 or 1>/<tenant>`: a paused tenant, with 0 if it has ready jobs. `Tr<tenant>`: it has claims.
+ * - `To<tenant>`: a copy of the limits that an override has given to one tenant.
+ * - `G<gate>`: the usage of a gate. See `gates.ts`.
+ * - `Z<scope>`: who has paused the queue, a tenant or a key with a snooze. See `pauses.ts`.
+ * - `D<instant><letter><name>`: a timer. See `timers.ts`.
+ * - `Y<schedule>`: how the latest job of a schedule has ended. See `history.ts`.
  * - `w<worker>`: a worker and the deadline of its claims. See also `CALLER_SIGN`.
  * - `b/<worker>`: an idle worker. `b`: the worker that was woken. See `IdleWorkers` in the kit.
  * - `x<job>`: why a running job was cancelled.
@@ -43,8 +48,8 @@
  * - `!<instant><job>`: a final failure that no listener has received yet. See `notices.ts`.
  * - `H…`: the counts over time, and the last ends. See `history.ts`.
  * - `P`: the policy, its override and the order of definitions. See `StoredPolicy` in the kit.
- * - `i/<instant><job>`: a job that waits for the rate of its key, by when it became due. `i<job>` then
- *   stores this instant too. The value is the instant of the job's state entry.
+ * - `i/<instant><job>`: a job that snoozes or waits for the rate of its key, by when it became due.
+ *   `i<job>` then stores this instant too. The value is the instant of the job's state entry.
  * - `q`: exists while the queue is paused. A deletion stores its mark here. See `deletion.ts`.
  * - `a`: the rate-limit state of the whole queue.
  * - `a/<instant><job>`: a ready message of an outbox, by its latest failure. It may have started since.
@@ -115,6 +120,9 @@ export const ranges = {
   largest: "Ts",
   pausedTenants: "Tp",
   pausing: "Tr",
+  overridden: "To",
+  pauses: "Z",
+  timers: "D",
   ofTenant: (tenant: string): string => `Tj${tenant}/`,
   workers: "w",
   idle: "b",
@@ -143,6 +151,10 @@ export const keys = {
   parked: (key: string, job: string, place?: number): string =>
     ranges.parked(key) + (place === undefined ? job : `${jobName(place)}/${job}`),
   parkedForId: (job: string): string => ranges.parked("") + job,
+  atGate: (gate: string, { tenant = "", priority }: Job, job: string): string =>
+    `${ranges.parked(gate)}${tenant}/${priorityText(priority)}/${job}`,
+  gate: (gate: string): string => `G${gate}`,
+  lastOfSchedule: (schedule: string): string => `Y${schedule}`,
   blocked: (job: string): string => STATE_LETTERS.blocked + job,
   claim: (worker: string, job: string): string => ranges.claims(worker) + job,
   handedOver: (worker: string, job: string): string => `C${worker}/${job}`,
@@ -174,6 +186,12 @@ export const keys = {
   promotion: "ap",
 } as const;
 
+/** Delays that end within this many ms share a deadline. */
+export const DELAYED_STEP_MS = 100;
+
+/** The value of `keys.paused` during a pause that a snooze has begun. */
+export const SNOOZED = "z";
+
 export const CHILD_POLICIES = ["fail-parent", "start-parent", "ignore", "remove"] as const;
 export type ChildPolicy = (typeof CHILD_POLICIES)[number];
 
@@ -187,7 +205,14 @@ export interface Job {
   /** The size of a payload that has a key of its own. */
   readonly payloadBytes?: number | undefined;
   readonly addedAt: number;
-  /** When `retry` last replaced the payload. Each edit gets a later time. */
+  /** The time of the first `add` of its debounce. Only with `maxDelayMs`. */
+  readonly firstAddedAt?: number | undefined;
+  readonly startWithinMs?: number | undefined;
+  /** The idempotency key of the saga's step that waits for the job. It is also the job's `effectKey`. */
+  readonly stepKey?: string | undefined;
+  /** The gate at which the job last had to wait. */
+  readonly gate?: string | undefined;
+  /** When `retry` or a debounce last replaced the payload. Each edit gets a later time. */
   readonly editedAt?: number | undefined;
   /** How often `retry` has requeued the job, and so reset its attempts. */
   readonly resets?: number | undefined;
@@ -249,6 +274,8 @@ type Chosen = Pick<
   | "weight"
   | "key"
   | "timeoutMs"
+  | "startWithinMs"
+  | "stepKey"
   | "isParent"
 >;
 
@@ -311,6 +338,8 @@ const requestFields: is.FieldsOf<Chosen> = {
   ...tenantFields,
   key: is.optional(is.bytes),
   timeoutMs: is.optional(is.durationMs),
+  startWithinMs: is.optional(is.between(1, 1e13)),
+  stepKey: is.optional(is.text),
   isParent: is.optional(is.flag),
 };
 
@@ -336,6 +365,8 @@ const jobFields: is.FieldsOf<Omit<Job, "isUnreadable">> = {
   retry: is.list(is.durationMs, 3),
   keep: is.list(is.durationMs, 2),
   addedAt: is.instantMs,
+  firstAddedAt: is.optional(is.instantMs),
+  gate: is.optional(is.key),
   editedAt: is.optional(is.number),
   resets: is.optional(is.count),
   dueAt: is.optional(is.number),
@@ -404,6 +435,16 @@ export interface Tries {
   readonly startedAt?: number | undefined;
   /** When a worker first refused the payload. Cleared when a handler may have run. */
   readonly refusedAt?: number | undefined;
+  /** When the job expires. Cleared when a handler may have run. */
+  readonly startBy?: number | undefined;
+  /** How often the job has snoozed. */
+  readonly snoozes?: number | undefined;
+  /** When the snoozes since the last failure began, and the reason of the latest. */
+  readonly snoozed?: { readonly since: number; readonly reason?: string | undefined } | undefined;
+  /** In a claim: the gate whose concurrency it counts against. */
+  readonly gate?: string | undefined;
+  /** Set if a gate has made this job ready, so it may pass those that wait there. */
+  readonly hasTurn?: true | undefined;
   /** The most recent error. */
   readonly error?: string | undefined;
   readonly history?: readonly AttemptRecord[] | undefined;
@@ -432,10 +473,9 @@ export function aloneMsOf(tries: Tries): number | undefined {
 }
 
 export function triesText(tries: Tries): Bytes {
-  const { count, error, slot, history, wasClaimed, tenant, dueAt } = tries;
-  const isNew =
-    count === 0 && (error ?? slot ?? history ?? wasClaimed ?? tenant ?? dueAt) === undefined;
-  return utf8(isNew ? "0" : JSON.stringify(tries));
+  const { count, error, slot, history, wasClaimed, tenant, dueAt, startBy, hasTurn } = tries;
+  const detail = error ?? slot ?? history ?? wasClaimed ?? tenant ?? dueAt ?? startBy ?? hasTurn;
+  return utf8(count === 0 && detail === undefined ? "0" : JSON.stringify(tries));
 }
 
 const triesSchema = is.either(
@@ -449,6 +489,11 @@ const triesSchema = is.either(
     dueAt: is.optional(is.number),
     startedAt: is.optional(is.instantMs),
     refusedAt: is.optional(is.instantMs),
+    startBy: is.optional(is.instantMs),
+    snoozes: is.optional(is.count),
+    snoozed: is.optional(is.shape({ since: is.instantMs, reason: is.optional(is.shortText) })),
+    gate: is.optional(is.key),
+    hasTurn: is.optional(is.oneOf(true)),
     error: is.optional(is.text),
     history: is.optional(historySchema),
     wasClaimed: is.optional(is.oneOf(true)),
@@ -603,13 +648,19 @@ export function effectKeyOf(job: {
   salt?: string | undefined;
   name: string;
   addedAt: number;
+  stepKey?: string | undefined;
 }): string {
-  return `${job.salt}-${Math.floor(job.addedAt).toString(36)}-${job.name}`;
+  return job.stepKey ?? `${job.salt}-${Math.floor(job.addedAt).toString(36)}-${job.name}`;
 }
 
 /** Returns when the job's next or running attempt became due, in ms. */
 export function dueAtOf(job: Job, tries: Tries): number {
   return tries.dueAt ?? job.dueAt ?? job.addedAt;
+}
+
+/** Returns since when a due job has waited, in ms. A snooze does not end that wait. */
+export function waitingSince(job: Job, tries: Tries): number {
+  return tries.snoozed?.since ?? dueAtOf(job, tries);
 }
 
 /** Returns when a job that is kept has ended, in ms. */

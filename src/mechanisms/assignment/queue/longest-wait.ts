@@ -6,6 +6,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
+import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue, RangeRequest } from "../../../contract/requests.ts";
 import { formatDuration, joinFacts } from "../../kit/methods/explanation.ts";
@@ -14,7 +15,6 @@ import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { slowestOf, type Wait, waitOf } from "../../kit/methods/slowness.ts";
 import {
   afterInstant,
-  dueAtOf,
   formatJobId,
   jobAt,
   jobNumber,
@@ -24,7 +24,10 @@ import {
   partText,
   ranges,
   STATE_LETTERS,
+  type Job,
+  type Tries,
   triesOf,
+  waitingSince,
 } from "./layout.ts";
 import type { DefinedPolicy } from "./policy.ts";
 import { tenantAt, type TenantInfo } from "./tenant-views.ts";
@@ -69,17 +72,31 @@ export async function findLongestWait(
     const [entry, record] = pages.flat();
     const job = record && jobRecord.read(record);
     if (entry === undefined || job === undefined) return [];
-    const wait = waitOf(on.layer.clock.wallMs() - dueAtOf(job, triesOf(entry.value)), slowMs);
-    const shares =
-      key === prefix + keys.parkedForId(name)
-        ? `id ${formatJobId(name, job)}`
-        : `key ${partText(job.key)}`;
-    const why = key.startsWith(prefix + STATE_LETTERS.parked)
-      ? `behind another with ${shares}`
-      : key.startsWith(prefix + STATE_LETTERS.delayed) && `for the rate of ${shares}`;
-    return { wait, tenant: partText(job.tenant), why };
+    const tries = triesOf(entry.value);
+    const wait = waitOf(on.layer.clock.wallMs() - waitingSince(job, tries), slowMs);
+    return {
+      wait,
+      tenant: partText(job.tenant),
+      why: whyOf(key.slice(prefix.length), name, job, tries),
+    };
   });
   return slowestOf((await Promise.all(waits)).flat());
+}
+
+/** `entry` is the job's state entry. */
+function whyOf(
+  entry: string,
+  name: string,
+  job: Job,
+  { snoozed, snoozes = 0 }: Tries,
+): LongestWait["why"] {
+  if (snoozed !== undefined)
+    return `after ${plural(snoozes, "snooze")}${snoozed.reason === undefined ? "" : ` (${snoozed.reason})`}`;
+  if (entry === keys.parkedForId(name)) return `behind another with id ${formatJobId(name, job)}`;
+  if (entry.startsWith(STATE_LETTERS.delayed)) return `for the rate of key ${partText(job.key)}`;
+  if (!entry.startsWith(STATE_LETTERS.parked)) return false;
+  if (job.gate !== undefined) return `for the limits of step ${job.gate}`;
+  return `behind another with key ${partText(job.key)}`;
 }
 
 /** Names the tenant that has most of the `waiting` jobs, or else that of the oldest. */
@@ -125,7 +142,7 @@ async function findOld(
   return first && longest ? [...new Set([first, longest])] : [];
 }
 
-/** Returns the state entry of the job that has waited longest for the rate of its key. */
+/** Returns the state entry of the job that has snoozed, or waited for the rate of its key, for longest. */
 async function findRateWait(on: PrimitiveObject, call: CallOptions) {
   const prefix = on.withNamespace(on.prefix);
   const start = (prefix + ranges.rateWaits) as Bytes;

@@ -30,6 +30,10 @@ const jobFields = {
   at: is.instant.optional().describe("the earliest start"),
   delayMs: durationMs.optional().describe("the delay before the job may start"),
   priority: z.int().min(-PRIORITY_MAX).max(PRIORITY_MAX).optional().describe("higher goes first"),
+  startWithinMs: durationMs
+    .min(1)
+    .optional()
+    .describe("it expires unless it starts this soon after its delay"),
   ...policyFields,
 };
 
@@ -37,6 +41,9 @@ const rootFields = {
   ...jobFields,
   id: is.word.optional().describe("add nothing if a job with this id is waiting or running"),
   replace: z.boolean().optional().describe("replace the job that has this id"),
+  maxDelayMs: durationMs
+    .optional()
+    .describe("with replace: it is due at the latest this long after the first add"),
 };
 
 const added = is.accepted.extend({ id: z.string() });
@@ -114,7 +121,7 @@ export const queueApi: Api = {
       input: { id, waitMs: is.waitMs },
       result: z.union([
         is.ok({ value: is.userValue.optional() }),
-        is.refused(["failed", "cancelled", "replaced", "not-found", "timeout"]),
+        is.refused(["failed", "cancelled", "replaced", "expired", "not-found", "timeout"]),
       ]),
       call: (at, { id, waitMs }) => handle(at).result(id, { waitMs, ...at.options }),
     }),

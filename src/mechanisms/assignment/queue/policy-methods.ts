@@ -49,6 +49,27 @@ export const tenants = z
   .optional()
   .describe("the 10 tenants with the most unfinished jobs or steps");
 
+export const exceptions = {
+  pauses: z
+    .array(
+      is.object({
+        tenant: z.string().optional(),
+        key: z.string().optional(),
+        since: is.instant,
+        until: is.instant,
+        id: z.string().describe("the job, message or run that has snoozed"),
+        by: z.string().describe("its process"),
+        reason: z.string().optional(),
+      }),
+    )
+    .optional()
+    .describe("up to 100 pauses that snoozes have begun; without tenant and key, of all work"),
+  tenantOverrides: z
+    .array(is.object({ tenant: z.string(), ...limits }))
+    .optional()
+    .describe("up to 100 tenants with limits of their own"),
+};
+
 export const queuePolicy = is.object({
   ...limits,
   key: present.describe("each job or message needs a key"),
@@ -64,6 +85,10 @@ export function policyMethods(
   handle: (at: Target) => PolicyMethods<object>,
 ): Api["methods"] {
   const shared = { idempotent: true, result: is.accepted } as const;
+  const hasTenants = "perTenant" in policy.shape;
+  const ofTenant = {
+    tenant: is.word.optional().describe("for this tenant alone, in place of perTenant"),
+  };
   return {
     setPolicy: write({
       ...shared,
@@ -77,16 +102,18 @@ export function policyMethods(
     }),
     override: write({
       ...shared,
-      summary: "override the limits of all workers",
-      input: "perTenant" in policy.shape ? withTenants : limits,
-      call: (at, input) => handle(at).override(input, at.options),
+      summary: `override the limits of all workers${hasTenants ? ", or of one tenant" : ""}`,
+      input: (hasTenants ? { ...withTenants, ...ofTenant } : limits) as typeof withTenants &
+        typeof ofTenant,
+      call: (at, { tenant, ...input }) =>
+        handle(at).override(input, { ...(tenant && { tenant }), ...at.options }),
     }),
     clearOverride: write({
       ...shared,
       summary: "let the limits of the policy apply again",
       room: "none",
-      input: {},
-      call: (at) => handle(at).clearOverride(at.options),
+      input: (hasTenants ? ofTenant : {}) as typeof ofTenant,
+      call: (at, filter) => handle(at).clearOverride({ ...filter, ...at.options }),
     }),
   };
 }

@@ -1,5 +1,5 @@
 /** The policy of a queue, an outbox or a saga: as it is stored, and as it applies. */
-import type { RetryOptions } from "../../../contract/retry-options.ts";
+import { type RetryOptions, storableRetry } from "../../../contract/retry-options.ts";
 import { WORKER_CLAIM_MS } from "../../kit/holds/claim.ts";
 import { parseRate, type Rate } from "../../kit/values/rate.ts";
 import * as is from "../../kit/records/schema.ts";
@@ -28,7 +28,15 @@ const limits = {
   rate: is.optional(rate as is.Schema<Rate>),
 };
 
-export const overrideSchema = is.shape({ ...limits, perTenant: is.optional(is.shape(limits)) });
+export const limitsSchema = is.shape(limits);
+export type Limits = is.Read<typeof limitsSchema>;
+export const overrideSchema = is.shape({ ...limits, perTenant: is.optional(limitsSchema) });
+/** A job that waits for the rate of its key needs a time at which to try again. */
+const keyLimits = is.where(
+  limitsSchema,
+  "limits with a rate above 0",
+  (given) => parseRate(given.rate)?.count !== 0,
+);
 export const retrySchema: is.Schema<RetryOptions> = is.shape({
   attempts: is.optional(is.positive),
   minMs: duration,
@@ -38,7 +46,7 @@ export const retrySchema: is.Schema<RetryOptions> = is.shape({
 export const policyFields: is.FieldsOf<DefinedPolicy> = {
   ...limits,
   key: present,
-  perKey: is.optional(is.shape(limits)),
+  perKey: is.optional(keyLimits),
   tenant: present,
   weight: present,
   perTenant: is.optional(is.shape({ ...limits, maxWaiting: is.optional(is.positive) })),
@@ -60,7 +68,8 @@ const POLICIES = new WeakMap<object, DefinedPolicy | undefined>();
 export function policyOf(definition: QueueOptions<never>): DefinedPolicy | undefined {
   if (!POLICIES.has(definition)) {
     const functions = FUNCTIONS.map((name) => [name, definition[name] && true]);
-    const policy = policySchema.read({ ...definition, ...Object.fromEntries(functions) });
+    const retry = definition.retry && storableRetry(definition.retry);
+    const policy = policySchema.read({ ...definition, retry, ...Object.fromEntries(functions) });
     POLICIES.set(definition, policy);
   }
   return POLICIES.get(definition);
@@ -109,8 +118,9 @@ export interface QueuePolicy {
   readonly timeoutMs?: number | undefined;
 }
 
-/** What the prefix of an outbox begins with. */
+/** What the prefix of an outbox or a saga begins with. */
 export const OUTBOX_PREFIX = "outbox";
+export const SAGA_PREFIX = "saga";
 export const RETRY = { attempts: 5, minMs: 1_000, maxMs: 60_000 } as const;
 
 /** The defaults depend on the kind of object that has `prefix`. */
@@ -138,7 +148,8 @@ export function applyDefaults(
     tenantMaxWaiting: policy.perTenant?.maxWaiting,
     claimMs: policy.claimMs ?? WORKER_CLAIM_MS,
     shortClaimMs: policy.claimMs ?? 10_000,
-    timeoutMs: policy.timeoutMs ?? (isOutbox || prefix.startsWith("saga/") ? 30_000 : undefined),
+    timeoutMs:
+      policy.timeoutMs ?? (isOutbox || prefix.startsWith(`${SAGA_PREFIX}/`) ? 30_000 : undefined),
   };
 }
 
@@ -156,8 +167,16 @@ export function withRetry(base: QueuePolicy["retry"], own?: RetryOptions): Queue
   return [attempts, minMs, maxMs];
 }
 
-function rateOf(given: Rate | undefined, replaced?: Rate): QueuePolicy["rate"] {
+export function rateOf(given: Rate | undefined, replaced?: Rate): QueuePolicy["rate"] {
   const parsed = parseRate(given);
   const alsoMs = replaced && parseRate(replaced)?.periodMs;
   return parsed && [parsed.count, parsed.periodMs, ...(alsoMs ? [alsoMs] : [])];
+}
+
+/** A step's failed job is not kept. Its run has acted on the failure, so only the run may retry it. */
+export function keepOf(
+  { stepKey }: { readonly stepKey?: string | undefined },
+  keep: QueuePolicy["keep"],
+): QueuePolicy["keep"] {
+  return stepKey === undefined ? keep : [keep[0], 0];
 }

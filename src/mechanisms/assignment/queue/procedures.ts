@@ -3,10 +3,17 @@
  * The modules that they call list the invariants.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/records/batch.ts";
-import { type FlowSize, flowSizeSchema } from "./backlog.ts";
+import {
+  add,
+  type Addition,
+  additionFields,
+  type AddStep,
+  extend,
+  requireFit,
+} from "./add-steps.ts";
+import { flowSizeSchema } from "./backlog.ts";
 import {
   callerStepFields,
   claim,
@@ -17,35 +24,32 @@ import {
   type Renewed,
   type Taken,
 } from "./claim-steps.ts";
+import { expireTombstone, numberedSince, sweep, type SweepStep, type Swept } from "./deletion.ts";
+import { keepThroughDeletion } from "./deletion-mark.ts";
+import { deleteEnding, type Ending } from "./endings.ts";
 import {
-  expireTombstone,
-  isToBeDeleted,
-  keepThroughDeletion,
-  numberedSince,
-  QUEUE_DELETED,
-  sweep,
-  type SweepStep,
-  type Swept,
-} from "./deletion.ts";
-import { editJob } from "./edit.ts";
-import { deleteEnding, type Ending, type HowEnded } from "./endings.ts";
-import { countFailed, replaceFailed, replacementOf } from "./failed-ids.ts";
-import {
-  addParts,
-  block,
   childSchema,
   detachChildren,
   failIfDue,
   familyOf,
   hasLeftovers,
-  notifyParent,
   PARENT_CANCELLED,
   partSchema,
   type FlowPart,
 } from "./flows.ts";
+import { openGate } from "./gates.ts";
 import { inspect } from "./inspect.ts";
 import {
-  type End,
+  cancel,
+  cancelNamed,
+  deleteEnded,
+  type Ended,
+  expireIfDue,
+  failureOf,
+  nameOf,
+  retry,
+} from "./job-steps.ts";
+import {
   Jobs,
   type Deadlines,
   type ExpireArgs,
@@ -57,24 +61,16 @@ import {
 } from "./jobs.ts";
 import { expireKeyUsage } from "./key-slots.ts";
 import {
-  addFields,
   afterInstant,
-  dueAtOf,
-  endedAtOf,
   instantOf,
-  type Job,
-  jobRecord,
   type JobRef,
   type JobRequest,
   keys,
   newJobSchema,
-  payloadRecord,
   ranges,
   refFields,
-  SET_ASIDE,
   STATE_LETTERS,
   TIMED_KINDS,
-  type Tries,
   triesOf,
   tenantFields,
 } from "./layout.ts";
@@ -82,8 +78,10 @@ import * as is from "../../kit/records/schema.ts";
 import { readJson } from "../../kit/records/record.ts";
 import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/records/procedure.ts";
 import { prefixEnd } from "../../kit/values/name.ts";
-import { deleteNotice, keepNotice } from "./notices.ts";
-import { ACTIONS, etagOf, phaseOf } from "./states.ts";
+import { deleteNotice } from "./notices.ts";
+import { endPause, endPauseIfDue, type Scope, scopeAt, setPaused } from "./pauses.ts";
+import { etagOf } from "./states.ts";
+import { fireTimers, TIMER } from "./timers.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
 import {
   expireArgs,
@@ -95,6 +93,8 @@ import {
 import {
   type DefinedPolicy,
   type JobPart,
+  type Limits,
+  limitsSchema,
   overlay,
   overrideSchema,
   policySchema,
@@ -105,29 +105,17 @@ export const PAGE_JOBS = 200;
 /** Each entry of `needs` can cost a read. */
 export const NEEDS_MAX = 16;
 
-export interface Addition extends JobToAdd {
-  /** Replaces an existing job with the same id. */
-  readonly replace?: boolean | undefined;
-}
-
-const additionFields = { ...addFields, replace: is.optional(is.flag) };
-
-interface AddStep extends Addition {
-  readonly do: "add";
-  /**
-   * For a parent job, the first page of its descendants. Further pages follow in `extend` requests.
-   */
-  readonly parts?: readonly FlowPart[] | undefined;
-  /** The job counts of the flow by queue, including its later pages. */
-  readonly sizes?: readonly FlowSize[] | undefined;
-}
-
-type Ended = "done" | "failed";
-
 export type PolicyStep =
   | { readonly do: "setPolicy"; readonly policy: DefinedPolicy }
   /** Without `limits`, it clears the override. */
   | { readonly do: "override"; readonly limits?: is.Read<typeof overrideSchema> | undefined };
+
+/** Without `limits`, it clears the override of the tenant. */
+export interface TenantOverrideStep {
+  readonly do: "overrideTenant";
+  readonly tenant: string;
+  readonly limits?: Limits | undefined;
+}
 
 /** A job's name. With `listedAt`, the step ignores a job that got its number after that revision. */
 const namedFields = {
@@ -143,6 +131,7 @@ export type QueueStep = QueueArgs &
     | CallerStep
     | AddStep
     | PolicyStep
+    | TenantOverrideStep
     /** `missing` and `needs` cover the later pages too. */
     | {
         readonly do: "addMany";
@@ -173,7 +162,8 @@ export type QueueStep = QueueArgs &
     | ({ readonly do: "sweep" } & SweepStep)
     /** With `state`, it spares a job that somebody has retried since the caller listed it. */
     | ({ readonly do: "delete"; readonly state?: Ended | undefined } & NamedJob)
-    | { readonly do: "pause" | "resume"; readonly tenant?: string | undefined }
+    | ({ readonly do: "pause" } & Pick<Scope, "tenant">)
+    | ({ readonly do: "resume" } & Scope)
   );
 
 const lookFields = { name: is.bytes, omitsPayload: is.optional(is.flag) };
@@ -204,6 +194,7 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
     delete: { ...namedFields, state: is.optional(is.oneOf("done", "failed")) },
     setPolicy: { policy: policySchema },
     override: { limits: is.optional(overrideSchema) },
+    overrideTenant: { tenant: is.key, limits: is.optional(limitsSchema) },
     look: lookFields,
     follow: lookFields,
     sweep: {
@@ -212,7 +203,7 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
       rest: is.optional(is.bytes),
     },
     pause: { tenant: is.optional(is.key) },
-    resume: { tenant: is.optional(is.key) },
+    resume: { tenant: is.optional(is.key), key: is.optional(is.key) },
   },
 );
 
@@ -363,6 +354,15 @@ export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
   byPrefix,
 );
 
+const TIMERS = { "end-pause": endPauseIfDue, "expire-job": expireIfDue, "open-gate": openGate };
+
+export const timer: Procedure<QueueArgs, void> = deadlineProcedure(
+  TIMER.name,
+  is.shape({ prefix: is.prefix }),
+  onJobs("deadline", (jobs) => fireTimers(jobs, TIMERS)),
+  byPrefix,
+);
+
 export function jobsOf(tx: Tx, prefix: string): Jobs {
   return new Jobs(tx, prefix, { ripen, settle, expire });
 }
@@ -411,6 +411,8 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "setPolicy":
       case "override":
         return changePolicy(jobs, step);
+      case "overrideTenant":
+        return overrideTenant(jobs, step);
       case "extend":
         requireFit(jobs, step.sizes);
         return extend(jobs, [...step.open], step);
@@ -423,10 +425,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "retry":
         return retry(jobs, nameOf(jobs, step.name), step.edit, step.childrenFirst);
       case "sweep":
-        if (step.mark === undefined) changePolicy(jobs, { do: "override" });
-        return sweep(jobs, step, (name, reason) => {
-          if (cancel(jobs, name, reason).is === "none") deleteEnded(jobs, name, "done");
-        });
+        return deleteNext(jobs, step);
       case "follow": {
         const name = nameOf(jobs, step.name);
         const reply = inspect(jobs, name, step.omitsPayload);
@@ -436,7 +435,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
         return inspect(jobs, nameOf(jobs, step.name), step.omitsPayload);
       case "pause":
       case "resume":
-        return setPaused(jobs, step.do === "pause", step.tenant);
+        return { is: "ok", duplicate: !setPaused(jobs, step, step.do === "pause") };
     }
   }),
 );
@@ -503,199 +502,21 @@ function changePolicy(jobs: Jobs, step: PolicyStep): QueueReply {
   return { is: "ok", duplicate };
 }
 
-function setPaused(jobs: Jobs, isPaused: boolean, tenant: string | undefined): QueueReply {
-  const wasPaused = tenant ? jobs.tenants.get(tenant).isPaused : jobs.get(keys.paused);
-  const isKept = isPaused && keepThroughDeletion(jobs, tenant ? keys.usage(tenant) : keys.paused);
-  if (Boolean(wasPaused) === isPaused) return { is: "ok", duplicate: !isKept };
-  if (tenant) jobs.tenants.update(tenant, { isPaused: Number(isPaused) });
-  else if (isPaused) jobs.put(keys.paused, "");
-  else jobs.delete(keys.paused);
-  if (!isPaused) jobs.wakeIfReady();
-  return { is: "ok" };
+function overrideTenant(jobs: Jobs, { tenant, limits }: TenantOverrideStep): QueueReply {
+  const before = jobs.tenants.get(tenant).own;
+  const own = limits && limitsSchema.read({ ...before, ...limits });
+  if (own !== undefined) keepThroughDeletion(jobs, keys.usage(tenant));
+  jobs.tenants.update(tenant, { own });
+  jobs.wakeIfReady();
+  return { is: "ok", duplicate: JSON.stringify(own) === JSON.stringify(before) };
 }
 
-function requireFit(jobs: Jobs, sizes: readonly FlowSize[] = []): void {
-  for (const size of sizes) jobs.other(size.prefix).backlog.requireFit(size);
-}
-
-function add(jobs: Jobs, step: Omit<AddStep, "do">): QueueReply {
-  const { job, atMs, delayMs, replace, sizes } = step;
-  let owner = ownerOf(jobs, job.id, replace === true ? "replace" : "add");
-  // As a duplicate, the new job would be lost when the deletion reaches the old one.
-  if (owner.action === "refuse" && isToBeDeleted(jobs, owner.name)) {
-    cancel(jobs, owner.name, QUEUE_DELETED);
-    owner = ownerOf(jobs, job.id, "add");
-  }
-  if (job.isParent === true && owner.action === "refuse") requireComplete(jobs, owner.name);
-  if (owner.action === "refuse") return { is: "taken", name: owner.name };
-  requireFit(jobs, sizes);
-  if (owner.action === "remove" && owner.found !== undefined)
-    endWaiting(jobs, owner.found, { is: "cancelled", isReplaced: true });
-  if (owner.action === "delete" && owner.found !== undefined)
-    keepNotice(jobs, owner.name, owner.found.job, () => void cancel(jobs, owner.name, ""));
-  const replaced = owner.action === "remove" ? owner.found?.job : undefined;
-  const name = jobs.create(jobs.withPolicy(job, replaced), { atMs, delayMs }, owner.running);
-  if (replace === true && job.id !== undefined) replaceFailed(jobs, name, job.id);
-  if (job.isParent !== true) return { is: "added", name };
-  return extend(jobs, [{ prefix: jobs.prefix, name }], step);
-}
-
-/**
- * Finds the latest job with an id, and decides what happens to another job that wants the id.
- * `running` is the job that the other one must wait for. Throws LAYOUT for an unreadable job, so
- * that a job with its id is not lost and cannot replace it.
- */
-function ownerOf(jobs: Jobs, id: string | undefined, call: "add" | "replace") {
-  const [name = "", earlier] = jobs.holdersOf(id);
-  const found = name === "" ? undefined : jobs.find(name);
-  requireReadable(jobs, found);
-  const action = ACTIONS[phaseOf(jobs, found)][call];
-  return { name, found, action, running: action === "follow" ? name : earlier };
-}
-
-/** Throws LAYOUT if a job's record is unreadable, or the payload for which it was set aside. */
-function requireReadable(jobs: Jobs, found: FoundJob | undefined): void {
-  if (found === undefined) return;
-  const { name, job, entry } = found;
-  const stored = (part: string) =>
-    jobs.get(part) ?? { key: (jobs.prefix + part) as Bytes, value: "" as Bytes };
-  if (job.isUnreadable === true) jobRecord.decode(stored(keys.job(name)));
-  if (job.payloadBytes !== undefined && entry === SET_ASIDE + name)
-    payloadRecord.decode(stored(keys.payload(name)));
-}
-
-/**
- * Throws CONTENTION if the flow is still being added. A second add must not count as a duplicate
- * yet, because the flow fails if its producer has stopped.
- */
-function requireComplete(jobs: Jobs, name: string): void {
-  if (familyOf(jobs, name)?.openUntil === undefined) return;
-  const what = "a flow with this id is still being added";
-  const remedy = "Try again. If its producer has stopped, the id is free within 30 s.";
-  throw fail("CONTENTION", { object: "queue", what, remedy });
-}
-
-function extend(jobs: Jobs, open: JobRef[], page: Pick<AddStep, "parts" | "sizes">): QueueReply {
-  const name = open[0]?.name ?? "";
-  if (familyOf(jobs, name)?.openUntil === undefined) {
-    const what = "the flow was cancelled, or timed out, while it was being added";
-    throw fail("CANCELLED", { object: "queue", what, remedy: "Add the flow again." });
-  }
-  for (const { prefix, children, tenant } of page.sizes ?? [])
-    jobs.other(prefix).backlog.requireRoomFor(children, tenant);
-  addParts(jobs, open, page.parts ?? []);
-  return open.length === 0 ? { is: "added", name } : { is: "open", open };
-}
-
-/** Returns the name of a job. `given` is either `#<name>` or an id that the caller chose. */
-function nameOf(jobs: Jobs, given: string): string {
-  if (given.startsWith("#")) return given.slice(1);
-  const [latest = "", earlier] = jobs.holdersOf(given);
-  return earlier !== undefined && jobs.get(keys.job(latest)) === undefined ? earlier : latest;
-}
-
-/** Cancels the job with a number, or both jobs with an id. An etag selects the one job that the caller has seen. */
-function cancelNamed(jobs: Jobs, given: string, reason: string, etag?: string): QueueReply {
-  const isOne = given.startsWith("#") || etag !== undefined;
-  const [latest = "", earlier] = isOne ? [nameOf(jobs, given)] : jobs.holdersOf(given);
-  const reply = cancel(jobs, latest, reason);
-  const other = earlier === undefined ? undefined : cancel(jobs, earlier, reason);
-  if (other?.is !== "ok") return reply;
-  return { ...other, duplicate: other.duplicate === true && reply.is !== "ok" };
-}
-
-/** Deletes a job as the end of its retention period would. Its children continue. */
-function deleteEnded(jobs: Jobs, name: string, state: Ended | undefined): QueueReply {
-  const found = jobs.find(name);
-  const hasEnded = found?.state === "done" || found?.state === "failed";
-  if (!hasEnded || found.state !== (state ?? found.state))
-    return { is: "none", exists: found !== undefined };
-  if (phaseOf(jobs, found) === "setAside") return cancel(jobs, name, "it had failed");
-  jobs.removeEntry(found);
-  jobs.forget(name, found.job, failureOf(found.job, found.tries));
-  return { is: "ok" };
-}
-
-export function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
-  const found = jobs.find(name);
-  const phase = phaseOf(jobs, found);
-  const action = ACTIONS[phase].cancel;
-  if (found === undefined || action === "refuse")
-    return { is: "none", exists: found !== undefined };
-  const { job, tries } = found;
-  if (action === "abort") {
-    jobs.markCancelled(name, reason);
-    if (job.isParent === true) detachChildren(jobs, name, true);
-    return { is: "ok", duplicate: phase === "cancelling", started: true };
-  }
-  if (action === "end") endWaiting(jobs, found, { is: "cancelled", reason });
-  else {
-    jobs.removeEntry(found);
-    jobs.forget(name, job, failureOf(job, tries), true);
-  }
-  return { is: "ok", started: tries.wasClaimed === true };
-}
-
-function endWaiting(jobs: Jobs, found: FoundJob, end: End): void {
-  const { name, state, job, tries } = found;
-  jobs.removeEntry(found);
-  jobs.end(name, job, tries, end, state === "ready" || tries.slot === true);
-}
-
-/** Returns how a job that is kept has ended, unless it is done. */
-function failureOf(job: Job, { error }: Tries): HowEnded | undefined {
-  if (job.end?.is !== "failed") return undefined;
-  return { is: "failed", why: error, endedAt: endedAtOf(job) ?? 0 };
-}
-
-/**
- * Requeues a failed job and resets its attempt count, or ends the delay of a delayed job. Throws
- * LAYOUT if the job is unreadable.
- */
-function retry(jobs: Jobs, name: string, edit?: JobRequest, childrenFirst = false): QueueReply {
-  const found = jobs.find(name);
-  requireReadable(jobs, found);
-  const action = ACTIONS[phaseOf(jobs, found)].retry;
-  if (found === undefined || action === "refuse")
-    return { is: "none", exists: found !== undefined };
-  const { end, ...job } = found.job;
-  if (action === "admit") {
-    jobs.removeEntry(found);
-    const next = edit ? editJob(jobs, found, edit) : found;
-    jobs.admit(name, next.job, {
-      ...next.tries,
-      dueAt: Math.min(dueAtOf(job, found.tries), jobs.tx.now),
-    });
-    return { is: "ok" };
-  }
-  const owner = ownerOf(jobs, job.id, "add");
-  if (owner.action === "refuse" && owner.name !== name) return { is: "taken", name: owner.name };
-  const replacement = replacementOf(jobs, name, job);
-  if (replacement !== undefined) return { is: "taken", name: replacement };
-  const family = job.isParent === true ? familyOf(jobs, name) : undefined;
-  if (job.isParent === true && family === undefined)
-    return { is: "children", why: "its flow was not added completely: add it again" };
-  if (family !== undefined && family.failing > 0) {
-    const remedy = "retry them first or, if one is gone, add the flow again";
-    const why = `${family.failing} of its children failed or were cancelled: ${remedy}`;
-    return { is: "children", why };
-  }
-  if (childrenFirst && hasLeftovers(family)) return { is: "children", why: "they go first" };
-  const { history, wasClaimed } = found.tries;
-  jobs.removeEntry(found);
-  if (edit !== undefined) Object.assign(job, editJob(jobs, found, edit).job);
-  else {
-    Object.assign(job, { resets: (job.resets ?? 0) + 1 });
-    jobs.putJob(name, job);
-  }
-  const tries = { count: 0, history, wasClaimed, tenant: job.tenant, dueAt: jobs.tx.now };
-  if (end !== undefined) {
-    countFailed(jobs, job, -1);
-    jobs.history.count("added");
-  }
-  jobs.giveId(name, job.id, owner.running);
-  notifyParent(jobs, name, job, { state: "pending" });
-  if (family === undefined) jobs.admit(name, job, tries);
-  else block(jobs, name, family, tries);
-  return { is: "ok" };
+function deleteNext(jobs: Jobs, step: SweepStep): Swept {
+  if (step.mark === undefined) changePolicy(jobs, { do: "override" });
+  return sweep(jobs, step, {
+    removeJob: (name, reason) => {
+      if (cancel(jobs, name, reason).is === "none") deleteEnded(jobs, name, "done");
+    },
+    endPause: (name) => endPause(jobs, scopeAt(name)),
+  });
 }

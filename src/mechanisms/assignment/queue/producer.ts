@@ -14,9 +14,11 @@ import {
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { notJsonError, toJsonData } from "../../../contract/json-data.ts";
 import {
+  isDuration,
   parseRetry,
   requireHandlerTimeout,
   type RetryOptions,
+  storableRetry,
 } from "../../../contract/retry-options.ts";
 import { type DeferredCall, type JoinOptions, scopeOf } from "../../../contract/sql.ts";
 import { exceedsLimit } from "../../kit/records/batch.ts";
@@ -39,7 +41,8 @@ import {
   jsonBytes,
   PRIORITY_MAX,
 } from "./layout.ts";
-import { type Addition, type QueueReply, queueSteps } from "./procedures.ts";
+import type { Addition } from "./add-steps.ts";
+import { type QueueReply, queueSteps } from "./procedures.ts";
 import type { Added, AddOptions } from "./queue.ts";
 
 /** How one job is run. Each field replaces what the queue's definition computes or sets. */
@@ -62,6 +65,11 @@ export interface JobPolicy {
 export interface JobOptions<Children = readonly ChildJob[]> extends When, JobPolicy {
   /** From -500 to 500. Jobs with a higher priority start first. Default: 0. */
   readonly priority?: number | undefined;
+  /**
+   * The job ends as `expired` unless it starts within this many ms, counted from the end of its
+   * delay. Once it has started, its retries and snoozes have no such limit. Default: no limit.
+   */
+  readonly startWithinMs?: number | undefined;
   /**
    * Child jobs to add with this job. This job starts after they end, and can read their results.
    */
@@ -86,6 +94,7 @@ export const JOB_OPTIONS: OptionNames<Omit<JobOptions, "children">> = {
   at: true,
   delayMs: true,
   priority: true,
+  startWithinMs: true,
   key: true,
   tenant: true,
   weight: true,
@@ -103,13 +112,16 @@ export async function prepareJob<Out>(
   on: PrimitiveObject,
   definition: QueueDefinition<unknown, Out>,
   given: unknown,
-  options: JobOptions & Pick<AddOptions, "id" | "replace">,
+  options: JobOptions & Pick<AddOptions, "id" | "replace" | "maxDelayMs">,
 ): Promise<JobToAdd> {
-  const { id, replace, priority, children = [] } = options;
-  if (replace !== undefined && typeof replace !== "boolean")
-    throw on.invalidValue("replace", replace, "Give true or false.");
-  if (replace === true && id === undefined)
-    throw on.invalid("replace needs an id", "Give the id of the job to be replaced.");
+  const { id, priority, startWithinMs, children = [] } = options;
+  requireDebounce(on, options);
+  if (startWithinMs !== undefined && !(isDuration(startWithinMs) && startWithinMs >= 1))
+    throw on.invalidValue(
+      "startWithinMs",
+      startWithinMs,
+      "Give milliseconds, from 1 up to 100 years.",
+    );
   const start = parseWhen(on.object, options);
   if (priority !== undefined && !(Number.isInteger(priority) && Math.abs(priority) <= PRIORITY_MAX))
     throw on.invalid(`priority is ${formatValue(priority)}`, "Give a whole number, -500 to 500.");
@@ -138,8 +150,9 @@ export async function prepareJob<Out>(
     payload,
     policy: policyOf(definition),
     mayRefuse: true,
-    retry: retry && { ...retry },
+    retry: retry && storableRetry(retry),
     timeoutMs,
+    startWithinMs,
     priority,
     weight,
     traceparent: currentTraceparent(on.layer),
@@ -149,6 +162,21 @@ export async function prepareJob<Out>(
     isParent: children.length > 0 || undefined,
   };
   return { job, ...start };
+}
+
+function requireDebounce(
+  on: PrimitiveObject,
+  { id, replace, maxDelayMs }: Pick<AddOptions, "id" | "replace" | "maxDelayMs">,
+): void {
+  if (replace !== undefined && typeof replace !== "boolean")
+    throw on.invalidValue("replace", replace, "Give true or false.");
+  if (replace === true && id === undefined)
+    throw on.invalid("replace needs an id", "Give the id of the job to be replaced.");
+  if (maxDelayMs === undefined) return;
+  if (!isDuration(maxDelayMs))
+    throw on.invalidValue("maxDelayMs", maxDelayMs, "Give milliseconds, up to 100 years.");
+  if (replace !== true)
+    throw on.invalid("maxDelayMs needs replace", "To debounce, give an id and replace: true.");
 }
 
 /** Returns the stored tenant and weight of a job or a run. Throws INVALID for invalid ones. */

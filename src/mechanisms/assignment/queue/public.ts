@@ -40,5 +40,6 @@ export type { Handler, JobFacts, RunningJob } from "./running-job.ts";
 export type { TenantInfo, TenantOptions } from "./tenant-views.ts";
 export type { ChildJobs } from "./child-types.ts";
 export type { PolicyOf } from "./policy.ts";
-export type { PolicyOverride } from "./policy-calls.ts";
+export type { ExceptionsInfo, PauseInfo, TenantOverride } from "./pause-views.ts";
+export type { PolicyOverride, ResumeOptions } from "./policy-calls.ts";
 export type { EndedJob } from "./history.ts";

@@ -69,15 +69,7 @@ import {
   type QueueDefinition,
   type QueueOptions,
 } from "./definition.ts";
-import {
-  formatJobNumber,
-  jobAt,
-  jobName,
-  type JobState,
-  keys,
-  ranges,
-  STATE_LETTERS,
-} from "./layout.ts";
+import { formatJobNumber, jobAt, jobName, type JobState, ranges, STATE_LETTERS } from "./layout.ts";
 import type { ChildJobs } from "./child-types.ts";
 import type { ClaimMethods } from "./claim-types.ts";
 import { Claims } from "./claims.ts";
@@ -109,7 +101,7 @@ import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../ki
 import { dateOf } from "../../kit/values/date-of.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { readResult, withSchemas } from "../../kit/values/typed-values.ts";
-import type { Define, PolicyMethods } from "./policy-calls.ts";
+import type { Define, PolicyMethods, ResumeOptions } from "./policy-calls.ts";
 import { warnOfOtherPolicy } from "../../kit/records/stored-policy.ts";
 import { type PeriodStats, readStats, type StatsOptions } from "../../kit/records/stats.ts";
 import { type EndedJob, readLastEnded } from "./history.ts";
@@ -133,6 +125,13 @@ export interface AddOptions<Children = readonly ChildJob[]>
    * it is deleted.
    */
   readonly replace?: boolean | undefined;
+  /**
+   * With `replace`, the job becomes due at the latest this many ms after the first of the adds that
+   * it combines. From then on, a further add with the same key, tenant and priority changes only
+   * its payload, so it keeps its place among the waiting jobs, unless it has `startWithinMs`.
+   * Default: no limit, so steady adds postpone the job for ever.
+   */
+  readonly maxDelayMs?: number | undefined;
 }
 
 /** One job of `addMany`. */
@@ -155,7 +154,7 @@ export type Cancelled =
 /** The jobs of a page are read at once, and each may have a large payload. */
 const LIST_PAGING = { limit: 16, isSnapshot: false, keysOnly: true };
 const NO_REASON = "no reason given";
-const ADD_OPTIONS = { ...JOB_OPTIONS, id: 0, replace: 0, children: 0, tx: 0 };
+const ADD_OPTIONS = { ...JOB_OPTIONS, id: 0, replace: 0, maxDelayMs: 0, children: 0, tx: 0 };
 
 export type CancelOptions = IfMatchOptions & {
   /** Says why, in the error that aborts a running job. Default: "no reason given". */
@@ -170,7 +169,7 @@ export interface ChildrenOptions<Result = unknown> extends ListOptions<ChildInfo
 export type JobResult<Result = unknown> =
   | { readonly ok: true; readonly value: Result }
   /** "not-found": the job is unknown or no longer kept. "timeout": the job has not ended. */
-  | Refused<"failed" | "cancelled" | "replaced" | "not-found" | "timeout">;
+  | Refused<"failed" | "cancelled" | "replaced" | "expired" | "not-found" | "timeout">;
 
 export interface RetryJobOptions<In = unknown> extends IfMatchOptions {
   /** Replaces the payload. It is validated as in `add`. Default: the payload stays. */
@@ -285,18 +284,18 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
   ): AsyncGenerator<Listed<ChildInfo<NoInfer<Result>>>, void>;
   /**
    * Yields the job now and after each change, at most once a second. Its last state is `done`,
-   * `failed`, `cancelled` or `replaced`. Yields nothing for an unknown job. Throws TIMEOUT if the job
+   * `failed`, `cancelled`, `replaced` or `expired`. Yields nothing for an unknown job. Throws TIMEOUT if the job
    * is gone after a minute without a read, because its end is then unknown. Throws CANCELLED if the
    * queue is deleted.
    */
   follow(id: string, options?: CallOptions): AsyncGenerator<FollowedJob<Out, ResultOut>, void>;
   /** Stops all workers from starting jobs, or those of one tenant, until `resume` is called. */
   pause(options?: TenantOptions): Promise<Accepted>;
-  /** Ends a pause. The pause of the queue and those of its tenants are independent. */
-  resume(options?: TenantOptions): Promise<Accepted>;
+  /** Ends a pause, also one that a `Snooze` has begun. The pauses of the queue, its tenants and its keys are independent. */
+  resume(options?: ResumeOptions): Promise<Accepted>;
   /**
-   * Returns the counts of each minute or hour in which anything has happened, oldest first. A replaced job
-   * counts as cancelled. A nearly full store drops the counts. Cost: one round trip.
+   * Returns the counts of each minute or hour in which anything has happened, oldest first. A replaced or
+   * expired job counts as cancelled. A nearly full store drops the counts. Cost: one round trip.
    */
   stats(options?: StatsOptions): Promise<PeriodStats[]>;
   /** Returns up to 50 jobs that have ended last, newest first, even if they are not kept. Cost: one round trip. */
@@ -364,7 +363,7 @@ export class Queue<K extends string> extends Claims<unknown> {
     left: CallOptions,
     joining?: Promise<JoinedTransaction>,
   ): Promise<Added> {
-    const [on, { replace, children = [] }] = [this.#on, options];
+    const [on, { replace, maxDelayMs, children = [] }] = [this.#on, options];
     // The next call resumes after this one has reached its first `await`.
     if (options.tx === undefined) onSent();
     const parts = job.isParent === true && (await prepareParts(on, this.#definition, children));
@@ -374,7 +373,7 @@ export class Queue<K extends string> extends Claims<unknown> {
         "Add a single job whose handler adds the flow.",
       );
     if (joining !== undefined) {
-      const addition = { job, ...start, replace };
+      const addition = { job, ...start, replace, maxDelayMs };
       const { call, added } = deferAdd(on, addition);
       const joined = await joining;
       const [duplicate = false] =
@@ -387,9 +386,11 @@ export class Queue<K extends string> extends Claims<unknown> {
     // The children may belong to other queues.
     const call = parts === false ? left : await waitForStaged(on, left, queuesOf(on, children));
     const reply = await (parts === false
-      ? this.#step({ do: "add", job, ...start, replace }, call).catch((error: unknown) => {
-          throw explainSize(on, job.payload, error);
-        })
+      ? this.#step({ do: "add", job, ...start, replace, maxDelayMs }, call).catch(
+          (error: unknown) => {
+            throw explainSize(on, job.payload, error);
+          },
+        )
       : addFlow(on, { job, ...start }, parts, call));
     warnOfOtherPolicy(on, job.policy, reply.policy);
     return addedOf(reply, job.id);
@@ -680,10 +681,6 @@ export class Queue<K extends string> extends Claims<unknown> {
     // Staged calls only add jobs, so a pause need not wait for a backlog of them.
     const step = { do: "pause", prefix: this.#on.prefix, tenant: tenant && utf8(tenant) } as const;
     return toAccepted(await this.#on.unordered.step(queueSteps, step, options));
-  }
-  async resume(given: TenantOptions = {}): Promise<Accepted> {
-    const [tenant, options] = splitTenant(this.#on, given);
-    return toAccepted(await this.#step({ do: "resume", tenant: tenant && utf8(tenant) }, options));
   }
 
   stats(options?: StatsOptions): Promise<PeriodStats[]> {

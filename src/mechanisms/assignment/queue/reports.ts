@@ -17,11 +17,14 @@ import {
   REFUSED_RETRY_MS,
 } from "../../kit/worker/attempt-history.ts";
 import * as is from "../../kit/records/schema.ts";
-import { refundRates } from "./key-slots.ts";
+import { snoozeEnd, type SnoozeRequest, snoozeSchema } from "../../kit/worker/snooze.ts";
+import { clearExpiry, expiryOf } from "./expiry.ts";
+import { parkForPause, refundRates } from "./key-slots.ts";
 import {
   addFields,
   ALONE_MS,
   aloneMsOf,
+  formatJobId,
   suspectLossesOf,
   jitterOf,
   type Job,
@@ -43,6 +46,7 @@ import {
   workerId,
 } from "./layout.ts";
 import { demoteMessage, isOutbox } from "./outbox-order.ts";
+import { pauseUntil, scopeFor } from "./pauses.ts";
 import type { FoundJob, Jobs, JobToAdd, QueueArgs } from "./jobs.ts";
 
 /** A change that commits together with a job's success. A key without a value is deleted. */
@@ -74,7 +78,8 @@ export const reportSchema = is.shape({
   claim: is.count,
   /** The worker's name when it claimed the job, if it has a new name now. */
   worker: is.optional(workerId),
-  is: is.oneOf("done", "failed", "refused", "lost", "release", "progress"),
+  is: is.oneOf("done", "failed", "snoozed", "refused", "lost", "release", "progress"),
+  snooze: is.optional(snoozeSchema),
   isUnstarted: is.optional(is.flag),
   value: is.optional(is.json),
   changes: is.optional(is.list(changeSchema, CHANGES_MAX)),
@@ -140,9 +145,18 @@ export function applyLateReport(jobs: Jobs, report: Report, receipt?: string): b
     return false;
   }
   // Take back what the expiry has recorded.
-  const { lost = 1, history = [], count, cleared, wasClaimed, tenant } = found.tries;
+  const {
+    lost = 1,
+    history = [],
+    count,
+    cleared,
+    wasClaimed,
+    tenant,
+    snoozes,
+    snoozed,
+  } = found.tries;
   const [earlier, { by = "", startedAt } = {}] = [history.slice(0, -1), history.at(-1)];
-  const counts = { count, lost: lost - 1, cleared, tenant };
+  const counts = { count, lost: lost - 1, cleared, tenant, snoozes, snoozed };
   const error = earlier.at(-1)?.error;
   const tries = { ...counts, history: earlier, error, startedAt, receipt, wasClaimed };
   jobs.removeEntry(found);
@@ -158,19 +172,25 @@ function recordLateOutcome(jobs: Jobs, { tries, entry = "" }: FoundJob, report: 
   jobs.put(entry, triesText({ ...tries, history, lostClaim: undefined }));
 }
 
-function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: string): void {
+function applyOutcome(jobs: Jobs, job: Job, before: Tries, report: Report, by: string): void {
   const { job: name, is: outcome, error, stack } = report;
+  const hasRun = outcome !== "refused" && report.isUnstarted !== true;
+  const tries = hasRun ? clearExpiry(jobs, name, before) : before;
   const { now } = jobs.tx;
   const isCancelled = jobs.isCancelled(name);
   // Most jobs succeed and are not kept, so they need no history.
   if (outcome === "done" && !isCancelled && (job.keep[0] ?? 0) === 0 && jobs.owner === undefined)
     return succeed(jobs, job, tries, report);
-  const hasRun = outcome !== "refused" && report.isUnstarted !== true;
   if (!hasRun) {
     jobs.owner?.returned(name, job);
     refundRates(jobs, job, tries.startedAt ?? 0);
   }
   const uncounted = { ...tries, count: Math.max(0, tries.count - 1), startedAt: undefined };
+  const cleared = aloneMsOf(tries) === undefined ? tries.cleared : tries.lost;
+  if (outcome === "snoozed") {
+    const snoozed = { ...withoutRefusal(jobs, name, uncounted), cleared };
+    return snooze(jobs, { name, job, tries: snoozed }, report.snooze ?? { delayMs: 0 }, by);
+  }
   if (isCancelled)
     return jobs.end(name, job, hasRun && !jobs.owner ? tries : uncounted, {
       is: "cancelled",
@@ -181,11 +201,11 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
     return endAttempt(jobs, name, job, released, false);
   }
   if (outcome === "lost") return loseClaim(jobs, name, job, tries, by, jobs.reporter?.claims);
-  const cleared = aloneMsOf(tries) === undefined ? tries.cleared : tries.lost;
   if (outcome === "refused") return refuse(jobs, job, { ...uncounted, cleared }, report);
   const ended = {
     ...withEnded(jobs, withoutRefusal(jobs, name, tries), by, error, stack),
     cleared,
+    snoozed: undefined,
   };
   if (outcome === "done") return succeed(jobs, job, ended, report);
   const failures = tries.count - (tries.lost ?? 0);
@@ -198,6 +218,26 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
   const isRejected = report.final === true && report.hasSucceeded !== true;
   if (!isFinal) demoteMessage(jobs, name, failures, tries.startedAt ?? now);
   endAttempt(jobs, name, job, ended, isFinal, retryAt, isRejected);
+}
+
+/** A job that pauses others waits among them and not in a delay, so that none of them overtakes it. */
+function snooze(
+  jobs: Jobs,
+  { name, job, tries: before }: Pick<FoundJob, "name" | "job" | "tries">,
+  request: SnoozeRequest,
+  by: string,
+): void {
+  const [{ now }, { reason }] = [jobs.tx, request];
+  const until = snoozeEnd(request, now);
+  const snoozed = { since: before.snoozed?.since ?? now, reason };
+  const tries = { ...before, snoozes: (before.snoozes ?? 0) + 1, snoozed, dueAt: until };
+  const scope = until > now ? scopeFor(request, job) : undefined;
+  const id = jobs.owner?.idOf(job) ?? formatJobId(name, job);
+  if (scope === undefined || !pauseUntil(jobs, scope, { until, id, by, reason }))
+    return endAttempt(jobs, name, job, tries, false, until);
+  if (scope.key === undefined || jobs.isCancelled(name) || jobs.isReplaced(name, job))
+    return endAttempt(jobs, name, job, tries, false);
+  parkForPause(jobs, name, job, tries);
 }
 
 function refuse(jobs: Jobs, job: Job, tries: Tries, { job: name, error }: Report): void {
@@ -259,17 +299,20 @@ function endAttempt(
   retryAt?: number,
   isRejected?: boolean,
 ): void {
+  const expiry = expiryOf(jobs, job, tries);
   if (jobs.isCancelled(name)) jobs.end(name, job, tries, { is: "cancelled" });
   else if (jobs.isReplaced(name, job))
-    jobs.end(name, job, tries, { is: "cancelled", isReplaced: true });
+    jobs.end(name, job, tries, { is: "cancelled", as: "replaced" });
+  else if (expiry !== undefined) jobs.end(name, job, tries, expiry);
   else if (isFinal) jobs.end(name, job, tries, { is: "failed", isRejected });
-  else if (retryAt === undefined) jobs.ready(name, job, tries);
-  else
-    jobs.delay(
-      name,
-      { ...tries, dueAt: retryAt, ...(job.key !== undefined && { slot: true }) },
-      retryAt,
-    );
+  else requeue(jobs, name, job, tries, retryAt);
+}
+
+function requeue(jobs: Jobs, name: string, job: Job, tries: Tries, retryAt?: number): void {
+  jobs.owner?.requeued(name, job);
+  if (retryAt === undefined) return jobs.ready(name, job, tries);
+  const slot = job.key !== undefined && ({ slot: true } as const);
+  jobs.delay(name, { ...tries, dueAt: retryAt, ...slot }, retryAt);
 }
 
 /** A handler may have run, so the next refusal starts a new wait for another worker. */
@@ -296,7 +339,8 @@ export function loseClaim(
   claims = 0,
 ): void {
   const lost = (before.lost ?? 0) + 1;
-  const ended = withEnded(jobs, withoutRefusal(jobs, name, before), by, LOST_ERROR);
+  const begun = clearExpiry(jobs, name, withoutRefusal(jobs, name, before));
+  const ended = withEnded(jobs, begun, by, LOST_ERROR);
   const tries = { ...ended, lost, dueAt: jobs.tx.now };
   const retryAt = pausesAfterLoss(jobs, before, claims) ? jobs.tx.now + ALONE_MS : undefined;
   endAttempt(jobs, name, job, tries, isCulprit(job, before, claims), retryAt);

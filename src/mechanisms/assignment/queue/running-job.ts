@@ -46,6 +46,8 @@ export interface RunningJob<T> {
    * claims, or `Number.MAX_SAFE_INTEGER` without a limit.
    */
   readonly maxAttempts: number;
+  /** How often the job has snoozed. A `retry` of the failed job resets it to 0. */
+  readonly snoozes: number;
   /** The job's tenant, if it has one. */
   readonly tenant?: string | undefined;
   /** The job's ordering key, if it has one. */
@@ -100,7 +102,7 @@ export type JobData = Pick<Report, "value" | "changes">;
 /** What a handler, a claim by id and a message of an outbox all say about their job. */
 export type JobFacts = Pick<
   RunningJob<unknown>,
-  "id" | "attempt" | "maxAttempts" | "tenant" | "key" | "addedAt" | "token"
+  "id" | "attempt" | "maxAttempts" | "snoozes" | "tenant" | "key" | "addedAt" | "token"
 >;
 
 export function factsOf(job: ClaimedJob, tokenBase: number) {
@@ -109,6 +111,7 @@ export function factsOf(job: ClaimedJob, tokenBase: number) {
     effectKey: effectKeyOf(job),
     attempt: job.attempt,
     maxAttempts: maxAttemptsOf(job),
+    snoozes: job.snoozes ?? 0,
     tenant: partText(job.tenant),
     key: partText(job.key),
     addedAt: dateOf(job.addedAt),
@@ -160,7 +163,9 @@ export function prepareRun<T>(
     // The backend has ignored the notes that arrived between the two claims.
     if ("value" in notes || "lines" in notes) onNotes(notes);
   };
-  return { argument, dataOf, beforeReport: () => staged?.awaitCommitted(), onReclaim };
+  const beforeReport = () => staged?.awaitCommitted();
+  const keepsResultIfCancelled = job.stepKey !== undefined;
+  return { argument, dataOf, beforeReport, onReclaim, keepsResultIfCancelled };
 }
 
 /**

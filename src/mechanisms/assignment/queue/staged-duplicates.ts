@@ -2,7 +2,7 @@
 import type { JoinedTransaction } from "../../../contract/sql.ts";
 import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { jobRecord, keys } from "./layout.ts";
-import type { Addition } from "./procedures.ts";
+import type { Addition } from "./add-steps.ts";
 
 /**
  * Returns true for each such job. A cancelled job has given up its id, even if it still runs.

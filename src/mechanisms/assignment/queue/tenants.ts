@@ -14,9 +14,12 @@
  * Source: start-time fair queueing (Goyal, Vin, Cheng 1996).
  */
 import { rememberLast } from "../../../base/remember-last.ts";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
+import { readJson } from "../../kit/records/record.ts";
 import type { Jobs } from "./jobs.ts";
 import { chargeRate, rateAllowsAt, refundRate } from "./key-slots.ts";
 import { keys, ranges, RESERVED, STATE_LETTERS, WAITING_LETTERS } from "./layout.ts";
+import { type Limits, limitsSchema, type QueuePolicy, rateOf } from "./policy.ts";
 
 /**
  * The tenant with the lowest ticket number is served next. Serving one job adds
@@ -39,14 +42,27 @@ const FIELDS = ["hasReady", "ticket", "weight", "isHeld", "isPaused", "checkAt"]
 const COUNTS = ["waiting", "running", "reserved"] as const;
 const STORED = [...FIELDS, ...COUNTS];
 
-/** Flags are 0 or 1. `checkAt` is when the rate allows a start again, or when its state expires. */
-export type Tenant = Record<(typeof STORED)[number], number> & { rate: readonly number[] };
+/** The values of `isPaused`. */
+export const PAUSED_BY = { nobody: 0, operator: 1, snooze: 2 } as const;
+
+/**
+ * The other flags are 0 or 1. `checkAt` is when the rate allows a start again, or when its state
+ * expires. `own` replaces the limits of the policy, and is stored as JSON after a semicolon.
+ */
+export type Tenant = Record<(typeof STORED)[number], number> & {
+  rate: readonly number[];
+  own: Limits | undefined;
+};
 
 /** Decodes a tenant's record. A damaged number counts as 0. */
 export function tenantOf(value = ""): Tenant {
+  const [numbers = "", json] = value.split(";", 2);
   const endAt = (at: number): number => (STORED[at] === "ticket" ? 36 ** TICKET_DIGITS : 2 ** 53);
-  const all = value.split(" ", 256).map((each, at) => (+each > 0 && +each < endAt(at) ? +each : 0));
-  const tenant = { rate: all.slice(STORED.length) as Tenant["rate"] } as Tenant;
+  const all = numbers
+    .split(" ", 256)
+    .map((each, at) => (+each > 0 && +each < endAt(at) ? +each : 0));
+  const own = json === undefined ? undefined : readJson(json as Bytes, limitsSchema);
+  const tenant = { rate: all.slice(STORED.length) as Tenant["rate"], own } as Tenant;
   STORED.forEach((field, at) => (tenant[field] = all[at] ?? 0));
   return tenant;
 }
@@ -146,7 +162,7 @@ export class Tenants {
 
   /** Counts a start against the tenant's rate. With `claimedAt`, takes back the start at that time. */
   charge(name: string | undefined, claimedAt?: number): void {
-    const rate = name ? this.#jobs.policy.tenantRate : undefined;
+    const rate = name ? this.#rateOf(this.get(name)) : undefined;
     if (!name || rate === undefined) return;
     const given = [this.get(name).rate, this.#jobs.tx.now, rate] as const;
     const state = claimedAt === undefined ? chargeRate(...given) : refundRate(...given, claimedAt);
@@ -184,10 +200,16 @@ export class Tenants {
   }
 
   /** Returns when a tenant may start a job. Infinity means that time alone changes nothing. */
-  #startsAt({ isPaused, running, reserved, rate }: Tenant): number {
-    const { tenantConcurrency = Infinity, tenantRate } = this.#jobs.policy;
-    if (isPaused || running + reserved >= tenantConcurrency) return Infinity;
-    return tenantRate ? rateAllowsAt(rate, this.#jobs.tx.now, tenantRate, 1 + reserved) : 0;
+  #startsAt(tenant: Tenant): number {
+    const { isPaused, running, reserved, own } = tenant;
+    const concurrency = own?.concurrency ?? this.#jobs.policy.tenantConcurrency ?? Infinity;
+    if (isPaused || running + reserved >= concurrency) return Infinity;
+    const rate = this.#rateOf(tenant);
+    return rate ? rateAllowsAt(tenant.rate, this.#jobs.tx.now, rate, 1 + reserved) : 0;
+  }
+
+  #rateOf({ own }: Tenant): QueuePolicy["rate"] {
+    return rateOf(own?.rate) ?? this.#jobs.policy.tenantRate;
   }
 
   /** Gives a tenant the ticket with which it joins the tenant queue. Returns true if that is empty. */
@@ -215,10 +237,13 @@ export class Tenants {
 
 /** Returns the keys and values of a tenant, apart from the index of its jobs. */
 function keysOf(name: string, tenant: Tenant): ReadonlyMap<string, string> {
-  const { hasReady, ticket, weight, isPaused, checkAt, waiting, running, rate } = tenant;
+  const { hasReady, ticket, weight, isPaused, checkAt, waiting, running, rate, own } = tenant;
   const [all, size] = [new Map<string, string>(), waiting + running];
-  if (hasReady + size + isPaused + checkAt === 0) return all;
-  all.set(keys.usage(name), [...STORED.map((field) => tenant[field]), ...rate].join(" "));
+  if (hasReady + size + isPaused + checkAt === 0 && own === undefined) return all;
+  const numbers = [...STORED.map((field) => tenant[field]), ...rate].join(" ");
+  const json = own && utf8(JSON.stringify(own));
+  all.set(keys.usage(name), json === undefined ? numbers : `${numbers};${json}`);
+  if (json !== undefined) all.set(ranges.overridden + name, json);
   if (isQueued(tenant))
     all.set(keys.tenant(ticket.toString(36).padStart(TICKET_DIGITS, "0"), name), String(weight));
   if (size > 0)
@@ -227,7 +252,8 @@ function keysOf(name: string, tenant: Tenant): ReadonlyMap<string, string> {
       "",
     );
   if (checkAt) all.set(keys.timed("tenant", checkAt, name), "");
-  if (isPaused) all.set(keys.pausedTenant(name, Boolean(hasReady)), "");
+  if (isPaused && isPaused !== PAUSED_BY.snooze)
+    all.set(keys.pausedTenant(name, Boolean(hasReady)), "");
   if (isPaused && running) all.set(ranges.pausing + name, "");
   return all;
 }

@@ -9,6 +9,7 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { deadlineProcedure } from "../../kit/records/procedure.ts";
 import * as is from "../../kit/records/schema.ts";
 import { dropRuns } from "./history.ts";
+import { dropLastJob } from "./last-job.ts";
 import { scheduleState, type ScheduleState } from "./state.ts";
 import { SINGLE_RUN_KEEP_MS } from "./times.ts";
 
@@ -17,7 +18,9 @@ export const expireSchedule: Procedure<{ readonly key: string }, void> = deadlin
   is.shape({ key: is.key }),
   (tx, { key }) => {
     const kv = tx.get(key as Bytes);
-    if (kv === undefined || (scheduleState.read(kv)?.expiresAt ?? Infinity) > tx.now) return;
+    const state = kv && scheduleState.read(kv);
+    if (kv === undefined || (state?.expiresAt ?? Infinity) > tx.now) return;
+    dropLastJob(tx, state?.plan.target);
     tx.delete(kv.key);
     dropRuns(tx, kv.key);
   },

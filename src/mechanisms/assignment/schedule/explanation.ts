@@ -9,6 +9,8 @@ import {
 } from "../../kit/methods/explanation.ts";
 import { findNoRoom } from "../../kit/methods/full-store.ts";
 import type { PrimitiveObject } from "../../kit/object/object.ts";
+import { parseEnd } from "../queue/history.ts";
+import { type EndedRun, runOfJob } from "./history.ts";
 import { findOverrun } from "./overrun.ts";
 import { policyOf, type SchedulePolicy } from "./plan.ts";
 import type { ScheduleReply } from "./procedures.ts";
@@ -30,6 +32,8 @@ export interface ScheduleExplanation extends Explanation<"schedule">, ScheduleSt
   readonly policy?: SchedulePolicy<Date, number> | undefined;
   /** The queue that the schedule adds jobs to. */
   readonly queue?: string | undefined;
+  /** With `addTo`: how the latest job that has ended did so. */
+  readonly lastJob?: EndedRun | undefined;
   /** The next five planned times. Empty while the schedule is paused. */
   readonly next: readonly { readonly plannedAt: Date }[];
 }
@@ -38,7 +42,7 @@ type Details = Omit<ScheduleExplanation, keyof Explanation>;
 
 export async function explainSchedule(
   on: PrimitiveObject,
-  { state, now, lacks }: ScheduleReply,
+  { state, now, lacks, lastJob: stored }: ScheduleReply,
   call: CallOptions | undefined,
 ): Promise<ScheduleExplanation> {
   const status = statusOf(state);
@@ -57,7 +61,15 @@ export async function explainSchedule(
     ? ({ firstAt: dateOf(overrun.from), lastAt: dateOf(overrun.to), why: "overlap" } as const)
     : status.skipped;
   const policy = policyOf(plan, state.since);
-  const details = { policy, queue: target?.queue, next, ...status, skipped };
+  const lastJob = runOfJob(on.name, stored && parseEnd(stored));
+  const details = {
+    policy,
+    queue: target?.queue,
+    next,
+    ...status,
+    skipped,
+    ...(lastJob && { lastJob }),
+  };
   const lateMs = now - dueSince(state, (await loadOwedTimes(state)).regular);
   const cause = target === undefined ? "no worker has started the run" : "no job was added";
   const [purpose, what] = target ? (["data", "its job"] as const) : (["work", "its run"] as const);
@@ -106,6 +118,7 @@ function dueSince(state: ScheduleState, nextTime: NextTime): number {
 /** Returns a line such as `cron 0 2 * * * (UTC); adds to queue reports; next 2026-03-02T02:00:00.000Z`. */
 function summarize(details: Details, isBetweenAttempts: boolean): string {
   const { policy: times, queue, paused, next, running, last, added, skipped, backfill } = details;
+  const { lastJob } = details;
   const at = (date: Date | undefined): string => date?.toISOString() ?? "none";
   const facts = [
     times && "cron" in times && `cron ${times.cron} (${times.timeZone})`,
@@ -120,7 +133,7 @@ function summarize(details: Details, isBetweenAttempts: boolean): string {
       !isBetweenAttempts &&
       `${running.by} runs ${at(running.plannedAt)}, attempt ${running.attempt}`,
     last && `last ${at(last.plannedAt)} ${last.ok ? "done" : `failed: ${last.error}`}`,
-    added && `last job ${added.id}`,
+    added && `last job ${added.id}${lastJob?.id === added.id ? ` (${lastJob.state})` : ""}`,
     skipped && `skipped ${at(skipped.firstAt)} to ${at(skipped.lastAt)} (${skipped.why})`,
     backfill && `backfill ${at(backfill.reachedAt ?? backfill.firstAt)} to ${at(backfill.lastAt)}`,
   ];

@@ -16,12 +16,12 @@ import { unwrapStep } from "../../kit/records/batch.ts";
 import { jobsOf, queueSteps } from "../queue/procedures.ts";
 import { cronTimes } from "./cron.ts";
 import { putSchedule } from "./expiry.ts";
+import { expectLastJob, queuePrefix } from "./last-job.ts";
 import {
   FIRE,
   isWaitingForJob,
   markJob,
   POLL_MS_MAX,
-  queuePrefix,
   skipStranded,
   stateOfJob,
   withDeadline,
@@ -124,6 +124,7 @@ function addJob(tx: Tx, { times }: Plan, target: Target, at: number, backfill: b
     recurs,
     mayRefuse: false,
   };
+  expectLastJob(tx, target);
   const [outcome] = queueSteps.run(tx, [{ do: "add", prefix, job, delayMs: 0 }]);
   const added = unwrapStep(outcome);
   assert("name" in added, "an added job has a name");

@@ -17,9 +17,10 @@ import { relatedObject, type PrimitiveObject } from "../../kit/object/object.ts"
 import { record } from "../../kit/records/record.ts";
 import * as is from "../../kit/records/schema.ts";
 import { QUEUE } from "../queue/definition.ts";
-import { type EndedJob, readLastEnded } from "../queue/history.ts";
+import { type EndedJob, parseEnd, readLastEnded } from "../queue/history.ts";
 import { endedAtOf, formatJobId, keys } from "../queue/layout.ts";
 import { queueSteps } from "../queue/procedures.ts";
+import { lastJobKey } from "./last-job.ts";
 import { scheduleState, type ScheduleState } from "./state.ts";
 
 /** A run of a schedule that has ended. */
@@ -89,17 +90,25 @@ export async function readLastRuns(on: PrimitiveObject, call: CallOptions): Prom
   const target = kvs[0] && scheduleState.read(kvs[0])?.plan.target;
   if (target === undefined) return runs;
   const queue = relatedObject(on.layer, QUEUE, target.queue);
-  const idStart = `${on.name}@`;
-  const plannedAtOf = (id: string): Date | undefined =>
-    id.startsWith(idStart) ? is.date.read(id.slice(idStart.length)) : undefined;
-  const jobs = await readLastEnded(queue, call, (id) => plannedAtOf(id) !== undefined);
-  const failed = await readFailedJobs(queue, idStart, call);
-  jobs.push(...failed.filter(({ id }) => !jobs.some((job) => job.id === id)));
-  const own = jobs.flatMap((job) => {
-    const plannedAt = plannedAtOf(job.id);
-    return plannedAt ? { plannedAt, ...job } : [];
-  });
+  const [jobs, failed, last] = await Promise.all([
+    readLastEnded(queue, call, (id) => plannedAtOf(on.name, id) !== undefined),
+    readFailedJobs(queue, `${on.name}@`, call),
+    queue.read(lastJobKey(target), call).then(({ kv }) => kv && parseEnd(kv.value)),
+  ]);
+  for (const other of last ? [last, ...failed] : failed)
+    if (!jobs.some(({ id }) => id === other.id)) jobs.push(other);
+  const own = jobs.flatMap((job) => runOfJob(on.name, job) ?? []);
   return [...own, ...runs].sort((a, b) => Number(b.endedAt) - Number(a.endedAt));
+}
+
+/** Returns undefined unless the schedule has added the job. */
+export function runOfJob(schedule: string, job: EndedJob | undefined): EndedRun | undefined {
+  const plannedAt = job && plannedAtOf(schedule, job.id);
+  return plannedAt && { plannedAt, ...job };
+}
+
+function plannedAtOf(schedule: string, id: string): Date | undefined {
+  return id.startsWith(`${schedule}@`) ? is.date.read(id.slice(schedule.length + 1)) : undefined;
 }
 
 /** Reads the failed jobs, which the queue keeps for longer than its history of ended jobs. */

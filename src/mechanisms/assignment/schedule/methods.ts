@@ -81,6 +81,7 @@ const explanation = is.object({
   last: is.object({ ...run, endedAt: is.instant, ok: z.boolean() }).optional(),
   skipped: is.object({ ...range, why: z.enum(["missed", "overlap", "paused"]) }).optional(),
   added: is.object({ plannedAt, id: z.string() }).optional().describe("the job added last"),
+  lastJob: endedRun.optional().describe("the job that has ended last"),
   backfill: is.object({ ...range, reachedAt: is.instant.optional() }).optional(),
 });
 

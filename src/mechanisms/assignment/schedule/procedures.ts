@@ -9,16 +9,14 @@
  * - I3 Only a schedule that adds jobs to a queue has a deadline to fire. It has exactly one, unless it is
  *   paused or has no planned time left.
  *
- * Cost: each step reads at most five keys and writes at most five, unless it cancels a job or deletes
+ * Cost: each step reads at most six keys and writes at most five, unless it cancels a job or deletes
  * the last runs.
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { ProcedureName, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure, unwrapStep } from "../../kit/records/batch.ts";
-import { prefixOf } from "../../kit/values/name.ts";
 import { tokenBase } from "../../kit/holds/token.ts";
-import { QUEUE } from "../queue/definition.ts";
 import { hasWorkers, jobRecord, keys, ranges } from "../queue/layout.ts";
 import { type JobPart, missingParts } from "../queue/policy.ts";
 import { jobsOf, queueSteps } from "../queue/procedures.ts";
@@ -29,9 +27,11 @@ import {
   LOST_ERROR,
   withAttempt,
 } from "../../kit/worker/attempt-history.ts";
+import { snoozeEnd, type SnoozeRequest, snoozeSchema } from "../../kit/worker/snooze.ts";
 import { define, type Define, defineFields } from "./define.ts";
 import { cancelExpiry, putSchedule } from "./expiry.ts";
 import { dropRuns, keepRun } from "./history.ts";
+import { dropLastJob, getLastJob, queuePrefix } from "./last-job.ts";
 import {
   type Added,
   planSchema,
@@ -88,7 +88,8 @@ export type ScheduleStep = { readonly key: string } & (
   | ({
       readonly do: "end";
       readonly claim: string;
-      readonly how: "done" | "failed" | "lost" | "release";
+      readonly how: "done" | "failed" | "snoozed" | "lost" | "release";
+      readonly snooze?: SnoozeRequest | undefined;
     } & Failure)
   /** Confirms that `onError` has received the final failure of the run planned for `at`. */
   | { readonly do: "told"; readonly at: number }
@@ -116,7 +117,12 @@ const scheduleStep = is.variants<ScheduleStep, "do", "key">(
     },
     skip: { last: is.number, skipped: skippedSchema },
     extend: { claim: is.text, claimMs: is.durationMs },
-    end: { claim: is.text, how: is.oneOf("done", "failed", "lost", "release"), ...failureFields },
+    end: {
+      claim: is.text,
+      how: is.oneOf("done", "failed", "snoozed", "lost", "release"),
+      snooze: is.optional(snoozeSchema),
+      ...failureFields,
+    },
     told: { at: is.instantMs },
     pause: {},
     resume: {},
@@ -138,6 +144,8 @@ export interface ScheduleReply {
   readonly dropped?: FormerTimes | undefined;
   /** For `look`: what the policy of the queue needs, and the job lacks. */
   readonly lacks?: JobPart | undefined;
+  /** For `look`: how the latest job has ended, in its stored form. */
+  readonly lastJob?: Bytes | undefined;
   /** The fencing token of a claim is `tokenBase + revision`. */
   readonly revision: number;
   readonly tokenBase: number;
@@ -172,6 +180,8 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
     const target = step.do === "define" && step.how !== "repeat" ? step.plan.target : undefined;
     if (target && after && after.plan !== before?.plan) requireAddable(tx, target, after);
     if (after !== undefined && after !== before) store(tx, key, after, step.do);
+    if (after !== undefined && after.plan.target?.queue !== before?.plan.target?.queue)
+      dropLastJob(tx, before?.plan.target);
     // Set the deadline again as the caller, because the user who set it may have been deleted.
     if (step.do === "resume" && before?.dueAt !== undefined) store(tx, key, before, step.do);
     if (after?.ended && after.ended !== before?.ended) keepRun(tx, key, after);
@@ -191,6 +201,7 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
         duplicate: "plan" in step ? after?.plan === before?.plan : after === before,
         dropped,
         lacks: step.do === "look" && state ? findLackingPart(tx, state) : undefined,
+        lastJob: step.do === "look" ? getLastJob(tx, state?.plan.target) : undefined,
         revision: 0,
         tokenBase: 0,
       };
@@ -228,10 +239,6 @@ function findLackingPart(
   if (!tx.may("read", (prefix + keys.policy) as Bytes)) return undefined;
   const { policy } = jobsOf(tx, prefix).stored;
   return missingParts([{ ...target.job, policy: undefined }]).find((part) => policy?.[part]);
-}
-
-export function queuePrefix(queue: string): Bytes {
-  return prefixOf(QUEUE.keyPrefix ?? QUEUE.name, queue);
 }
 
 /** A planned time that waits for the previous job checks it at least this often. */
@@ -334,6 +341,7 @@ function remove(tx: Tx, key: Bytes, kv: KeyValue | undefined): ScheduleReply {
   if (state?.dueAt !== undefined) tx.cancelDeadline(state.dueAt, key);
   tx.delete(key);
   dropRuns(tx, key);
+  dropLastJob(tx, state?.plan.target);
   if (state !== undefined) cancelExpiry(tx, key, state);
   return { now: tx.now, ok: kv !== undefined, revision: 0, tokenBase: 0 };
 }
@@ -403,11 +411,12 @@ function endAttempt(
   {
     how,
     claim: ender,
+    snooze,
     ...failure
-  }: Pick<ScheduleStep & { readonly do: "end" }, "how" | "claim"> & Failure,
+  }: Pick<ScheduleStep & { readonly do: "end" }, "how" | "claim" | "snooze"> & Failure,
 ): ScheduleState {
-  const free = { ...run, claim: "", until: now };
-  if (how === "release")
+  const free = { ...run, claim: "", until: snooze === undefined ? now : snoozeEnd(snooze, now) };
+  if (how === "release" || how === "snoozed")
     return { ...state, run: { ...free, attempt: Math.max(0, run.attempt - 1) } };
   const { attempts, minMs = RETRY.minMs, maxMs = RETRY.maxMs } = state.plan;
   const { attempt, by, claimedAt: startedAt } = run;

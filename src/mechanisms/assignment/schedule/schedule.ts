@@ -7,11 +7,14 @@
  *
  * Source: "Distributed Periodic Scheduling with Cron" (Google, Site Reliability Engineering, 2016).
  */
+import { must } from "../../../base/assert.ts";
 import { utf8 } from "../../../base/bytes.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { dateOf } from "../../kit/values/date-of.ts";
+import { inCallOrder } from "../../kit/object/call-order.ts";
+import { type TxOptions, withRefusals } from "../../kit/object/sql-transaction.ts";
 import { watchKey } from "../../kit/object/follow.ts";
 import type { Name } from "../../kit/values/name.ts";
 import {
@@ -37,13 +40,17 @@ import {
   warnIfTooOld,
   warnOfDropped,
 } from "./plan.ts";
-import { scheduleSteps } from "./procedures.ts";
+import { type ScheduleStep, scheduleSteps } from "./procedures.ts";
 import { scheduleState, type Plan, type ScheduleState } from "./state.ts";
 import { type ScheduleStatus, statusOf } from "./status.ts";
 import { loadPlannedTimes } from "./times.ts";
 import { type ScheduledRun, type ScheduledWork, ScheduleSource } from "./worker.ts";
 
-export const SCHEDULE: Kind = { name: "schedule", requires: { consistency: "linearizable" } };
+export const SCHEDULE: Kind = {
+  name: "schedule",
+  isStaged: true,
+  requires: { consistency: "linearizable" },
+};
 
 export type Backfilled =
   /** The backfill was accepted. `count` is the number of runs that it covers. */
@@ -57,7 +64,11 @@ export type RunRequested =
   /** "busy": a backfill is under way. */
   | Refused<"not-found" | "paused" | "busy">;
 
-export interface AddToOptions extends CallOptions {
+/**
+ * With `tx`, the schedule is stored about 50 ms after the commit, and `duplicate` is false. If the
+ * backend refuses the schedule only then, the call is set aside, and `explain` reports it.
+ */
+export interface AddToOptions extends TxOptions {
   /** Has no effect, because every call replaces the stored schedule. */
   readonly replace?: boolean | undefined;
   /** The key of the jobs. Default: the result of `key` of the queue's definition. */
@@ -158,9 +169,9 @@ export interface ScheduleHandle {
   resume(options?: CallOptions): Promise<Accepted | Refused<"not-found">>;
   /**
    * Deletes the schedule and stops its workers. The signal of a run in progress aborts with LOST.
-   * Jobs that were already added stay in their queue.
+   * Jobs that were already added stay in their queue. With `tx`, the result is always `ok`.
    */
-  delete(options?: CallOptions): Promise<Deleted>;
+  delete(options?: TxOptions): Promise<Deleted>;
   /**
    * Returns the next planned times, the last run and the most recently skipped times. Cost: one
    * round trip, or two if it is overdue.
@@ -169,7 +180,7 @@ export interface ScheduleHandle {
   /**
    * Returns the last 20 runs that have succeeded and the last 20 that have failed, newest first. With
    * `addTo`, it returns the schedule's last jobs, and up to 20 that the queue keeps as failed. The
-   * recurring schedules of one queue share a history of 50 ended jobs.
+   * latest job that has ended is always among them. For earlier ones, the schedules of one queue share a history of 50.
    *
    * Cost: one round trip, or about four with `addTo`.
    */
@@ -207,29 +218,14 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
         throw object.invalid('overlap "allow" cannot be used with work()', remedy);
       const stored = requirePlan();
       const createSource = (events: WorkerEvents): ScheduleSource =>
-        new ScheduleSource(object, stored, options ?? {}, events);
+        new ScheduleSource(object.unordered, stored, options ?? {}, events);
       return startWorker(object, createSource, work, given);
     },
     addTo: async (queue, payload, given = {}) => {
-      requireCallOptions(object.object, given, { replace: true, key: true, tenant: true });
-      const { replace = false, key: jobKey, tenant, ...call } = given;
-      if (typeof replace !== "boolean")
-        throw object.invalidValue("replace", replace, "Give true or false.");
+      requireCallOptions(object.object, given, ADD_TO_OPTIONS);
       requireCanAddJobs(object, options);
-      const { overlap = "allow" } = options ?? {};
-      const definition = definitionOf(queue);
-      const to = relatedObject(object.layer, QUEUE, definition.name);
-      const { job } = await prepareJob(to, definition, payload, { key: jobKey, tenant });
-      // Each run starts its own trace. Otherwise one trace would grow for as long as the schedule.
-      const untraced = { ...job, traceparent: undefined };
-      const target = { queue: definition.name, job: untraced, schedule: object.name };
-      const stored = { ...requirePlan(), overlap, target };
-      await requireCron(object, stored.times);
-      const sent = { do: "define", key, plan: stored, how: "set" } as const;
-      const { duplicate = false, dropped, now } = await object.step(scheduleSteps, sent, call);
-      if (!duplicate) warnIfTooOld(object, stored, now);
-      if (dropped !== undefined) await warnOfDropped(object, dropped);
-      return { ok: true, duplicate };
+      const times = { ...requirePlan(), overlap: options?.overlap ?? "allow" };
+      return await addTo(object, times, definitionOf(queue), payload, given);
     },
     setPolicy: async (policy, call) =>
       await setPolicy(
@@ -254,14 +250,72 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
     pause: (call) => toggle("pause", call),
     resume: (call) => toggle("resume", call),
     delete: async (call) => {
+      requireCallOptions(object.object, call, { tx: true });
+      if (call?.tx !== undefined) {
+        await stage(object, () => ({ do: "delete", key }), call);
+        return { ok: true };
+      }
       const { ok } = await step("delete", call);
       return deleteResult(object.object, ok);
     },
-    explain: async (call) => await explainSchedule(object, await step("look", call), call),
+    explain: async (call) =>
+      await withRefusals(
+        object,
+        await explainSchedule(object, await step("look", call), call),
+        call,
+      ),
     lastEnded: (call = {}) => readLastRuns(object, call),
     watch: (call) =>
       watchKey(object, key, call, ({ kv }) => statusOf(kv && scheduleState.decode(kv))),
   };
+}
+
+const ADD_TO_OPTIONS = { replace: true, key: true, tenant: true, tx: true } as const;
+
+async function addTo(
+  on: PrimitiveObject,
+  plan: Plan,
+  queue: QueueDefinition,
+  payload: unknown,
+  { replace = false, key, tenant, ...call }: AddToOptions,
+): Promise<Accepted> {
+  if (typeof replace !== "boolean")
+    throw on.invalidValue("replace", replace, "Give true or false.");
+  const prepare = async (): Promise<ScheduleStep> => {
+    const to = relatedObject(on.layer, QUEUE, queue.name);
+    const { job } = await prepareJob(to, queue, payload, { key, tenant });
+    await requireCron(on, plan.times);
+    // Each run starts its own trace. Otherwise one trace would grow for as long as the schedule.
+    const target = {
+      queue: queue.name,
+      job: { ...job, traceparent: undefined },
+      schedule: on.name,
+    };
+    return { do: "define", key: on.key("state"), plan: { ...plan, target }, how: "set" };
+  };
+  if (call.tx !== undefined) {
+    await stage(on, prepare, call);
+    warnIfTooOld(on, plan, on.layer.clock.wallMs());
+    return { ok: true, duplicate: false };
+  }
+  const { duplicate = false, dropped, now } = await on.step(scheduleSteps, await prepare(), call);
+  if (!duplicate) warnIfTooOld(on, plan, now);
+  if (dropped !== undefined) await warnOfDropped(on, dropped);
+  return { ok: true, duplicate };
+}
+
+/** Runs a step after `call.tx` has committed. */
+function stage(
+  on: PrimitiveObject,
+  prepare: () => ScheduleStep | Promise<ScheduleStep>,
+  call: TxOptions,
+): Promise<void> {
+  return inCallOrder(on, call, {
+    hasSchema: true,
+    prepare,
+    send: async (step, _onSent, _left, joining) =>
+      await (await must(joining, "a transaction")).stage([scheduleSteps.defer(step)]),
+  });
 }
 
 function requireCanAddJobs(on: PrimitiveObject, options: ScheduleOptions | undefined): void {

@@ -142,8 +142,8 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     if (report !== undefined) {
       const { task, outcome } = report;
       const how = outcome.is === "refused" ? "release" : outcome.is;
-      const failure = outcome.is === "failed" ? outcome : {};
-      await this.#step({ do: "end", claim: task.claim, ...failure, how });
+      const details = outcome.is === "failed" || outcome.is === "snoozed" ? outcome : {};
+      await this.#step({ do: "end", claim: task.claim, ...details, how });
       this.#reported = task.claim;
       return waitFor(0);
     }

@@ -10,7 +10,7 @@ export const RATE_REMEDY =
 const UNIT_MS = { s: 1_000, min: 60_000, h: 3_600_000, d: 86_400_000 } as const;
 const PERIOD_MS_MAX = 365 * UNIT_MS.d;
 
-/** Parses a rate. Returns undefined if it is malformed or a number in it is out of range. */
+/** Parses a rate, whose count may be 0. Returns undefined if it is malformed or a number in it is out of range. */
 export function parseRate(
   rate: unknown,
 ): { readonly count: number; readonly periodMs: number } | undefined {
@@ -18,7 +18,7 @@ export function parseRate(
   const [, digits, units = "1", unit] = /^(\d{1,15})\/([1-9]\d*)?(s|min|h|d)$/.exec(rate) ?? [];
   const count = Number(digits);
   const periodMs = Number(units) * UNIT_MS[unit as keyof typeof UNIT_MS];
-  return count >= 1 && periodMs <= PERIOD_MS_MAX ? { count, periodMs } : undefined;
+  return count >= 0 && periodMs <= PERIOD_MS_MAX ? { count, periodMs } : undefined;
 }
 
 /** The inverse of `parseRate`, with the largest unit that fits. */

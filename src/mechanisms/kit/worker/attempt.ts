@@ -23,6 +23,7 @@ import { errorText } from "../values/error-text.ts";
 import { warn } from "../object/warn.ts";
 import type { PrimitiveObject } from "../object/object.ts";
 import { failureOf, isAbortBy, type Outcome, UNSTARTED, unstorableResult } from "./outcome.ts";
+import { snoozeOf } from "./snooze.ts";
 import type { Prepared, StoredFailure, Task, WorkSource } from "./work-source.ts";
 
 /** Receives the error of a failed attempt. `isFinal` is true if the work has failed for good. */
@@ -165,6 +166,8 @@ export class Attempt<T extends Task, J, D> {
     } catch (thrown) {
       if (this.outcome !== undefined) return;
       if (this.#timeoutError !== undefined) return this.fail(this.#timeoutError);
+      const snooze = snoozeOf(thrown);
+      if (snooze !== undefined) return this.end({ is: "snoozed", snooze });
       const interruption = this.#hasReturned ? undefined : this.#interruptionOf(thrown);
       if (interruption === undefined) this.fail(thrown);
       else this.end({ is: interruption });
@@ -188,12 +191,12 @@ export class Attempt<T extends Task, J, D> {
     return isCausedBy(reason, thrown);
   }
 
-  /** Reports whether `task` shows that this failure has counted, although no reply has said so. */
-  isRetriedBy({ attempt, lost = 0, resets }: T): boolean {
+  /** Reports whether `task` shows that this failure or snooze has counted, although no reply has said so. */
+  isRetriedBy({ attempt, lost = 0, snoozes, resets }: T): boolean {
+    const isReset = resets !== this.task.resets;
+    if (this.outcome?.is === "snoozed") return isReset || snoozes !== this.task.snoozes;
     const before = this.task.attempt - (this.task.lost ?? 0);
-    return (
-      this.outcome?.is === "failed" && (attempt - lost > before || resets !== this.task.resets)
-    );
+    return this.outcome?.is === "failed" && (attempt - lost > before || isReset);
   }
 
   /** Continues under a new claim on the same work, so that the work does not run twice. */
@@ -309,14 +312,14 @@ export class Attempt<T extends Task, J, D> {
   }
 
   #publish(ended: Outcome<D>, beganAt: number): void {
-    const [{ on }, { attempt, addedAt }] = [this.#context, this.task];
+    const [{ on }, { attempt, addedAt, snoozes }] = [this.#context, this.task];
     const { channels, clock } = on.layer;
     const durationMs = clock.monotonicMs() - beganAt;
-    const isFirst = attempt === 1 && addedAt !== undefined;
+    const isFirst = attempt === 1 && snoozes === undefined && addedAt !== undefined;
     const waitedMs = isFirst ? Math.max(0, clock.wallMs() - durationMs - addedAt) : undefined;
     let outcome: DiagnosticEvents["attempt"]["outcome"] = "released";
     if (ended.is === "failed") outcome = this.#isFinal(ended) ? "failed" : "retry";
-    else if (ended.is === "done" || ended.is === "lost") outcome = ended.is;
+    else if (ended.is !== "release" && ended.is !== "refused") outcome = ended.is;
     channels?.attempt.publish({ ...subjectOf(on), outcome, durationMs, waitedMs });
   }
 

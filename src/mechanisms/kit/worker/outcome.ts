@@ -2,12 +2,15 @@
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { Failure } from "./attempt-history.ts";
 import { errorText, shortStack } from "../values/error-text.ts";
+import type { SnoozeRequest } from "./snooze.ts";
 import { parseWhen, type When } from "../values/when.ts";
 
 /** `D` is the data that a successful attempt stores. */
 export type Outcome<D> =
   | { readonly is: "done"; readonly data?: D | undefined }
   | ({ readonly is: "failed" } & Failure)
+  /** The handler asks to run again later. The attempt does not count. */
+  | { readonly is: "snoozed"; readonly snooze: SnoozeRequest }
   /** The worker cannot read the work, so the handler never began. Another worker may read it. */
   | { readonly is: "refused"; readonly error: string }
   /** The handler stopped because its claim was lost. */

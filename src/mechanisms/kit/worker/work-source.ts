@@ -22,6 +22,8 @@ export interface Task extends Traceable {
   readonly isBatch?: boolean | undefined;
   /** The number of earlier claims that were lost. */
   readonly lost?: number | undefined;
+  /** How often the work has snoozed. */
+  readonly snoozes?: number | undefined;
   /** How often an operator's retry has reset `attempt` and `lost`. */
   readonly resets?: number | undefined;
   /** True if the work fails for good when this claim is lost too. */

@@ -227,6 +227,7 @@ function parsePolicy(on: PrimitiveObject, options: WaitingRoomOptions): Policy {
   const { admit, inside, stayMs = STAY_MS, awayMs = AWAY_MS } = options;
   const rate = parseRate(admit);
   if (rate === undefined) throw on.invalidValue("admit", admit, RATE_REMEDY);
+  if (rate.count === 0) throw on.invalidValue("admit", admit, "Give a rate above 0.");
   on.requireCount("inside", inside);
   requireDuration(on, "stayMs", stayMs);
   requireDuration(on, "awayMs", awayMs);

@@ -63,6 +63,7 @@ type Shared =
   | "resume"
   | "extend"
   | "fail"
+  | "snooze"
   | "release";
 
 export type OutboxExplanation = QueueExplanation<"outbox">;
@@ -152,6 +153,7 @@ export function outbox(
       return await messages.complete(claimId, options);
     },
     fail: (claimId, error, options) => messages.fail(claimId, error, options),
+    snooze: (claimId, options) => messages.snooze(claimId, options),
     release: (claimId, options) => messages.release(claimId, options),
     get: (id, options) => messages.get(id, options),
     list: (options) => messages.list(options),

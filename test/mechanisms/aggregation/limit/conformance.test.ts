@@ -220,7 +220,7 @@ for (const variant of variants) {
       await assert.rejects(a.limit("bad", daily).wait("ann", { waitMs: -1 }), { code: "INVALID" });
       const wrong = [
         { ...daily, rate: "5/week" },
-        { ...daily, rate: "0/s" },
+        { ...daily, rate: "-1/s" },
         { ...daily, rate: "1.5/s" },
         { ...daily, burst: 0 },
         { ...daily, burst: 9, algorithm: "fixed-window" },

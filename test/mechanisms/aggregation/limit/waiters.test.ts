@@ -206,8 +206,8 @@ test("[LIM-23] turns do not pile up behind waiters that work more slowly than th
   assert.ok(peakOf(turns, 1) <= 9, turns.join());
 });
 
-test("[LIM-6] a wait returns the same fields as allow", async () => {
+test("[LIM-6] a wait returns the same fields as reserve", async () => {
   await using world = await virtual();
   const l = world.q.limit("l", { rate: "2/s", onOutage });
-  assert.deepEqual(Object.keys(await l.wait("k")), Object.keys(await l.allow("k")));
+  assert.deepEqual(Object.keys(await l.wait("k")), Object.keys(await l.reserve("k")));
 });

@@ -6,6 +6,7 @@ import { deploymentCases, lockCases, waitCases } from "./wait-cases.ts";
 import { withSagas } from "./fixture.ts";
 import { cancelCases, operatorCases, stepCases } from "./step-cases.ts";
 import { childCases, itemCases } from "./fan-out-cases.ts";
+import { apiCases } from "./api-cases.ts";
 import { schemaCases } from "./schema-cases.ts";
 
 const suites = [
@@ -26,6 +27,7 @@ for (const variant of variants) {
     (test) => {
       suites.forEach((suite) => suite(withSagas(test)));
       schemaCases(withWorkers(test));
+      apiCases(withWorkers(test));
     },
     12,
   );

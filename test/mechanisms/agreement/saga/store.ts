@@ -15,7 +15,7 @@ import {
 } from "../../../../src/mechanisms/agreement/saga/layout.ts";
 import { sagaRequests, sagaTurns } from "../../../../src/mechanisms/agreement/saga/procedures.ts";
 import type { RunRequest } from "../../../../src/mechanisms/agreement/saga/requests.ts";
-import type { Assignment } from "../../../../src/mechanisms/agreement/saga/runs.ts";
+import type { Assignment } from "../../../../src/mechanisms/agreement/saga/assignment.ts";
 import type { Report } from "../../../../src/mechanisms/assignment/queue/reports.ts";
 import { exceedsLimit, unwrapStep } from "../../../../src/mechanisms/kit/records/batch.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";

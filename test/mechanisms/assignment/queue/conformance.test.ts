@@ -14,6 +14,7 @@ import {
   retryCases,
 } from "./job-cases.ts";
 import { schemaCases } from "./schema-cases.ts";
+import { snoozeCases } from "./snooze-cases.ts";
 import { tenantCases } from "./tenant-cases.ts";
 import { heartbeatCases } from "./heartbeat-cases.ts";
 import { historyCases } from "./history-cases.ts";
@@ -42,6 +43,7 @@ for (const variant of variants) {
       heartbeatCases(test);
       schemaCases(withWorkers(test));
       historyCases(withWorkers(test));
+      snoozeCases(withWorkers(test));
     },
     12,
   );

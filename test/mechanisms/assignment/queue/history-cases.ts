@@ -60,8 +60,9 @@ export function historyCases(test: WorkerTest): void {
       done: 1,
       failed: 1,
       cancelled: 1,
-      started: 6,
-      attempts: 6,
+      // One is the end hook's job for the first run. When that ended, no worker had said that it has none.
+      started: 7,
+      attempts: 7,
     });
     assert.equal(
       (await runs.explain()).activity?.ended.reduce((x, y) => x + y),

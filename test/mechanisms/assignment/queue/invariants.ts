@@ -6,6 +6,7 @@ import {
   triesOf,
   workerOf,
 } from "../../../../src/mechanisms/assignment/queue/layout.ts";
+import { tenantOf } from "../../../../src/mechanisms/assignment/queue/tenants.ts";
 import type { OnCommitment } from "../../../../src/contract/layer.ts";
 import { checkTenants } from "./tenant-invariants.ts";
 
@@ -111,7 +112,29 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string, isRevi
   for (const [worker, count] of holds)
     assert.equal(held.get(worker) ?? 0, count, "claims of a worker");
   for (const key of parked)
-    assert.ok(slots.has(key), `${key} has parked jobs, but no slot is taken`);
+    assert.ok(
+      slots.has(key) || has(`Zk${key}`) || has(`G${key}`),
+      `${key} has parked jobs, but is neither taken, paused nor a gate`,
+    );
+  checkPausesAndGates(values);
+}
+
+function checkPausesAndGates(values: ReadonlyMap<string, Bytes>): void {
+  const flagged = [...values].flatMap(([part, value]) => {
+    if (part === "q" && value === "z") return "Zq";
+    if (part.startsWith("g") && tenantOf(value).isPaused === 2) return `Zt${part.slice(1)}`;
+    return part.startsWith("k") && Number(value.split(" ")[2]) >= 2 ? `Z${part}` : [];
+  });
+  const pauses = [...values.keys()].filter((part) => part.startsWith("Z"));
+  // A deletion replaces the flag of the queue first.
+  if (!/^\d/.test(values.get("q") ?? "")) assert.deepEqual(pauses.sort(), flagged.sort(), "pauses");
+  const claims = [...values].filter(([part]) => part.startsWith("c"));
+  for (const [part, value] of [...values].filter(([each]) => each.startsWith("G")))
+    assert.equal(
+      (JSON.parse(value) as { running: number }).running,
+      claims.filter(([, claim]) => triesOf(claim).gate === part.slice(1)).length,
+      `the claims at ${part}`,
+    );
 }
 
 /** Reads the keys of the queue or saga `name` at one revision. */

@@ -34,10 +34,16 @@ export function checkTenants(all: ReadonlyMap<string, Bytes>, isReviewed: boolea
     const { hasReady, waiting, running, reserved, isHeld, isPaused, checkAt } = tenant;
     const counts = [Number(own.includes("r")), count(/[rpdDh]/g), count(/c/g), count(/D/g)];
     assert.deepEqual([hasReady, waiting, running, reserved], counts, `the counts of ${name}`);
-    assert.equal(all.has(`g${name}`), hasReady + waiting + running + isPaused + checkAt > 0);
-    const { concurrency = Infinity, rate } = { ...policy.perTenant, ...override?.perTenant };
+    const isInUse = hasReady + waiting + running + isPaused + checkAt > 0;
+    assert.equal(all.has(`g${name}`), isInUse || tenant.own !== undefined);
+    const { concurrency = Infinity, rate } = {
+      ...policy.perTenant,
+      ...override?.perTenant,
+      ...tenant.own,
+    };
     const mustHold = isPaused > 0 || running + reserved >= concurrency;
-    const mayHold = mustHold || (rate !== undefined && checkAt + reserved > 0);
+    const mayHold =
+      mustHold || (rate !== undefined && (checkAt + reserved > 0 || rate.startsWith("0")));
     if (hasReady && isReviewed) assert.ok(isHeld ? mayHold : !mustHold, `whether ${name} is held`);
     return { name, ...tenant };
   });
@@ -53,7 +59,8 @@ export function checkTenants(all: ReadonlyMap<string, Bytes>, isReviewed: boolea
   check(/^t\w+\//, (each) => each.hasReady && !each.isHeld);
   check(/^Ts\d+\//, (each) => each.waiting + each.running);
   check(/^Tt.{9}/, (each) => each.checkAt);
-  check(/^Tp\d\//, (each) => each.isPaused);
+  check(/^Tp\d\//, (each) => each.isPaused === 1);
+  check(/^To/, (each) => each.own);
   check(/^Tr/, (each) => each.isPaused && each.running);
   const [, count = "0", cursor = ""] = /^(\S+) (.*)$/s.exec(all.get("nw") ?? "") ?? [];
   assert.equal(

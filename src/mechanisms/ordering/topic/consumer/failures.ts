@@ -8,6 +8,7 @@ import {
 } from "../../../kit/worker/attempt-history.ts";
 import type { PrimitiveObject } from "../../../kit/object/object.ts";
 import type { Outcome } from "../../../kit/worker/outcome.ts";
+import type { SnoozeRequest } from "../../../kit/worker/snooze.ts";
 import { RETRY, type TopicDefinition } from "../definition.ts";
 import type { CursorStep } from "./cursor.ts";
 import { type Delivery, firstOf } from "./delivery.ts";
@@ -77,17 +78,25 @@ export function failureStep(
   return policy.onFailure === "dead-letter" ? { ...step, letter: event } : step;
 }
 
-/** Returns the step that pauses a partition at the event `at`, if a failed batch has asked for that. */
+/** Returns the step that pauses a partition at the event `at`, if a snooze or a failed batch has asked for that. */
 export function pauseStep(
   on: PrimitiveObject,
   delivery: Delivery,
   outcome: Outcome<never>,
   at: number,
 ): CursorStep | undefined {
+  if (outcome.is === "snoozed") {
+    const failed = { by: processName(on), durationMs: 0, error: outcome.snooze.reason ?? "" };
+    return { do: "fail", at, failed, delayMs: snoozeMs(on, outcome.snooze), isSnoozed: true };
+  }
   if (outcome.is !== "failed") return undefined;
   const delayMs = chosenPauseMs(on, outcome);
   const failed = { ...failedAttempt(on, delivery, outcome, 0), attempt: undefined };
   return delayMs === undefined ? undefined : { do: "fail", at, failed, delayMs };
+}
+
+export function snoozeMs(on: PrimitiveObject, { atMs, delayMs }: SnoozeRequest): number {
+  return chosenPauseMs(on, { retryAtMs: atMs }) ?? delayMs;
 }
 
 /** Returns the pause of a `JobError`, if it has one. */

@@ -41,8 +41,9 @@ export interface FailingEvent {
   /**
    * - `refused`: the worker's schema does not accept the payload.
    * - `stopped`: it has used up its attempts. With `retryAt`, it is still retried.
+   * - `snoozed`: its handler has thrown a `Snooze`, whose reason is in `error`.
    */
-  readonly state: "retrying" | "refused" | "stopped";
+  readonly state: "retrying" | "refused" | "stopped" | "snoozed";
   readonly error: string;
   readonly retryAt?: Date | undefined;
   readonly history: readonly AttemptInfo[];
@@ -225,10 +226,12 @@ function lagOf(
   return { partition, position, lag, ...owned, ...(failing && { failing }) };
 }
 
-function failingOf({ position, error, retryAt, isStuck, refusedAt, history }: Tries): FailingEvent {
+function failingOf(tries: Tries): FailingEvent {
+  const { position, error, retryAt, isStuck, isSnoozed, refusedAt, history } = tries;
   const event = { position, error, history: history.map(attemptInfoOf) };
   if (retryAt === undefined) return { ...event, state: "stopped" };
-  const state = refusedAt === undefined ? "retrying" : "refused";
+  const waiting = isSnoozed === true ? "snoozed" : "retrying";
+  const state = refusedAt === undefined ? waiting : "refused";
   return {
     ...event,
     state: isStuck === true ? "stopped" : state,

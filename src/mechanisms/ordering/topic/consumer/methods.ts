@@ -36,7 +36,7 @@ const counted = z.union([is.ok({ count: is.count }), is.refused(["not-found"])])
 
 const failing = is.object({
   position,
-  state: z.enum(["retrying", "refused", "stopped"]),
+  state: z.enum(["retrying", "refused", "stopped", "snoozed"]),
   error: z.string(),
   retryAt: is.instant.optional(),
   history,

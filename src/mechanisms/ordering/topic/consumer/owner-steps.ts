@@ -105,6 +105,7 @@ export type OwnerStep =
       readonly delayMs?: number | undefined;
       /** True if the partition counts as stopped, although a next attempt follows. */
       readonly isStuck?: boolean | undefined;
+      readonly isSnoozed?: boolean | undefined;
       readonly letter?: StoredEvent | undefined;
     })
   | (Progress & { readonly do: "take"; readonly at: number })
@@ -173,6 +174,7 @@ export const ownerStep: is.Schema<OwnerStep> = is.variants<OwnerStep, "do", keyo
       isRefused: is.optional(is.flag),
       delayMs: is.optional(is.durationMs),
       isStuck: is.optional(is.flag),
+      isSnoozed: is.optional(is.flag),
       letter: is.optional(storedEvent),
     },
     take: { position, at: position },
@@ -298,7 +300,8 @@ function fail(tx: Tx, stored: PositionRecord, step: Step<"fail">): PositionRecor
   const { attempt, error } = ended;
   if (at < stored.position || (attempt !== undefined && attempt !== failures + 1)) return stored;
   const retryAt = delayMs === undefined ? undefined : tx.now + delayMs;
-  const tries = { position: at, failures, history, error, retryAt, isStuck: step.isStuck };
+  const { isStuck, isSnoozed } = step;
+  const tries = { position: at, failures, history, error, retryAt, isStuck, isSnoozed };
   if (attempt === undefined)
     return { ...stored, tries: step.isRefused === true ? { ...tries, refusedAt } : tries };
   const counted = {

@@ -36,6 +36,7 @@ import {
   failureStep,
   type FailurePolicy,
   pauseStep,
+  snoozeMs,
 } from "./failures.ts";
 import { ALONE_MS_MAX, aloneMsOf, LOST_BEFORE_SUSPECT } from "./owner-steps.ts";
 import type { Slots, Ticket } from "./slots.ts";
@@ -80,6 +81,8 @@ export class PartitionWorker<T> {
   /** Events before this position were in a batch that failed. */
   #singlyUntil = 0;
   #batchDueAt: number | undefined;
+  /** Set while a redriven letter snoozes. The events of the partition go on meanwhile. */
+  #cancelSnooze: Cancel | undefined;
 
   constructor(worker: WorkerContext<T>, owned: OwnedPartition, overdue: AbortSignal) {
     const { subscription, source, onError } = (this.#worker = worker);
@@ -115,6 +118,7 @@ export class PartitionWorker<T> {
       if (!this.#signal.aborted) throw error;
     } finally {
       for (const stop of stops) stop();
+      this.#cancelSnooze?.();
       this.#stalls?.close();
       cursor.close();
       if (cursor.isOpen && !cursor.isFenced)
@@ -128,7 +132,8 @@ export class PartitionWorker<T> {
     if (cursor.needsOpen) return this.#open();
     const turning = slots.turn();
     if (turning !== undefined) return turning;
-    if (cursor.redriven !== undefined) return this.#redrive(cursor.redriven);
+    if (cursor.redriven !== undefined && this.#cancelSnooze === undefined)
+      return this.#redrive(cursor.redriven);
     const nowMs = subscription.on.layer.clock.monotonicMs();
     const { failing, lost, suspect } = cursor;
     if (failing !== undefined && failing.retryAt > nowMs)
@@ -191,7 +196,8 @@ export class PartitionWorker<T> {
       if (!this.#mayStart) return;
       const beganAt = subscription.on.layer.clock.monotonicMs();
       outcome = await this.#call(delivery, isMarked ? undefined : ticket);
-      if (delivery.span.isOutOfOrder || (outcome.is === "failed" && delivery.isBatch))
+      const hasBatchFailed = outcome.is === "failed" && delivery.isBatch;
+      if (delivery.span.isOutOfOrder || hasBatchFailed || outcome.is === "snoozed")
         await this.#split(delivery, outcome);
       else if (outcome.is === "done") this.#finish(delivery.events);
       else if (outcome.is === "failed" || outcome.is === "refused")
@@ -271,12 +277,17 @@ export class PartitionWorker<T> {
     this.#committer.finished(events.length);
   }
 
-  /** After a batch has failed, its events run one at a time up to the one that may have caused it. */
+  /**
+   * Passes the events that have succeeded, and pauses at the next if the handler has asked for that.
+   * After a failure, the events run one at a time up to the one that may have caused it.
+   */
   async #split(delivery: Delivery, outcome: Outcome<never>): Promise<void> {
     const [{ cursor }, { events, span }] = [this, delivery];
     if (span.isOutOfOrder) this.#succeeded = undefined;
     this.#finish(events.slice(0, this.#succeeded ?? 0));
-    this.#singlyUntil = must(events[this.#succeeded ?? events.length - 1], "an event").position + 1;
+    if (outcome.is !== "snoozed" || span.isOutOfOrder)
+      this.#singlyUntil =
+        must(events[this.#succeeded ?? events.length - 1], "an event").position + 1;
     // The reply tells whether the handler has committed some events with `transact`.
     await this.#committer.commit();
     const next = events.find(({ position }) => position >= cursor.next);
@@ -337,6 +348,11 @@ export class PartitionWorker<T> {
       if (outcome.is === "done" && refusal !== undefined)
         outcome = { is: "failed", error: `its transaction was refused: ${refusal.why}` };
       const durationMs = on.layer.clock.monotonicMs() - beganAt;
+      if (outcome.is === "snoozed")
+        this.#cancelSnooze = idle(on.layer.clock).after(snoozeMs(on, outcome.snooze), () => {
+          this.#cancelSnooze = undefined;
+          this.#wake();
+        });
       if (outcome.is === "failed" || outcome.is === "refused") {
         const failed = failedAttempt(on, delivery, outcome, durationMs);
         await cursor.step({ do: "settle", at, outcome: "failed", failed });

@@ -75,6 +75,8 @@ const triesSchema = is.shape({
   retryAt: is.optional(is.number),
   /** Set if the event has used up its attempts, and is still retried. */
   isStuck: is.optional(is.flag),
+  /** Set if the latest attempt has snoozed. `error` is then its reason. */
+  isSnoozed: is.optional(is.flag),
   /** Since when the schemas of workers have refused the payload. */
   refusedAt: is.optional(is.instantMs),
 });
