@@ -3,7 +3,7 @@
  * See `samples.ts` for the times.
  */
 import assert from "node:assert/strict";
-import { define, type JobClaim, steps, type Work } from "../../../src/sdk/index.ts";
+import { define, type JobClaim, Snooze, steps, type Work } from "../../../src/sdk/index.ts";
 import type { Primitives } from "../../../src/sdk/quorate.ts";
 import { all, DAY_MS, eventually, HOUR_MS, type Sample, take } from "./samples.ts";
 
@@ -54,6 +54,15 @@ function workOnOrders(
   return q.saga(orders).work(list, { onError: ignore });
 }
 
+function workOnReports(q: Primitives, name: string, onEnd: () => unknown): Work {
+  const reports = define.saga(name, { claimMs: HOUR_MS });
+  const list = steps(reports)
+    .step("ask", { run: ignore, rate: "1/h" })
+    .job("print", { queue: name, payload: () => "page" })
+    .onEnd(onEnd);
+  return q.saga(reports).work(list);
+}
+
 function outOfStock(): never {
   throw Object.assign(new Error("out of stock"), { stack: "" });
 }
@@ -62,6 +71,33 @@ export const WORK: Readonly<Record<string, Sample>> = {
   kv: {
     write: (q) => q.kv.put("settings/é", "välue"),
     check: async (q) => assert.equal(await noteOf(q, "settings/é"), "välue"),
+  },
+  "pause and expiry": {
+    async write(q, name) {
+      const jobs = q.queue(name);
+      await jobs.addMany(["first", "second"].map((payload) => ({ payload, key: "ann" })));
+      const { claimId } = await claimOne(q, name, HOUR_MS);
+      await jobs.fail(claimId, new Snooze({ delayMs: HOUR_MS, pause: "key", reason: "429" }));
+      await jobs.add("late", { key: "ann", startWithinMs: HOUR_MS / 2 });
+    },
+    async check(q, name) {
+      assert.deepEqual(await drain(q, name, 2), ["first", "second"]);
+      await eventually(async () => (await all(q.queue(name).list())).length === 0);
+    },
+  },
+  "step limit, job step and end hook": {
+    async write(q, name) {
+      workOnReports(q, name, hang).done.catch(ignore);
+      for (const id of ["begun", "waiting", "cancelled"]) await q.saga(name).start(null, { id });
+      await q.saga(name).cancel("cancelled");
+      await eventually(async () => (await q.queue(name).explain()).ready === 1);
+    },
+    async check(q, name) {
+      let ends = 0;
+      workOnReports(q, name, () => ends++).done.catch(ignore);
+      assert.deepEqual(await drain(q, name, 2), ["page", "page"]);
+      await eventually(() => Promise.resolve(ends >= 3));
+    },
   },
   "running job": {
     async write(q, name) {
@@ -252,6 +288,17 @@ export const WORK: Readonly<Record<string, Sample>> = {
       q.schedule(name, YEARLY).work((run) => attempt.resolve(run.attempt));
       assert.equal(await attempt.promise, 2);
     },
+  },
+  "finished schedule": {
+    async write(q, name) {
+      // The store's time is not that of this process.
+      await q.queue(name).add(null, { id: "now" });
+      const { addedAt } = (await q.queue(name).get("now")) ?? assert.fail();
+      const schedule = q.schedule(name, { at: addedAt });
+      schedule.work(ignore).done.catch(ignore);
+      await eventually(async () => (await schedule.explain()).last?.ok === true);
+    },
+    check: async (q, name) => assert.equal((await q.schedule(name).explain()).last?.ok, true),
   },
   backfill: {
     async write(q, name) {
