@@ -58,9 +58,11 @@ local function withDebt(state, now, policy, debt)
   local left = debt - max(0, free)
   while left > 0 do
     if rules.size(state) >= ${STATE_MAX} then return rules.take(state, now, policy, left, now) end
-    local part = min(left, policy.burst)
+    local room = policy.burst
+    if policy.algorithm == 'fixed-window' then room = rules.free(state, rules.availableAt(state, now, policy, 1), policy) end
+    local part = min(left, max(1, room))
     state = rules.take(state, now, policy, part, rules.availableAt(state, now, policy, part))
-    left = left - policy.burst
+    left = left - part
   end
   return state
 end

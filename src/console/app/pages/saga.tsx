@@ -22,6 +22,13 @@ const VERSION_COLUMNS: readonly Column<Saga["versions"][number]>[] = [
   { label: "Steps", cell: ({ steps }) => steps.join(" → ") },
 ];
 
+const LIMIT_COLUMNS: readonly Column<NonNullable<Saga["stepLimits"]>[number]>[] = [
+  { label: "Step", cell: ({ step }) => step },
+  { label: "Rate", cell: ({ rate }) => rate },
+  { label: "Concurrency", cell: ({ concurrency }) => concurrency },
+  { label: "Running", cell: ({ running }) => running },
+];
+
 export function SagaPage({ subject }: { readonly subject: Subject }) {
   const live = useObject<Saga>(subject);
   return (
@@ -44,6 +51,11 @@ export function SagaPage({ subject }: { readonly subject: Subject }) {
           <>
             <Stats stats={stats} />
             <Exceptions subject={subject} of={saga} />
+            {saga.stepLimits && (
+              <Card title="Limits of steps">
+                <Table columns={LIMIT_COLUMNS} rows={saga.stepLimits} keyOf={({ step }) => step} />
+              </Card>
+            )}
             <History
               subject={subject}
               of={saga}

@@ -109,10 +109,16 @@ function withDebt(before: State, now: number, policy: Policy, debt: number): Sta
   const rules = RULES[policy.algorithm];
   const free = Math.min(debt, Math.floor(rules.free(before, now, policy) + 1e-6));
   let state = free > 0 ? rules.take(before, now, policy, free, now) : before;
-  for (let left = debt - Math.max(0, free); left > 0; left -= policy.burst) {
+  for (let left = debt - Math.max(0, free); left > 0;) {
     if (rules.size(state) >= STATE_MAX) return rules.take(state, now, policy, left, now);
-    const part = Math.min(left, policy.burst);
+    // Fill fixed windows one by one, or a call could use the rest of an earlier one.
+    const room =
+      policy.algorithm === "fixed-window"
+        ? rules.free(state, rules.availableAt(state, now, policy, 1), policy)
+        : policy.burst;
+    const part = Math.min(left, Math.max(1, room));
     state = rules.take(state, now, policy, part, rules.availableAt(state, now, policy, part));
+    left -= part;
   }
   return state;
 }

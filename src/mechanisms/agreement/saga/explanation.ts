@@ -17,6 +17,7 @@ import type { PrimitiveObject } from "../../kit/object/object.ts";
 import { readActivity } from "../../kit/records/stats.ts";
 import { handOverSchema, itemRefSchema, LOCK_WAITS, STATE_PARTS } from "./layout.ts";
 import {
+  describeOverrides,
   describePauses,
   type ExceptionsInfo,
   readExceptions,
@@ -24,6 +25,7 @@ import {
 import { runEndSchema } from "./end-hook.ts";
 import { findLockWait } from "./lock-wait.ts";
 import { survey, type Survey } from "./procedures.ts";
+import { readStepLimits, type StepLimitInfo } from "./step-limits.ts";
 import type { WorkerVersion } from "./versions.ts";
 import type { PolicyInfo } from "../../assignment/queue/policy-calls.ts";
 import { describeWait, findLongestWait } from "../../assignment/queue/longest-wait.ts";
@@ -42,6 +44,8 @@ export interface SagaExplanation
   readonly compensated: number;
   /** The steps that a worker has refused, with one of their runs and the reason. Absent if none. */
   readonly refused?: { readonly steps: number; readonly id: string; readonly why: string };
+  /** The limits of the steps that have calls running, waiting or counted by their rate. Absent if none. */
+  readonly stepLimits?: readonly StepLimitInfo[] | undefined;
   /** The 10 tenants with the most unfinished steps, as in a queue. */
   readonly tenants?: readonly TenantInfo[] | undefined;
   /** The number of workers. A dead one counts for up to 90 s. */
@@ -64,9 +68,10 @@ export async function explainSaga(
   call: CallOptions,
 ): Promise<SagaExplanation> {
   const counts = await on.countEach(COUNTED, call);
-  const [surveyed, exceptions, activity] = await Promise.all([
+  const [surveyed, exceptions, stepLimits, activity] = await Promise.all([
     on.step(survey, { prefix: on.prefix }, call),
     readExceptions(on, call),
+    readStepLimits(on, call),
     readActivity(
       on.unordered,
       [on.key(ranges.history)],
@@ -95,6 +100,7 @@ export async function explainSaga(
     workers === 0 ? "no worker" : plural(workers, "worker"),
     pauses,
     override && "limits overridden",
+    describeOverrides(exceptions),
   );
   // A run that waits for children needs a worker to start them, and to fetch their results.
   const active = runs.running + runs.compensating || Math.min(runs.waiting, ready);
@@ -122,6 +128,7 @@ export async function explainSaga(
     ...explanationOf("saga", on, summary, trouble),
     ...largest,
     ...exceptions,
+    ...(stepLimits.length > 0 && { stepLimits }),
     ...withoutUndefined({
       policy,
       override,

@@ -138,6 +138,17 @@ const explanation = is.object({
   policy: policy.optional(),
   override,
   ...exceptions,
+  stepLimits: z
+    .array(
+      is.object({
+        step: z.string(),
+        rate: z.string().optional(),
+        concurrency: is.count.optional(),
+        running: is.count,
+      }),
+    )
+    .optional()
+    .describe("the limits of the steps that have calls running, waiting or counted by their rate"),
   tenants,
   workers: is.count,
   versions: z

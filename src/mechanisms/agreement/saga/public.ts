@@ -50,4 +50,5 @@ export type {
   RepeatOptions,
   RoundContext,
 } from "./step-types.ts";
+export type { StepLimitInfo } from "./step-limits.ts";
 export type { WorkerVersion } from "./versions.ts";

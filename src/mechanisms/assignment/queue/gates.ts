@@ -23,7 +23,7 @@ export interface Gate {
   readonly limits: Limits;
 }
 
-const usageSchema = is.shape({
+export const usageSchema = is.shape({
   /** The limits of the worker that came last. */
   limits: limitsSchema,
   running: is.count,

@@ -123,6 +123,7 @@ export const ranges = {
   overridden: "To",
   pauses: "Z",
   timers: "D",
+  gates: "G",
   ofTenant: (tenant: string): string => `Tj${tenant}/`,
   workers: "w",
   idle: "b",
@@ -153,7 +154,7 @@ export const keys = {
   parkedForId: (job: string): string => ranges.parked("") + job,
   atGate: (gate: string, { tenant = "", priority }: Job, job: string): string =>
     `${ranges.parked(gate)}${tenant}/${priorityText(priority)}/${job}`,
-  gate: (gate: string): string => `G${gate}`,
+  gate: (gate: string): string => ranges.gates + gate,
   lastOfSchedule: (schedule: string): string => `Y${schedule}`,
   blocked: (job: string): string => STATE_LETTERS.blocked + job,
   claim: (worker: string, job: string): string => ranges.claims(worker) + job,

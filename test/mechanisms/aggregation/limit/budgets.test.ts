@@ -89,6 +89,18 @@ test("[LIM-25] a month and a day end at midnight in their time zone", async () =
   assert.equal(await retryAt(monthly), "2028-02-29T23:00:00.000Z");
 });
 
+test("[LIM-24] two debts fill the next window before any later one", async () => {
+  await using world = await virtual();
+  const plan = world.q.limit("plan", { rate: "25/month", ...closed });
+  for (const [reservation, cost] of [
+    [await plan.reserve("a"), 27],
+    [await plan.reserve("a"), 51],
+  ] as const)
+    assert.ok(reservation.ok && (await reservation.settle(cost)).ok);
+  await world.clock.advance(32 * 24 * HOUR_MS);
+  assert.equal((await plan.get("a")).remaining, 0);
+});
+
 test("[LIM-25] options that cannot make a calendar window are refused", async () => {
   await using world = await virtual();
   const refuses = (options: object, message: RegExp): void =>

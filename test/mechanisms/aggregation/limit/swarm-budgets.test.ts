@@ -44,7 +44,7 @@ async function run(world: World, { options, count, period, steps }: Program): Pr
   const [limit, other] = [world.q.limit("l", policy), (await world.start()).q.limit("l", policy)];
   const open: Array<{ readonly reservation: Reservation; readonly cost: number }> = [];
   const beganAt = world.now();
-  let booked = 0;
+  let [booked, debts, deferred] = [0, 0, 0];
   for (const step of steps) {
     world.note("step", step);
     if (step.do === "advance") await world.advance(step.ms);
@@ -56,7 +56,11 @@ async function run(world: World, { options, count, period, steps }: Program): Pr
         ? other.settle("k", reservation.id, step.cost)
         : reservation.settle(step.cost);
       world.check("true-replies", (await world.wait("settle", settling)).ok, () => "settle");
-      booked += step.cost - cost;
+      const more = step.cost - cost;
+      booked += more;
+      if (more > 0) debts += more;
+      // A debt is booked like calls that wait, so there can be room before it (LIM-24).
+      if (more < 0 || options.algorithm?.startsWith("sliding") === true) deferred = debts;
     } else {
       const { cost } = step;
       const result = await world.wait("reserve", limit.reserve("k", { cost, timeoutMs: 30_000 }));
@@ -64,7 +68,7 @@ async function run(world: World, { options, count, period, steps }: Program): Pr
       // The first window may end at once, and a month may end during the program.
       const periods = 1 + (period === "s" ? Math.ceil(elapsedMs / 1_000) : Number(!world.isExact));
       if (result.ok) [booked] = [booked + cost, open.push({ reservation: result, cost })];
-      const isKept = !result.ok || booked <= count * periods;
+      const isKept = !result.ok || booked <= count * periods + deferred;
       world.check("debts-are-paid", isKept, () => `${booked} in ${periods} periods`);
       const hasRoom = period === "month" && booked + cost <= count;
       world.check("refunds-count", result.ok || !hasRoom, () => `refused ${cost} at ${booked}`);

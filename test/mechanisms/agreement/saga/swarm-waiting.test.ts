@@ -1,5 +1,5 @@
 /** The swarm test of steps that call other services: snoozes, limits, jobs and the end hook. */
-import { define, JobError, Snooze, steps } from "../../../../src/sdk/index.ts";
+import { define, JobError, Snooze, steps, type TxOptions } from "../../../../src/sdk/index.ts";
 import { upTo } from "../../../support/shorthands.ts";
 import type { Draw } from "../../swarm/draw.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
@@ -7,7 +7,7 @@ import type { Process, World } from "../../swarm/world.ts";
 
 const FEATURES = [
   ...["snooze", "pause", "rate", "totalConcurrency", "concurrency", "tenant", "priority"],
-  ...["progress", "fail", "cancel", "resume", "kill", "flaky-hook"],
+  ...["progress", "fail", "cancel", "resume", "kill", "flaky-hook", "tx"],
 ] as const;
 type Feature = (typeof FEATURES)[number];
 
@@ -21,6 +21,8 @@ interface Plan {
   readonly failsIn?: "first" | "model" | "ocr" | undefined;
   readonly reports?: boolean | undefined;
   readonly hasFlakyHook?: boolean | undefined;
+  /** It gets its signal and its cancellation in a transaction. */
+  readonly usesTx?: boolean | undefined;
 }
 
 type Step =
@@ -47,6 +49,7 @@ function generate(draw: Draw<Feature>): Program {
       priority: draw.sometimes("priority", () => draw.pick([-1, 1])),
       failsIn: draw.sometimes("fail", () => draw.pick(["first", "model", "ocr"] as const)),
       reports: draw.sometimes("progress", () => true),
+      usesTx: draw.sometimes("tx", () => true),
       hasFlakyHook: draw.sometimes("flaky-hook", () => true),
     };
   };
@@ -112,6 +115,7 @@ class Service {
           await act("model", input, snoozes).finally(() => this.#calls.delete(call));
         },
       })
+      .signal("approval")
       .job("ocr", { queue: Ocr, payload: ({ id, input }) => ({ ...input, id }) })
       .onEnd(({ id, input, state, attempt }) => {
         if (input.hasFlakyHook === true && attempt === 1) throw new Error("down");
@@ -146,6 +150,11 @@ async function run(world: World, program: Program): Promise<void> {
   const [service, runs] = [new Service(world, program), world.q.saga(Doc)];
   const workers = [await service.startWorker(), await service.startWorker()];
   const [plans, cancelled] = [new Map<string, Plan>(), new Set<string>()];
+  const inTxIf = (plan: Plan | undefined, call: (options: TxOptions) => Promise<unknown>) =>
+    world.wait(
+      "call",
+      plan?.usesTx && world.transaction ? world.transaction((tx) => call({ tx })) : call({}),
+    );
   let kills = 0;
   for (const [at, step] of program.steps.entries()) {
     world.note("step", step);
@@ -155,9 +164,14 @@ async function run(world: World, program: Program): Promise<void> {
       const { tenant, priority } = step.options;
       plans.set(`r${at}`, step.options);
       await world.wait("start", runs.start(step.options, { id: `r${at}`, tenant, priority }));
+      await inTxIf(step.options, (call) => runs.signal(`r${at}`, "approval", true, call));
     } else if (step.do === "cancel") {
       const id = [...plans.keys()].at(-1 - step.back);
-      if (id !== undefined && (await world.wait("cancel", runs.cancel(id))).ok) cancelled.add(id);
+      if (id === undefined) continue;
+      await inTxIf(plans.get(id), (call) => runs.cancel(id, call));
+      const { state, cause } = (await world.wait("get", runs.get(id))) ?? {};
+      world.check("cancel-is-applied", state === "done" || cause !== undefined, () => id);
+      if (cause !== undefined) cancelled.add(id);
     } else if (kills++ < 2 && workers.shift()?.kill() === true)
       workers.push(await service.startWorker());
   }

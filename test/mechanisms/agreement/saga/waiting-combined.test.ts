@@ -67,7 +67,8 @@ test("[SAG-71] runs that wait for a step's rate follow a deployment within a min
   runs.work(steps(Trip).step("call", { run: () => {}, rate: "2/d" }), { signal: stop.signal });
   for (const n of upTo(10)) await runs.start(n);
   await clock.advance(5 * MINUTE_MS);
-  assert.equal((await runs.explain()).done, 2);
+  const stepLimits = [{ step: "call", rate: "2/d", running: 0 }];
+  assert.partialDeepStrictEqual(await runs.explain(), { done: 2, stepLimits });
   stop.abort();
   runs.work(steps(Trip).step("call", { run: () => {}, rate: "100/s" }));
   await clock.advance(MINUTE_MS + 5_000);

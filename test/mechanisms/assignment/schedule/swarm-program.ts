@@ -5,7 +5,7 @@ export const FEATURES = [
   ...["addTo", "cron", "overlap", "misfire", "retry", "timeoutMs", "claimMs", "keepResultMs"],
   ...["slow", "throw", "ignoreSignal", "stop", "outage", "close", "kill", "freeze"],
   ...["pause", "runNow", "backfill", "change", "setPolicy", "key", "tenant", "policyAsData"],
-  "otherQueuePolicy",
+  ...["otherQueuePolicy", "tx"],
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
@@ -36,6 +36,8 @@ export interface Program {
   readonly setsData: boolean;
   /** `addTo` gets a definition of the queue that no worker has. */
   readonly hasOtherPolicy: boolean;
+  /** The schedule is deleted in a transaction that rolls back, and `addTo` runs in one that commits. */
+  readonly usesTx: boolean;
   readonly options: {
     readonly addTo?: boolean | undefined;
     readonly cron?: boolean | undefined;
@@ -104,5 +106,14 @@ export function generate(draw: Draw<Feature>): Program {
   };
   const setsData = draw.has("policyAsData");
   const hasOtherPolicy = draw.has("otherQueuePolicy");
-  return { everyMs, drainMs: draw.pick([0, ms()]), job, setsData, hasOtherPolicy, options, steps };
+  return {
+    everyMs,
+    drainMs: draw.pick([0, ms()]),
+    job,
+    setsData,
+    hasOtherPolicy,
+    usesTx: draw.has("tx"),
+    options,
+    steps,
+  };
 }

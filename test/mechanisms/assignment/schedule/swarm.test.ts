@@ -1,4 +1,5 @@
 /** The swarm test of schedules, with `work` and with `addTo`. */
+import assert from "node:assert/strict";
 import { define, type RunningJob } from "../../../../src/sdk/index.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { Process, World } from "../../swarm/world.ts";
@@ -249,6 +250,17 @@ function targetOf(program: Program) {
 async function declare(world: World, program: Program): Promise<void> {
   const schedule = world.q.schedule("s", optionsOf(program, 0));
   if (program.hasOtherPolicy) await world.q.queue(queueOf(program)).setPolicy();
+  if (program.options.addTo && program.usesTx && world.transaction) {
+    await world.transaction((tx) =>
+      schedule.addTo(targetOf(program), null, { ...program.job, tx }),
+    );
+    const deleting = world.transaction(async (tx) => {
+      await schedule.delete({ tx });
+      throw new Error("rolled back");
+    });
+    await assert.rejects(deleting, /rolled back/);
+    return void (await schedule.explain());
+  }
   if (program.options.addTo)
     return void (await schedule.addTo(targetOf(program), null, program.job));
   const stop = new AbortController();

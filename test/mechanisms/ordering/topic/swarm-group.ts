@@ -1,6 +1,12 @@
 /** The workers of one group in the topic's swarm, and the promises that their handlers can check. */
 import * as z from "zod";
-import { define, JobError, QuorateError, type RunningEvent } from "../../../../src/sdk/index.ts";
+import {
+  define,
+  JobError,
+  QuorateError,
+  type RunningEvent,
+  Snooze,
+} from "../../../../src/sdk/index.ts";
 import type { Process, World } from "../../swarm/world.ts";
 import { type Payload, RELEASES, type TopicProgram, type WorkerOptions } from "./swarm-program.ts";
 
@@ -166,6 +172,7 @@ export class Group {
         for (const { payload } of events) this.historyOf(payload).finishedIn = call.beganAt;
       return results;
     } catch (error) {
+      if (error instanceof Snooze) this.#calls.delete(call);
       countFailure();
       note(`throws ${String(error).slice(0, 80)} in`);
       if (worker.options.returnsResults && worker.options.size)
@@ -189,6 +196,7 @@ export class Group {
       const isCertain = batch.every((each) => each.payload.transact !== "unawaited");
       if (!signal.aborted && isCertain)
         history.pause = { since: call.beganAt, until: world.now() + delayMs };
+      if (payload.snoozes) throw new Snooze({ delayMs: Math.max(delayMs, 20) });
       throw new JobError("later", { retry: { delayMs } });
     }
     history.hasRun = true;

@@ -22,7 +22,7 @@ export const FEATURES = [
     "concurrency",
     "drainMs",
   ],
-  ...["throw", "final", "delayMs", "slow", "too slow"],
+  ...["throw", "final", "delayMs", "snooze", "slow", "too slow"],
   ...["transact", "unawaited", "includeEarlier", "throw after"],
   ...["redrive", "discard", "retry", "skip", "reset", "deleteGroup"],
   ...["stop", "kill", "pause"],
@@ -48,6 +48,8 @@ export interface Behaviour {
   readonly failures?: number | undefined;
   readonly isFinal?: true | undefined;
   readonly delayMs?: number | undefined;
+  /** With `delayMs`, its failing runs snooze instead. */
+  readonly snoozes?: true | undefined;
   readonly sleepMs?: number | undefined;
   readonly ignoresSignal?: true | undefined;
   readonly transact?: "awaited" | "unawaited" | undefined;
@@ -146,6 +148,7 @@ export function generate(draw: Draw<string>): TopicProgram {
       failures: often("throw", draw.pick([0, 1, 1, 1, 2, 1_000])),
       isFinal: flag("final"),
       delayMs: draw.sometimes("delayMs", ms),
+      snoozes: flag("snooze"),
       sleepMs:
         draw.sometimes("too slow", () => (timeoutMs ?? 0) + draw.pick([0, 10, 100])) ??
         often("slow", ms()),

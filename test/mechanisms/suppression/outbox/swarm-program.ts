@@ -3,7 +3,7 @@ import type { Draw } from "../../swarm/draw.ts";
 
 export const FEATURES = [
   ...["key", "attempts", "own-policy", "tx", "backlog", "concurrency", "drain"],
-  ...["slow", "throws", "status", "hangs", "ignores-signal"],
+  ...["slow", "throws", "status", "snooze", "hangs", "ignores-signal"],
   ...["stop", "close", "kill", "crash-loop", "stall"],
   ...["pause", "cancel", "retry", "retry-all", "claim", "delete", "extend", "key-function"],
 ] as const;
@@ -13,6 +13,8 @@ export type Feature = (typeof FEATURES)[number];
 export interface Receiver {
   readonly ms?: number | "for ever" | undefined;
   readonly fails?: number | undefined;
+  /** Its first run snoozes, and holds back the other messages of this scope. */
+  readonly pauses?: "key" | "queue" | undefined;
   readonly withStatus?: boolean | undefined;
   readonly ignoresSignal?: boolean | undefined;
 }
@@ -72,6 +74,7 @@ export function generate(draw: Draw<Feature>): OutboxProgram {
       tx: draw.sometimes("tx", () => draw.pick(["commit", "commit", "rollback"] as const)),
       ms: draw.sometimes("slow", duration) ?? draw.sometimes("hangs", () => "for ever" as const),
       fails: draw.sometimes("throws", () => draw.pick([1, 2, 4])),
+      pauses: draw.sometimes("snooze", () => draw.pick(["key", "queue"] as const)),
       withStatus: draw.sometimes("status", () => true),
       ignoresSignal: draw.sometimes("ignores-signal", () => true),
     },

@@ -4,6 +4,7 @@ import {
   type Message,
   type OutboxHandle,
   type Primitives,
+  Snooze,
 } from "../../../../src/sdk/index.ts";
 import { deploymentSwarm, type Item } from "../../swarm/deployments.ts";
 import { checkNeeds } from "../../swarm/refusals.ts";
@@ -150,6 +151,10 @@ class Run {
       world.note(`${process.name} sends ${id}, attempt ${attempt}`);
       const [message, beganAt] = [this.#promises.began(given), world.now()];
       const { ms = 0, fails = 0, runs } = message;
+      if (message.pauses !== undefined && given.snoozes === 0) {
+        message.runs--;
+        throw new Snooze({ delayMs: 30, pause: message.pauses });
+      }
       running.add(signal);
       const fits = running.size <= (options.concurrency ?? CONCURRENCY);
       world.check("concurrency", fits, () => `${process.name} runs ${running.size}`);
