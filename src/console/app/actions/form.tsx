@@ -51,7 +51,7 @@ export function FormFields({
   return (
     <>
       {fields.filter(isMain).map(input)}
-      {others.length <= 3 ? (
+      {others.length <= 4 ? (
         others
       ) : (
         <details onInvalid={({ currentTarget }) => (currentTarget.open = true)}>

@@ -41,7 +41,7 @@ export function ObjectFrame<T extends Framed>(props: {
             <ActionButton
               subject={subject}
               method={paused ? "resume" : "pause"}
-              given={{ tenant: undefined }}
+              given={{ tenant: undefined, key: undefined }}
               affects={tenant && "all tenants"}
               isPrimary={paused}
             />
@@ -64,7 +64,7 @@ export function ObjectFrame<T extends Framed>(props: {
             {Object.entries(override)
               .map(([name, limit]) => `${name} ${JSON.stringify(limit).replaceAll('"', "")}`)
               .join(", ")}
-            <ActionButton subject={subject} method="clearOverride" />
+            <ActionButton subject={subject} method="clearOverride" given={{ tenant: undefined }} />
           </div>
         </Notice>
       )}

@@ -59,7 +59,7 @@ export function Tenants(props: {
         <ActionButton
           subject={subject}
           method={pausedTenants.includes(tenant) ? "resume" : "pause"}
-          given={{ tenant }}
+          given={{ tenant, key: undefined }}
         />
       ),
     },
