@@ -12,7 +12,7 @@ const pages = readdirSync(guides).flatMap((file) => /^(from-.*)\.md$/.exec(file)
 
 /** What the tables call by name. Values that only stand for an argument have the type `any`. */
 const SCOPE = `
-  import { connect, define, JobError, steps, type Quorate, type Work } from "quorate";
+  import { connect, define, JobError, Snooze, steps, type Quorate, type Work } from "quorate";
   import type { Steps, NotAdmitted, Reservation, RunningJob, ScheduledRun, Held } from "quorate";
   import { checkSaga, virtual } from "quorate/testing";
   declare const q: Quorate, worker: Work, held: Held, job: RunningJob<unknown>, list: Steps<unknown>,
@@ -25,7 +25,7 @@ const SCOPE = `
     minMs: any, names: any, onError: any, onOutage: any, options: any, payload: any, perKey: any,
     priority: any, rate: any, retry: any, sessionTtlMs: any, signal: any, size: any, timeoutMs: any,
     timeZone: any, ttlMs: any, tx: any, url: any, value: any, waitMs: any, when: any,
-    items: any, until: any, runTimeoutMs: any;
+    items: any, until: any, runTimeoutMs: any, startWithinMs: any;
   declare const limit: ReturnType<Quorate["limit"]> & number, run: ScheduledRun & (() => void);
 `;
 
