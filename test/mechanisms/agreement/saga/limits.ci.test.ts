@@ -162,10 +162,12 @@ test("[SAG-25] many finished runs are purged in pages", () => {
     store.start(String(at), at < 3 ? "x".repeat(DATA_BYTES_MAX - 2) : null);
     store.request(String(at), { do: "cancel", reason: "" });
   }
+  // The first worker says that it has no end hook, and so ends the jobs that wait for one.
+  for (let held = store.claim(); held !== undefined;) held = store.report(held, DONE, 1);
   store.pass(2 * KEEP_MS);
   assert.deepEqual(
     store.keys(""),
-    ["Hcp", "Hcw", "P", "n", "nw"].map((part) => PREFIX + part),
+    ["Hcp", "Hcw", "P", "V", "n", "nw"].map((part) => PREFIX + part),
   );
 });
 
