@@ -6,7 +6,7 @@ const Pdfs = define.queue("pdfs");
 const Reports = define.saga("reports");
 
 const report = steps(Reports)
-  .step("draft", { run: ({ input }) => `draft of ${input}`, compensate: () => {} })
+  .step("draft", { run: ({ input }) => `draft of ${String(input)}`, compensate: () => {} })
   .job("render", { queue: Pdfs, payload: ({ results }) => results.draft })
   .signal("approval", { timeoutMs: 600_000 });
 
