@@ -94,7 +94,8 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
 
   test("[SCH-23] a schedule adds jobs only if its user has write permission on the queue", async () => {
     const q = await connectAs(ann);
-    const mine = q.schedule("mine", { at: new Date() });
+    const at = new Date();
+    const mine = q.schedule("mine", { at });
     assert.equal(await code(mine.addTo("bobs", null)), "PERMISSION_DENIED definite");
     await mine.addTo("anns", null);
     while ((await q.queue("anns").explain()).ready === 0);
@@ -106,7 +107,7 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
       key,
       value: b(stored?.value.replaceAll("anns", "bobs") ?? ""),
     });
-    assert.equal(await code(mine.backfill(new Date(0), new Date(0))), "PERMISSION_DENIED definite");
+    assert.equal(await code(mine.backfill(at, at)), "PERMISSION_DENIED definite");
   });
 
   test("[SCH-23] a paused schedule also needs write permission on its queue", async () => {
@@ -134,12 +135,12 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
     const [root, q] = [await connectAs({ user: "root", password: "rp" }), await connectAs(ann)];
     const [times, stop] = [{ at: new Date() }, new AbortController()];
     const work = async (): Promise<void> => {
-      await root.schedule("moved", times).addTo("moved", null);
+      await root.schedule("moved", { everyMs: 3_600_000 }).addTo("moved", null);
       stop.abort();
     };
     await q.schedule("moved", times).work(work, { signal: stop.signal, drainMs: 10_000 }).done;
     const { last, added } = await root.schedule("moved").explain();
-    assert.deepEqual([last?.ok, added], [true, undefined]);
+    assert.deepEqual([last?.ok, added], [true, undefined], last?.error);
   });
 
   test("[QUE-43] a worker needs no access to the queue of a job's grandparent", async () => {
