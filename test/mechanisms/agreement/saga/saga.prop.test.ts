@@ -68,6 +68,8 @@ class Comparison {
 
   constructor(plan: readonly PlannedStep[]) {
     [this.#store, this.#model] = [new SagaStore(plan), new Model(plan)];
+    // Until a worker has said that it has no end hook, each run that ends adds a job for one.
+    this.#store.claim();
   }
 
   apply({ do: what, pick }: Event): void {
