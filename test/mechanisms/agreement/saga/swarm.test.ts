@@ -465,7 +465,9 @@ class Operator {
 /** Returns the tenant of each step that waits for a worker or a retry. */
 function waitingIn(infos: readonly RunInfo[]): RunInfo["tenant"][] {
   return infos.flatMap(({ why, tenant }) =>
-    (why.match(/waits for (a|another) worker|will be retried/g) ?? []).map(() => tenant),
+    (
+      why.match(/waits for ((a|another) worker|the limits of its tenant)|will be retried/g) ?? []
+    ).map(() => tenant),
   );
 }
 

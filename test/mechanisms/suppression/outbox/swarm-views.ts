@@ -32,7 +32,9 @@ export async function checkViews(
   const errorMs = waitErrorMs(world);
   world.check("wait-is-true", longestMs <= endedAt - (sent[0] as Sent).sentAt + errorMs, shown);
   // On a real backend, both lists can miss a message that changes its state.
-  if (world.isExact && statesOf(before) === statesOf(after)) {
+  // A message that has snoozed waits since its first snooze, which QUE-134 tests.
+  const hasSnoozes = before.some(({ snoozed }) => snoozed !== undefined);
+  if (world.isExact && !hasSnoozes && statesOf(before) === statesOf(after)) {
     const due = before.filter(({ state }) => state === "ready" || state === "parked");
     // HIS-21: "it measures the job that was added first", and some others.
     due.sort((a, b) => Number(a.number.slice(1)) - Number(b.number.slice(1)));
